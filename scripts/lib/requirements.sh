@@ -128,6 +128,12 @@ provide() {
 
 provide_etcd() { provide etcd etcd-server; }
 
+# provide_haproxy also unpacks the libraries that a small system lacks. Their folder must be in LD_LIBRARY_PATH.
+provide_haproxy() {
+    provide haproxy haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1
+    [ -x .build/tools/usr/bin/haproxy ] || ln -sf ../sbin/haproxy .build/tools/usr/bin/haproxy
+}
+
 # provide_python makes the virtual environment .build/python, with the Python client and the tools of its tests.
 provide_python() {
     command -v python3 >/dev/null || fail "Python is missing; get 3.11 or later"

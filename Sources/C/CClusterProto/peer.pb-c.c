@@ -847,6 +847,108 @@ void   kv__get_registry_copy_response__free_unpacked
   assert(message->base.descriptor == &kv__get_registry_copy_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__report_subscribers_request__count__init
+                     (Kv__ReportSubscribersRequest__Count         *message)
+{
+  static const Kv__ReportSubscribersRequest__Count init_value = KV__REPORT_SUBSCRIBERS_REQUEST__COUNT__INIT;
+  *message = init_value;
+}
+void   kv__report_subscribers_request__event_setting__init
+                     (Kv__ReportSubscribersRequest__EventSetting         *message)
+{
+  static const Kv__ReportSubscribersRequest__EventSetting init_value = KV__REPORT_SUBSCRIBERS_REQUEST__EVENT_SETTING__INIT;
+  *message = init_value;
+}
+void   kv__report_subscribers_request__init
+                     (Kv__ReportSubscribersRequest         *message)
+{
+  static const Kv__ReportSubscribersRequest init_value = KV__REPORT_SUBSCRIBERS_REQUEST__INIT;
+  *message = init_value;
+}
+size_t kv__report_subscribers_request__get_packed_size
+                     (const Kv__ReportSubscribersRequest *message)
+{
+  assert(message->base.descriptor == &kv__report_subscribers_request__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__report_subscribers_request__pack
+                     (const Kv__ReportSubscribersRequest *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__report_subscribers_request__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__report_subscribers_request__pack_to_buffer
+                     (const Kv__ReportSubscribersRequest *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__report_subscribers_request__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__ReportSubscribersRequest *
+       kv__report_subscribers_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__ReportSubscribersRequest *)
+     protobuf_c_message_unpack (&kv__report_subscribers_request__descriptor,
+                                allocator, len, data);
+}
+void   kv__report_subscribers_request__free_unpacked
+                     (Kv__ReportSubscribersRequest *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__report_subscribers_request__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__report_subscribers_response__init
+                     (Kv__ReportSubscribersResponse         *message)
+{
+  static const Kv__ReportSubscribersResponse init_value = KV__REPORT_SUBSCRIBERS_RESPONSE__INIT;
+  *message = init_value;
+}
+size_t kv__report_subscribers_response__get_packed_size
+                     (const Kv__ReportSubscribersResponse *message)
+{
+  assert(message->base.descriptor == &kv__report_subscribers_response__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__report_subscribers_response__pack
+                     (const Kv__ReportSubscribersResponse *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__report_subscribers_response__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__report_subscribers_response__pack_to_buffer
+                     (const Kv__ReportSubscribersResponse *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__report_subscribers_response__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__ReportSubscribersResponse *
+       kv__report_subscribers_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__ReportSubscribersResponse *)
+     protobuf_c_message_unpack (&kv__report_subscribers_response__descriptor,
+                                allocator, len, data);
+}
+void   kv__report_subscribers_response__free_unpacked
+                     (Kv__ReportSubscribersResponse *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__report_subscribers_response__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 static const ProtobufCFieldDescriptor kv__introduce_request__field_descriptors[7] =
 {
   {
@@ -2444,7 +2546,289 @@ const ProtobufCMessageDescriptor kv__get_registry_copy_response__descriptor =
   (ProtobufCMessageInit) kv__get_registry_copy_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCMethodDescriptor kv__peer_service__method_descriptors[8] =
+static const ProtobufCFieldDescriptor kv__report_subscribers_request__count__field_descriptors[4] =
+{
+  {
+    "channel",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReportSubscribersRequest__Count, channel),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "pattern",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReportSubscribersRequest__Count, pattern),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "read_prefixes",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Kv__ReportSubscribersRequest__Count, n_read_prefixes),
+    offsetof(Kv__ReportSubscribersRequest__Count, read_prefixes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "subscribers",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReportSubscribersRequest__Count, subscribers),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__report_subscribers_request__count__field_indices_by_name[] = {
+  0,   /* field[0] = channel */
+  1,   /* field[1] = pattern */
+  2,   /* field[2] = read_prefixes */
+  3,   /* field[3] = subscribers */
+};
+static const ProtobufCIntRange kv__report_subscribers_request__count__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor kv__report_subscribers_request__count__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.ReportSubscribersRequest.Count",
+  "Count",
+  "Kv__ReportSubscribersRequest__Count",
+  "kv",
+  sizeof(Kv__ReportSubscribersRequest__Count),
+  4,
+  kv__report_subscribers_request__count__field_descriptors,
+  kv__report_subscribers_request__count__field_indices_by_name,
+  1,  kv__report_subscribers_request__count__number_ranges,
+  (ProtobufCMessageInit) kv__report_subscribers_request__count__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__report_subscribers_request__event_setting__field_descriptors[4] =
+{
+  {
+    "caller",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReportSubscribersRequest__EventSetting, caller),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "database",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReportSubscribersRequest__EventSetting, database),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "letters",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReportSubscribersRequest__EventSetting, letters),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "wall_ms",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReportSubscribersRequest__EventSetting, wall_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__report_subscribers_request__event_setting__field_indices_by_name[] = {
+  0,   /* field[0] = caller */
+  1,   /* field[1] = database */
+  2,   /* field[2] = letters */
+  3,   /* field[3] = wall_ms */
+};
+static const ProtobufCIntRange kv__report_subscribers_request__event_setting__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor kv__report_subscribers_request__event_setting__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.ReportSubscribersRequest.EventSetting",
+  "EventSetting",
+  "Kv__ReportSubscribersRequest__EventSetting",
+  "kv",
+  sizeof(Kv__ReportSubscribersRequest__EventSetting),
+  4,
+  kv__report_subscribers_request__event_setting__field_descriptors,
+  kv__report_subscribers_request__event_setting__field_indices_by_name,
+  1,  kv__report_subscribers_request__event_setting__number_ranges,
+  (ProtobufCMessageInit) kv__report_subscribers_request__event_setting__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__report_subscribers_request__field_descriptors[5] =
+{
+  {
+    "process",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReportSubscribersRequest, process),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "number",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReportSubscribersRequest, number),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "previous",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReportSubscribersRequest, previous),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "counts",
+    4,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__ReportSubscribersRequest, n_counts),
+    offsetof(Kv__ReportSubscribersRequest, counts),
+    &kv__report_subscribers_request__count__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "event_settings",
+    5,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__ReportSubscribersRequest, n_event_settings),
+    offsetof(Kv__ReportSubscribersRequest, event_settings),
+    &kv__report_subscribers_request__event_setting__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__report_subscribers_request__field_indices_by_name[] = {
+  3,   /* field[3] = counts */
+  4,   /* field[4] = event_settings */
+  1,   /* field[1] = number */
+  2,   /* field[2] = previous */
+  0,   /* field[0] = process */
+};
+static const ProtobufCIntRange kv__report_subscribers_request__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor kv__report_subscribers_request__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.ReportSubscribersRequest",
+  "ReportSubscribersRequest",
+  "Kv__ReportSubscribersRequest",
+  "kv",
+  sizeof(Kv__ReportSubscribersRequest),
+  5,
+  kv__report_subscribers_request__field_descriptors,
+  kv__report_subscribers_request__field_indices_by_name,
+  1,  kv__report_subscribers_request__number_ranges,
+  (ProtobufCMessageInit) kv__report_subscribers_request__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__report_subscribers_response__field_descriptors[1] =
+{
+  {
+    "begin_again",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ReportSubscribersResponse, begin_again),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__report_subscribers_response__field_indices_by_name[] = {
+  0,   /* field[0] = begin_again */
+};
+static const ProtobufCIntRange kv__report_subscribers_response__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 1 }
+};
+const ProtobufCMessageDescriptor kv__report_subscribers_response__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.ReportSubscribersResponse",
+  "ReportSubscribersResponse",
+  "Kv__ReportSubscribersResponse",
+  "kv",
+  sizeof(Kv__ReportSubscribersResponse),
+  1,
+  kv__report_subscribers_response__field_descriptors,
+  kv__report_subscribers_response__field_indices_by_name,
+  1,  kv__report_subscribers_response__number_ranges,
+  (ProtobufCMessageInit) kv__report_subscribers_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCMethodDescriptor kv__peer_service__method_descriptors[9] =
 {
   { "Introduce", &kv__introduce_request__descriptor, &kv__introduce_response__descriptor },
   { "Heartbeat", &kv__heartbeat_request__descriptor, &kv__heartbeat_response__descriptor },
@@ -2454,6 +2838,7 @@ static const ProtobufCMethodDescriptor kv__peer_service__method_descriptors[8] =
   { "GetCommits", &kv__get_commits_request__descriptor, &kv__get_commits_response__descriptor },
   { "ReportFlushes", &kv__report_flushes_request__descriptor, &kv__report_flushes_response__descriptor },
   { "GetRegistryCopy", &kv__get_registry_copy_request__descriptor, &kv__get_registry_copy_response__descriptor },
+  { "ReportSubscribers", &kv__report_subscribers_request__descriptor, &kv__report_subscribers_response__descriptor },
 };
 const unsigned kv__peer_service__method_indices_by_name[] = {
   3,        /* Gather */
@@ -2463,6 +2848,7 @@ const unsigned kv__peer_service__method_indices_by_name[] = {
   1,        /* Heartbeat */
   0,        /* Introduce */
   6,        /* ReportFlushes */
+  8,        /* ReportSubscribers */
   2         /* Store */
 };
 const ProtobufCServiceDescriptor kv__peer_service__descriptor =
@@ -2472,7 +2858,7 @@ const ProtobufCServiceDescriptor kv__peer_service__descriptor =
   "PeerService",
   "Kv__PeerService",
   "kv",
-  8,
+  9,
   kv__peer_service__method_descriptors,
   kv__peer_service__method_indices_by_name
 };
@@ -2539,6 +2925,14 @@ void kv__peer_service__get_registry_copy(ProtobufCService *service,
 {
   assert(service->descriptor == &kv__peer_service__descriptor);
   service->invoke(service, 7, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
+}
+void kv__peer_service__report_subscribers(ProtobufCService *service,
+                                          const Kv__ReportSubscribersRequest *input,
+                                          Kv__ReportSubscribersResponse_Closure closure,
+                                          void *closure_data)
+{
+  assert(service->descriptor == &kv__peer_service__descriptor);
+  service->invoke(service, 8, (const ProtobufCMessage *) input, (ProtobufCClosure) closure, closure_data);
 }
 void kv__peer_service__init (Kv__PeerService_Service *service,
                              Kv__PeerService_ServiceDestroy destroy)

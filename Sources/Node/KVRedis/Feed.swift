@@ -2,23 +2,26 @@ internal import KVCore
 package import KVWire
 
 /// What the Redis port waits for with a Watch request. The request's key is a hash tag, `!`, the letter of the feed's
-/// kind, and a name. The tag `{dbN.*}` stands for all slots of a sharded database. Rules F1 to F3 of
-/// docs/replication.md say what a node answers.
+/// kind, and a name. The tag `{dbN.*}` stands for all slots of a sharded database, and `{db*}` for all databases. Rules
+/// F1 to F4 of docs/replication.md say what a node answers.
 package struct Feed: Sendable {
     package enum Kind: Unicode.Scalar, Sendable {
         /// The published messages of the channels that begin with the name.
         case messages = "m"
-        /// The keys that begin with the name, and were deleted or have expired. A change's value is a `Removal`.
+        /// The keys that begin with the name, and were deleted or have expired. A change's value names the `KeyEvent`.
         case removals = "e"
+        /// Like `removals`, but with every event of those keys.
+        case events = "k"
         /// The new values of one key, for BLPOP. Its watchers take turns.
         case pushes = "b"
+        /// No changes. The answer comes once the other nodes know this node's subscribers.
+        case reports = "s"
+
+        package var hasKeyEvents: Bool { self == .removals || self == .events }
     }
 
-    /// Why a key is gone. The raw values are the names of Redis' events.
-    package enum Removal: String, CaseIterable, Sendable {
-        case deleted = "del"
-        case expired
-    }
+    package static let reports = Feed(.reports, ofAllDatabases: [])
+    private static let allDatabases = Array("{db*}".utf8)
 
     /// Follows a whole channel or key in a feed's name, so that the feed does not cover the longer ones.
     package static var terminator: UInt8 { 0 }
@@ -26,7 +29,8 @@ package struct Feed: Sendable {
     private static var messageSuffixBytes: Int { 1 + 8 + 4 }
 
     package let kind: Kind
-    package let database: Int
+    /// Nil for a feed of all databases.
+    package let database: Int?
     package let name: [UInt8]
     private let tag: [UInt8]
 
@@ -45,24 +49,43 @@ package struct Feed: Sendable {
         tag = Array((isSharded ? "{db\(database).*}" : "{db\(database)}").utf8)
     }
 
+    /// The messages of one channel, in whichever database they are published.
+    package init(channel: [UInt8]) { self.init(.messages, ofAllDatabases: channel + [Self.terminator]) }
+
+    private init(_ kind: Kind, ofAllDatabases name: [UInt8]) {
+        self.kind = kind
+        database = nil
+        self.name = name
+        tag = Self.allDatabases
+    }
+
     /// Returns nil for an ordinary watch.
     package init?(key: [UInt8], isPrefix: Bool) {
-        guard let (database, _, end) = Self.tag(of: key), key.count >= end + 2, key[end] == UInt8(ascii: "!"),
-            let kind = Kind(rawValue: Unicode.Scalar(key[end + 1])), isPrefix == (kind != .pushes)
+        let parsed = Self.tag(of: key)
+        guard let end = key.starts(with: Self.allDatabases) ? Self.allDatabases.count : parsed?.end,
+            key.count >= end + 2, key[end] == UInt8(ascii: "!"),
+            let kind = Kind(rawValue: Unicode.Scalar(key[end + 1])), isPrefix == (kind != .pushes),
+            parsed == nil ? kind == .reports || kind == .messages && key.last == Self.terminator : kind != .reports
         else { return nil }
         self.kind = kind
-        self.database = database
+        database = parsed?.database
         name = Array(key[(end + 2)...])
         tag = Array(key[..<end])
     }
 
     package var key: [UInt8] { tag + [UInt8(ascii: "!"), UInt8(ascii: kind.rawValue)] + name }
     package var request: WatchRequest { WatchRequest(key: key, isPrefix: kind != .pushes) }
-    package var spansSlots: Bool { tag[tag.count - 2] == UInt8(ascii: "*") }
+    package var databases: Range<Int> { database.map { $0..<$0 + 1 } ?? 0..<RedisPartition.databaseCount }
+    /// Whether the feed covers all slots of a sharded database, or all databases.
+    package var spansPartitions: Bool { tag[tag.count - 2] == UInt8(ascii: "*") }
     /// The record whose values a feed of pushes reports.
     package var listKey: [UInt8] { tag + [UInt8(ascii: ":")] + name }
-    /// The prefix that the database's keys and channels have in ACLs.
-    package var aclPrefix: [UInt8] { RecordSpace.key.prefix(in: RedisPartition(whole: database)) }
+
+    /// For the feed of a channel: where a database has its messages if it is ordinary, and where if it is sharded.
+    package func partitions(in database: Int) -> [RedisPartition] {
+        let slot = name.dropLast().withUnsafeBytes { HashSlot.of(key: $0) }
+        return [RedisPartition(whole: database), RedisPartition(sharded: database, slot: slot)]
+    }
 
     // MARK: Records
 
@@ -71,6 +94,9 @@ package struct Feed: Sendable {
         let rest = record.drop { $0 != UInt8(ascii: "}") }
         return Array(kind == .messages ? rest.dropFirst(3).dropLast(Self.messageSuffixBytes) : rest.dropFirst(2))
     }
+
+    /// The database of a record that the feed has reported.
+    package func database(of record: [UInt8]) -> Int? { database ?? Self.tag(of: record)?.database }
 
     /// The version of the Run that has published a message. The key of its tombstone still has it.
     package static func version(ofMessage record: Bytes) -> UInt64 {
@@ -83,20 +109,30 @@ package struct Feed: Sendable {
             ? first.key.lexicographicallyPrecedes(second.key) : first.version < second.version
     }
 
-    /// The key of a message of a sharded database, as the feeds that span all slots see it. Nil for other records.
-    package static func key(ofShardedMessage record: Bytes) -> [UInt8]? {
-        guard let (database, isSharded, end) = tag(of: record), isSharded, record[end...].starts(with: "!m".utf8)
-        else { return nil }
-        return Feed(.messages, database: database, isSharded: true, name: Array(record[(end + 2)...])).key
+    /// The key under which this feed sees a record, which must begin with `key` if the feed covers the record. It is
+    /// nil for a record of another kind.
+    package func alias(of record: Bytes) -> [UInt8]? {
+        if kind.hasKeyEvents { return Self.alias(ofKey: record, in: kind) }
+        return Self.alias(ofMessage: record, inAllDatabases: database == nil)
     }
 
-    /// The key under which feeds see the removal of a record. Nil unless the record is a Redis key.
-    package static func key(ofRemoved record: Bytes) -> [UInt8]? {
+    /// The key of a message, as the feeds of all databases see it, or those of all slots. Nil for other records.
+    package static func alias(ofMessage record: Bytes, inAllDatabases: Bool) -> [UInt8]? {
+        // This sees every record that is stored, so it first makes the cheap checks.
+        guard record.first == UInt8(ascii: "{"), let brace = record.prefix(13).firstIndex(of: UInt8(ascii: "}")),
+            record[brace...].starts(with: "}!m".utf8), let (database, isSharded, end) = tag(of: record)
+        else { return nil }
+        if inAllDatabases { return allDatabases + record[end...] }
+        return isSharded ? Array("{db\(database).*}".utf8) + record[end...] : nil
+    }
+
+    /// The key under which the feeds of removals or events see a record. Nil unless the record is a Redis key.
+    package static func alias(ofKey record: Bytes, in kind: Kind) -> [UInt8]? {
         guard let (database, isSharded, end) = tag(of: record), record[end...].first == UInt8(ascii: ":") else {
             return nil
         }
         let name = Array(record[(end + 1)...]) + [terminator]
-        return Feed(.removals, database: database, isSharded: isSharded, name: name).key
+        return Feed(kind, database: database, isSharded: isSharded, name: name).key
     }
 
     /// Parses the hash tag of a database at the start of a key. `end` is the index after its closing brace.

@@ -19,6 +19,9 @@ package final class Interpreter {
     /// Called for a command that exceeds a limit and fails alone, because its Run is not atomic.
     package var onLimit: (ExceededLimit.Kind) -> Void = { _ in }
 
+    /// The keys that reading commands have looked up, until the owner takes the counts.
+    @exclusivity(unchecked) package var lookups = RedisFigures.Lookups()
+
     let scripts: (any ScriptRunner)?
     package let budget: WorkBudget
     let clocks: RunClocks

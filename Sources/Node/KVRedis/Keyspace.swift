@@ -37,6 +37,14 @@ package protocol Keyspace: AnyObject {
     func noteUse(ofScript sha: Bytes)
     /// Tells the node that a script has exceeded a limit, so that an operator can learn of it.
     func noteFailure(of script: ScriptCall, at limit: ExceededLimit.Kind)
+    /// The number that WATCH keeps of a key, and that EXEC sends back.
+    func watchedVersion(of key: Bytes) -> UInt64
+    /// How many subscriptions, at all nodes, would get a message on this channel.
+    func subscriberCount(of channel: Bytes) -> Int
+    /// Whether anybody subscribes to key events. Otherwise `note` does nothing.
+    var wantsEvents: Bool { get }
+    /// Records an event of a key that was just written. Subscribers hear of it after the Run's commit.
+    func note(_ event: KeyEvent, of key: Bytes)
 }
 
 extension Keyspace {
@@ -44,6 +52,11 @@ extension Keyspace {
     package func prefetch(pages names: @autoclosure () -> [[UInt8]]) {}
     package func noteUse(ofScript sha: Bytes) {}
     package func noteFailure(of script: ScriptCall, at limit: ExceededLimit.Kind) {}
+    package var wantsEvents: Bool { false }
+
+    package func watchedVersion(of key: Bytes) -> UInt64 { find(key, in: .key)?.version ?? 0 }
+    package func subscriberCount(of channel: Bytes) -> Int { 0 }
+    package func note(_ event: KeyEvent, of key: Bytes) {}
 }
 
 /// A value in a `Keyspace`.

@@ -32,6 +32,11 @@ package enum RecordSpace: UInt8, Sendable {
         partition.tag + Bytes(start: separator.utf8Start, count: separator.utf8CodeUnitCount)
     }
 
+    /// The prefix that a database's keys and channels have in ACLs.
+    package static func aclPrefix(of database: Int) -> [UInt8] { aclPrefixes[database] }
+
+    private static let aclPrefixes = (0..<RedisPartition.databaseCount).map { key.prefix(in: .init(whole: $0)) }
+
     /// The key by which ACLs check a record, or a prefix of records: `{db0}:K` for the Redis key `K`,
     /// whether or not its database is sharded. Returns nil for all other records.
     package static func aclKey(ofRecord key: Bytes) -> [UInt8]? {

@@ -1,3 +1,4 @@
+package import KVCluster
 package import KVWire
 
 /// Lets a port, such as the gRPC port, identify its caller without an Authenticate request. The handler still checks
@@ -10,6 +11,9 @@ package protocol Authenticator: AnyObject {
 
     /// Whether the connection's current token or certificate is valid.
     func isKnown(_ connection: UInt64) -> Bool
+
+    /// The name and the permissions of the connection's caller, or nil if it is not known.
+    func grant(of connection: UInt64) -> CallerGrant?
 
     /// Counts and logs a call that the port refuses without reading it, because its caller is not authenticated.
     /// Returns the error to send.

@@ -32,6 +32,7 @@ package struct Caller: BitwiseCopyable, @unchecked Sendable {
     /// Depends only on the name, so it is the same at every node, and before and after the rotation of a token.
     package var id: CallerID { details.pointee.id }
     package var name: String { details.pointee.grant.name }
+    package var grant: CallerGrant { details.pointee.grant }
     package var usage: Usage { details.pointee.usage }
     package var encodedGrant: [UInt8] { details.pointee.encodedGrant }
     /// Whether the caller may read and write every key.
@@ -47,15 +48,16 @@ package struct Caller: BitwiseCopyable, @unchecked Sendable {
         hasPrefix(in: database, writing: writing) { _ in true }
     }
 
-    /// Whether the caller may read some key or channel of a feed.
-    package func mayFollow(_ feed: Feed) -> Bool {
+    /// Whether the caller may read some key or channel that a feed has in a database.
+    package func mayFollow(_ feed: Feed, in database: Int) -> Bool {
         feed.kind == .pushes
-            ? mayRead(feed.name, of: feed) : mayUseSomeKey(in: feed.aclPrefix + feed.name, writing: false)
+            ? mayRead(feed.name, in: database)
+            : mayUseSomeKey(in: RecordSpace.aclPrefix(of: database) + feed.name, writing: false)
     }
 
-    /// Whether the caller may read a key or a channel of the feed's database.
-    package func mayRead(_ name: [UInt8], of feed: Feed) -> Bool {
-        name.withUnsafeBytes { mayUse($0, in: feed.aclPrefix, writing: false) }
+    /// Whether the caller may read a key or a channel of a database.
+    package func mayRead(_ name: [UInt8], in database: Int) -> Bool {
+        name.withUnsafeBytes { mayUse($0, in: RecordSpace.aclPrefix(of: database), writing: false) }
     }
 
     /// Whether one of the caller's prefixes can match keys of the database, and its part after `database` passes

@@ -1,3 +1,4 @@
+internal import KVCluster
 internal import KVRedis
 internal import KVServing
 internal import KVWire
@@ -68,6 +69,12 @@ final class Client {
     var isKnown: Bool {
         if !wasKnown { reviewAccess() }
         return wasKnown
+    }
+
+    /// The client's name and permissions. The port uses them only to count subscribers and to avoid needless requests.
+    var grant: CallerGrant {
+        guard let authenticator else { return CallerGrant(readPrefixes: [[]]) }
+        return authenticator.grant(of: number) ?? CallerGrant()
     }
 
     func reviewAccess() { wasKnown = authenticator?.isKnown(number) ?? true }

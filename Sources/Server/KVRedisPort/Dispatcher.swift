@@ -83,7 +83,7 @@ final class Dispatcher {
             case .command: try Introspection(client).command(arguments)
             case .info: Info(arguments, of: client).reply(mayWait: !isInTransaction)
             case .role: Introspection(client).role()
-            case .config: try Introspection(client).config(arguments)
+            case .config: try Introspection(client).config(arguments, mayWait: !isInTransaction)
             case .wait: try Introspection(client).wait(arguments)
             case .sentinel: try client.port.discovery.sentinel(arguments).write(to: reply)
             case .cluster: try client.port.discovery.cluster(arguments).write(to: reply)
@@ -112,8 +112,9 @@ final class Dispatcher {
 
     private func reset() {
         transaction.reset()
-        subscriptions.removeAll()
-        client.reset()
-        client.reply.status("RESET")
+        subscriptions.removeAll { [client] in
+            client.reset()
+            client.reply.status("RESET")
+        }
     }
 }

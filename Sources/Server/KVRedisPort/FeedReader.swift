@@ -4,7 +4,7 @@ internal import KVRedis
 internal import KVWire
 
 /// Polls one feed for a subscription, and writes its messages to the client. It closes the connection rather than skip
-/// a published message.
+/// a published message or a key event.
 final class FeedReader {
     /// How long the feed may be unavailable. The client then does better to try another node.
     private static let maxOutageMilliseconds: UInt64 = 10_000
@@ -15,8 +15,8 @@ final class FeedReader {
     private let client: Client
     private let topic: Topic
     private let feed: Feed
-    /// Whether the database was sharded when the subscription began.
-    private let isSharded: Bool
+    /// The feed's database, if that was not sharded when the subscription began.
+    private let ordinaryDatabase: Int?
     private var watch: WatchRequest
     private var call: UInt32?
     private var failingSince: MonotonicTime?
@@ -32,7 +32,6 @@ final class FeedReader {
         of client: Client,
         _ completion: @escaping (Result<FeedReader, RPCError>) -> Void
     ) {
-        let database = source.database
         let layouts = client.port.layouts
         func begin() {
             let reader = FeedReader(source, for: topic, of: client)
@@ -41,7 +40,7 @@ final class FeedReader {
                 completion(result.map { _ in reader })
             }
         }
-        if layouts.isSharded(database) { return begin() }
+        guard let database = source.database, !layouts.isSharded(database) else { return begin() }
         client.calls.send(RunRequest(database: database, readOnly: true)) { result in
             if case .failure(let error) = result {
                 guard error.reason == .shardedDatabase else { return completion(.failure(error)) }
@@ -54,12 +53,14 @@ final class FeedReader {
     private init(_ source: Topic.Source, for topic: Topic, of client: Client) {
         self.client = client
         self.topic = topic
-        isSharded = client.port.layouts.isSharded(source.database)
-        if isSharded, source.kind == .messages, !topic.name.isPattern {
-            let partition = RedisPartition(sharded: source.database, slot: topic.name.text.hashSlot)
+        let isSharded = source.database.map(client.port.layouts.isSharded) ?? false
+        ordinaryDatabase = isSharded ? nil : source.database
+        switch source.database {
+        case nil: feed = Feed(channel: source.prefix)
+        case let database? where isSharded && source.kind == .messages && !topic.name.isPattern:
+            let partition = RedisPartition(sharded: database, slot: topic.name.text.hashSlot)
             feed = Feed(.messages, in: partition, name: source.prefix)
-        } else {
-            feed = Feed(source.kind, database: source.database, isSharded: isSharded, name: source.prefix)
+        case let database?: feed = Feed(source.kind, database: database, isSharded: isSharded, name: source.prefix)
         }
         watch = feed.request
     }
@@ -69,7 +70,10 @@ final class FeedReader {
         unorderedBytes = 0
     }
 
-    func poll(isDelayed: Bool = false) {
+    /// Begins to deliver, unless it has already.
+    func start() { if call == nil { poll() } }
+
+    private func poll(isDelayed: Bool = false) {
         call = client.calls.send(watch, for: .subscription, isDelayed: isDelayed) { [self] result in
             switch result {
             case .success(let answer): deliver(answer)
@@ -98,14 +102,14 @@ final class FeedReader {
             changes = exchange(&unordered, with: [:]).values.sorted(by: Feed.isPublishedEarlier)
             unorderedBytes = 0
         }
-        for change in changes { topic.push(change, of: feed, to: client.reply) }
-        answer.changes.isEmpty && !isSharded ? checkLayout() : poll()
+        topic.push(changes, of: feed, to: client)
+        if answer.changes.isEmpty, let ordinaryDatabase { checkLayout(of: ordinaryDatabase) } else { poll() }
     }
 
     /// Ends the subscription if the database has become sharded, and polls again otherwise. Sharding changes the keys
     /// of new records, so the old feed would stay silent forever.
-    private func checkLayout() {
-        call = client.calls.send(RunRequest(database: feed.database, readOnly: true), for: .subscription) { [self] in
+    private func checkLayout(of database: Int) {
+        call = client.calls.send(RunRequest(database: database, readOnly: true), for: .subscription) { [self] in
             if case .failure(let error) = $0, error.reason == .shardedDatabase { end(Self.gap) } else { poll() }
         }
     }

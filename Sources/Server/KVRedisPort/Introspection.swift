@@ -1,6 +1,6 @@
+internal import KVCluster
 internal import KVRedis
 internal import KVWire
-internal import Synchronization
 
 /// The commands by which clients learn what kind of server they have. Every node presents itself as a master.
 struct Introspection {
@@ -9,7 +9,7 @@ struct Introspection {
 
     private static let settings = [
         ("databases", "\(RedisPartition.databaseCount)"), ("maxmemory-policy", "noeviction"), ("timeout", "0"),
-        ("notify-keyspace-events", EventClasses.allLetters), ("save", ""), ("appendonly", "no"),
+        ("save", ""), ("appendonly", "no"),
     ]
 
     private let client: Client
@@ -26,17 +26,22 @@ struct Introspection {
         client.reply.integer(replicaCount)
     }
 
-    func config(_ arguments: Arguments) throws(ErrorReply) {
+    /// - Parameter mayWait: whether the reply to a SET may wait until the other nodes know of it.
+    func config(_ arguments: Arguments, mayWait: Bool) throws(ErrorReply) {
         if arguments.count == 4, arguments[1].spells("set"), arguments[2].spells("notify-keyspace-events") {
             let classes = try EventClasses(parsing: arguments[3])
-            client.port.requestedEvents.classes.withLock { $0 = classes }
-            return client.reply.ok()
+            client.port.host.subscribers.setEventLetters(classes.letters, of: client.grant.name, in: client.database)
+            return mayWait ? client.awaitReports { [client] in client.reply.ok() } : client.reply.ok()
         }
         guard arguments[1].spells("get"), (3...18).contains(arguments.count) else {
             throw .unknownSubcommand(arguments)
         }
         let patterns = arguments.dropFirst(2).compactMap { Array($0.word.lowercased().utf8).withUnsafeBytes(Glob.init) }
-        let settings = Self.settings + [("maxmemory", "\(client.port.host.memory.limit)")]
+        let events = client.requestedEvents(in: client.database) ?? .all
+        let settings =
+            Self.settings + [
+                ("maxmemory", "\(client.port.host.memory.limit)"), ("notify-keyspace-events", events.letters),
+            ]
         let found = settings.filter { name, _ in patterns.contains { Array(name.utf8).withUnsafeBytes($0.matches) }
         }
         Reply.map(found.map { ($0, .text($1)) }).write(to: client.reply)

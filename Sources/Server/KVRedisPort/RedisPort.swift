@@ -8,6 +8,10 @@ package protocol RedisHost: Sendable {
     /// The node's memory, in bytes. `limit` is 0 if there is none.
     var memory: (used: Int, resident: Int, limit: Int) { get }
     var now: MonotonicTime { get }
+    var figures: RedisFigures { get }
+    var subscribers: any SubscriberRegistry { get }
+    /// Whether all nodes know the feeds of all key events and of all databases. Those of release 0.2.0 do not.
+    var hasAllFeeds: Bool { get }
 
     func shard(of key: [UInt8]) -> Int
     /// The nodes of the shard that has a key.
@@ -24,7 +28,6 @@ package struct RedisPort: Port {
     let discovery: Discovery
     let layouts = DatabaseLayouts()
     let scripts = ScriptCache()
-    let requestedEvents = RequestedEvents()
     let statistics: PortStatistics
 
     package init(host: any RedisHost) {

@@ -1,3 +1,4 @@
+internal import KVCluster
 internal import KVRedis
 internal import KVWire
 
@@ -8,10 +9,11 @@ struct Topic {
         let isPattern: Bool
     }
 
-    /// Messages or key events of one database, which one `Feed` reports.
+    /// Messages or key events that one `Feed` reports.
     struct Source {
         let kind: Feed.Kind
-        let database: Int
+        /// Nil for the messages of one channel in all databases.
+        let database: Int?
         /// The prefix of the channels or keys, or a whole one with its terminator.
         let prefix: [UInt8]
     }
@@ -25,15 +27,19 @@ struct Topic {
     private let pattern: Glob?
     /// What all of the topic's channels begin with.
     private let start: [UInt8]
-    private let classes: EventClasses
+    /// The events that the topic gets unless CONFIG SET has chosen others. A Sentinel client's `*` must not get all.
+    private let defaultClasses: EventClasses
+    /// Whether the topic names one event, which it then gets whatever CONFIG SET has chosen.
+    private let namesEvent: Bool
 
-    /// - Parameter requested: the events that the topic gets unless it asks for them by name.
-    init(_ name: Name, requested: EventClasses) throws(ErrorReply) {
+    init(_ name: Name) throws(ErrorReply) {
         self.name = name
         pattern = name.isPattern ? name.text.withUnsafeBytes(Glob.init) : nil
         if name.isPattern, pattern == nil { throw ErrorReply(Glob.tooLong) }
         start = pattern?.literalPrefix ?? name.text
-        classes = start.starts(with: "__key".utf8) ? .all : name.isPattern ? requested : .none
+        defaultClasses = start.starts(with: "__key".utf8) ? .all : .none
+        let end = name.text.reversed().prefix { $0 != UInt8(ascii: ":") }.reversed()
+        namesEvent = start.starts(with: "__keyevent".utf8) && KeyEvent(name: Array(end)) != nil
     }
 
     /// An estimate of the topic's memory, in bytes. A pattern has a table of 2 KiB for every 64 of its bytes.
@@ -42,30 +48,83 @@ struct Topic {
 
     // MARK: Sources
 
-    /// - Parameter selected: the connection's database. The channel of an event names its own.
-    /// - Throws: if the topic is about events that the port never sends.
-    func sources(selected: Int) throws(ErrorReply) -> [Source] {
-        if !name.isPattern, hearsSwitches { return [] }
-        let events = (0..<RedisPartition.databaseCount).compactMap(events)
-        guard start.starts(with: "__keyevent@".utf8) || start.starts(with: "__keyspace@".utf8) else {
-            return [source(.messages, in: selected, prefix: start[...])] + events
-        }
-        guard events.isEmpty else { return events }
-        throw ErrorReply(
-            "ERR this subscription could never get a message: \(EventClasses.unsupported), of the databases 0 to "
-                + "\(RedisPartition.databaseCount - 1)"
-        )
+    /// Whether PUBLISH can reach the topic. The port itself writes to the channels of failovers and key events.
+    private var hearsMessages: Bool {
+        (name.isPattern || !hearsSwitches) && !start.starts(with: "__keyevent@".utf8)
+            && !start.starts(with: "__keyspace@".utf8)
     }
 
-    /// Returns nil if no event of the database can match.
-    private func events(of database: Int) -> Source? {
-        if let keyevent = classes.keyevent(database), classes.events.contains(where: { matches(keyevent + $0) }) {
-            return Source(kind: .removals, database: database, prefix: [])
+    /// - Throws: if the topic is only about events that happen, but that the port does not send.
+    func sources(for client: Client) throws(ErrorReply) -> [Source] {
+        let hasAllFeeds = client.port.host.hasAllFeeds
+        let databases = 0..<RedisPartition.databaseCount
+        let wanted = hasAllFeeds ? KeyEvent.allCases : KeyEvent.allCases.filter(\.isRemoval)
+        var sources = hearsMessages ? messages(selected: client.database, hasAllFeeds: hasAllFeeds) : []
+        if start.starts(with: "__key".utf8) {
+            // The choice of CONFIG SET may still grow, so `push` applies it.
+            sources += databases.compactMap { source(of: wanted, .all, in: $0) }
+        } else if name.isPattern {
+            sources += databases.compactMap { source(of: wanted, client.requestedEvents(in: $0) ?? .none, in: $0) }
         }
-        guard let keyspace = classes.keyspace(database), !classes.events.isEmpty,
-            keyspace.withUnsafeBytes({ pattern?.mayMatch(after: $0) ?? start.starts(with: $0) })
-        else { return nil }
-        return source(.removals, in: database, prefix: start.dropFirst(keyspace.count))
+        if sources.isEmpty, !hearsSwitches {
+            if hears(anyOf: KeyEvent.allCases.map(\.rawValue)) {
+                throw ErrorReply(
+                    "ERR this cluster has only the events 'del' and 'expired', until its operator runs "
+                        + "shardkv settings --upgrade-format"
+                )
+            }
+            if hears(anyOf: EventClasses.missingEvents) { throw ErrorReply("ERR \(EventClasses.unsupported)") }
+        }
+        // The node would refuse and log each of the others. If the client may read none, it gets one such refusal.
+        let prefixes = client.grant.readPrefixes
+        let readable = sources.filter { source in
+            source.database.map { !Self.narrow(prefixes, to: RecordSpace.aclPrefix(of: $0) + source.prefix).isEmpty }
+                ?? true
+        }
+        return readable.isEmpty ? Array(sources.prefix(1)) : readable
+    }
+
+    /// How PUBLISH counts a subscription with these sources, or nil if it gets no published message.
+    func subscriber(with sources: [Source], of client: Client) -> Subscriber? {
+        let messages = sources.filter { $0.kind == .messages }
+        guard let first = messages.first else { return nil }
+        var prefixes = client.grant.readPrefixes
+        if messages.count == 1, let database = first.database {
+            prefixes = Self.narrow(prefixes, to: RecordSpace.aclPrefix(of: database))
+        }
+        let topic = name.isPattern ? .pattern(name.text) : name.text.withUnsafeBytes { Subscriber.Topic(channel: $0) }
+        return Subscriber(topic, readPrefixes: prefixes)
+    }
+
+    /// The prefixes that allow what both `prefixes` and `start` allow.
+    private static func narrow(_ prefixes: [[UInt8]], to start: [UInt8]) -> [[UInt8]] {
+        prefixes.compactMap { $0.starts(with: start) ? $0 : start.starts(with: $0) ? start : nil }
+    }
+
+    /// As in Redis, a channel belongs to no database. But a message is a record of the database that published it.
+    private func messages(selected: Int, hasAllFeeds: Bool) -> [Source] {
+        guard hasAllFeeds else { return [source(.messages, in: selected, prefix: start[...])] }
+        if !name.isPattern, start.count < Self.maxPrefixBytes {
+            return [Source(kind: .messages, database: nil, prefix: start)]
+        }
+        return (0..<RedisPartition.databaseCount).map { source(.messages, in: $0, prefix: start[...]) }
+    }
+
+    /// Returns nil if none of these events of the database can match.
+    private func source(of events: [KeyEvent], _ classes: EventClasses, in database: Int) -> Source? {
+        func kind(of events: [KeyEvent]) -> Feed.Kind { events.allSatisfy(\.isRemoval) ? .removals : .events }
+        func mayMatch(after channel: [UInt8]) -> Bool {
+            channel.withUnsafeBytes { pattern?.mayMatch(after: $0) ?? start.starts(with: $0) }
+        }
+        let keyspace = classes.keyspace(database).flatMap { mayMatch(after: $0) ? $0 : nil }
+        let keyevent = classes.keyevent(database).flatMap { mayMatch(after: $0) ? $0 : nil }
+        guard keyspace != nil || keyevent != nil else { return nil }
+        let events = events.filter(classes.contains)
+        if let keyevent, case let named = events.filter({ matches(keyevent + $0.name) }), !named.isEmpty {
+            return Source(kind: kind(of: keyspace == nil ? named : events), database: database, prefix: [])
+        }
+        guard let keyspace, !events.isEmpty else { return nil }
+        return source(kind(of: events), in: database, prefix: start.dropFirst(keyspace.count))
     }
 
     private func source(_ kind: Feed.Kind, in database: Int, prefix: ArraySlice<UInt8>) -> Source {
@@ -73,15 +132,29 @@ struct Topic {
         return Source(kind: kind, database: database, prefix: Array(prefix.prefix(Self.maxPrefixBytes)))
     }
 
+    private func hears(anyOf events: [String]) -> Bool {
+        (0..<RedisPartition.databaseCount).compactMap(EventClasses.all.keyevent).contains { keyevent in
+            events.contains { matches(keyevent + $0.utf8) }
+        }
+    }
+
     // MARK: Messages
 
-    /// Writes the messages that a feed's change means for this topic.
-    func push(_ change: WatchResponse.Change, of feed: Feed, to reply: ReplyWriter) {
-        let subject = feed.subject(of: change.key)
-        guard feed.kind == .removals else { return push(change.value, on: subject, to: reply) }
-        guard classes.events.contains(change.value) else { return }
-        if let keyspace = classes.keyspace(feed.database) { push(change.value, on: keyspace + subject, to: reply) }
-        if let keyevent = classes.keyevent(feed.database) { push(subject, on: keyevent + change.value, to: reply) }
+    /// Writes the messages that a feed's changes mean for this topic.
+    func push(_ changes: [WatchResponse.Change], of feed: Feed, to client: Client) {
+        let reply = client.reply
+        guard feed.kind.hasKeyEvents, let database = feed.database else {
+            for change in changes { push(change.value, on: feed.subject(of: change.key), to: reply) }
+            return
+        }
+        let classes = namesEvent ? .all : client.requestedEvents(in: database) ?? defaultClasses
+        let keyspace = classes.keyspace(database)
+        let keyevent = classes.keyevent(database)
+        for change in changes where KeyEvent(name: change.value).map(classes.contains) == true {
+            let key = feed.subject(of: change.key)
+            if let keyspace { push(change.value, on: keyspace + key, to: reply) }
+            if let keyevent { push(key, on: keyevent + change.value, to: reply) }
+        }
     }
 
     /// Writes a message if the topic covers its channel.

@@ -6,9 +6,9 @@ import KVWire
 enum MessageKind: Int {
     /// Asks the worker to compile a script. Field: the source.
     case compile
-    /// Asks the worker to run a script. Fields: the SHA-1, flags for RESP3 and read-only, the script's start time,
-    /// the keyspace's time and version, the size limit of values, the sizes of `TreeShape`, KEYS, ARGV, and the fields
-    /// of `record` for some of the keys.
+    /// Asks the worker to run a script. Fields: the SHA-1, flags for RESP3, read-only and key events, the script's
+    /// start time, the keyspace's time and version, the size limit of values, the sizes of `TreeShape`, KEYS, ARGV, and
+    /// the fields of `record` for some of the keys.
     case run
     /// The server's answer to `needSource`. Field: the script's source.
     case source
@@ -34,6 +34,11 @@ enum MessageKind: Int {
     case result
     /// Replaces `result` if a command of the script has exceeded a limit. Fields: the limit's kind and its value.
     case limit
+
+    /// Asks the server whether the script may publish on a channel, and who listens. Field: the channel.
+    case needSubscribers
+    /// The server's answer to `needSubscribers`, unless it is `obstacle`. Field: their number.
+    case subscribers
 }
 
 /// Why an exchange of messages ended without a result.
@@ -49,11 +54,12 @@ enum ExchangeFailure: Error {
 
 /// One write of a script.
 struct Change {
-    enum Kind: Int { case set, expire, delete, publish, setTreeRecord, deleteTreeRecord }
+    enum Kind: Int { case set, expire, delete, publish, setTreeRecord, deleteTreeRecord, event }
 
     var kind: Kind
     /// A key, a channel, or a name in `RecordSpace.tree`.
     var key: Bytes
+    /// A record's value, a message, or the name of a `KeyEvent`.
     var value = Bytes.empty
     var expiresAt: Int64 = 0
 }

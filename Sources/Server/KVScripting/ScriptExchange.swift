@@ -46,6 +46,14 @@ struct ScriptExchange {
             while !message.isAtEnd, names.count < Self.maxPages { names.append(try CopiedBytes(message.bytes())) }
             defer { extendLifetime(names) }
             try answer(treeRecord: names[0].bytes, others: names.dropFirst().map(\.bytes))
+        case .needSubscribers:
+            let name = try CopiedBytes(message.bytes())
+            defer { extendLifetime(name) }
+            if let obstacle = obstacle(to: name.bytes, writing: true) {
+                channel.begin(.obstacle).add(Int(obstacle.rawValue))
+            } else {
+                channel.begin(.subscribers).add(keyspace.subscriberCount(of: name.bytes))
+            }
         case .result:
             let result = try message.bytes()
             try check(reply: result)
@@ -72,6 +80,7 @@ struct ScriptExchange {
         request.add(call.sha)
         request.add(reply.resp3)
         request.add(call.isReadOnly)
+        request.add(keyspace.wantsEvents)
         request.add(call.startMicroseconds)
         request.add(Int(keyspace.now))
         request.add(Int(truncatingIfNeeded: keyspace.version))
@@ -162,12 +171,15 @@ struct ScriptExchange {
 
     private func check(changes: consuming MessageReader) throws(ExchangeFailure) {
         var count = 0
+        var eventCount = 0
         // The large collections that the script changes, and whether it writes their roots.
         var trees: [TreeID: Bool] = [:]
         while !changes.isAtEnd {
             let change = try changes.change()
-            count += 1
-            guard count <= Self.maxChanges, change.value.count <= keyspace.maxValueBytes else { throw .tooLarge }
+            if change.kind == .event { eventCount += 1 } else { count += 1 }
+            guard count <= Self.maxChanges, eventCount <= 2 * Self.maxChanges,
+                change.value.count <= keyspace.maxValueBytes
+            else { throw .tooLarge }
             if change.kind == .setTreeRecord || change.kind == .deleteTreeRecord {
                 guard let id = TreeID(recordName: change.key) else { throw .violation }
                 let isRoot = change.key.elementsEqual(id.rootName)
@@ -190,6 +202,7 @@ struct ScriptExchange {
         switch change.kind {
         case .set: keyspace.set(change.key, in: .key, to: change.value, expiresAt: change.expiresAt)
         case .publish: publisher.publish(change.value, on: change.key, in: keyspace)
+        case .event: if let event = KeyEvent(name: change.value) { keyspace.note(event, of: change.key) }
         case .setTreeRecord: keyspace.set(change.key, in: .tree, to: change.value, expiresAt: 0)
         case .deleteTreeRecord: keyspace.delete(change.key, in: .tree)
         case _ where keyspace.find(change.key, in: .key) == nil: break

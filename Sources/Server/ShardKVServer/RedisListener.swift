@@ -43,10 +43,13 @@ private struct NodeAsRedisHost: RedisHost {
     let node: Node
 
     var memory: (used: Int, resident: Int, limit: Int) {
-        (node.pool.allocatedBytes + node.budget.usedWorkingBytes, ProcessMemory.residentBytes, node.budget.totalBytes)
+        (node.usedMemoryBytes, ProcessMemory.residentBytes, node.budget.totalBytes)
     }
 
     var now: MonotonicTime { SteadyClock().now }
+    var figures: RedisFigures { node.redisFigures }
+    var subscribers: any SubscriberRegistry { node.redis.subscribers }
+    var hasAllFeeds: Bool { node.settings.hasRedisEvents }
 
     func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes(node.cluster.routing.shard) }
     func noteExceeded(_ limit: ExceededLimit.Kind) { node.redis.noteExceeded(limit) }

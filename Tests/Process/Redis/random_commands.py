@@ -120,7 +120,7 @@ class Generator:
     def _transaction(self) -> list[Command]:
         commands = []
         if self._random.random() < 0.5:
-            # The watched key exists, because the port does not notice an absent key that came and went.
+            # The watched key exists, because a change of an absent one is rare.
             key = self._word("key")
             creator = self._random.choice(["SETNX 1", "HSET a 1", "SADD a", "RPUSH a", "ZADD 1 a"]).split()
             commands += [[creator[0], key, *creator[1:]], ["WATCH", key], *(self._command() for _ in range(8))]

@@ -100,6 +100,9 @@ def test_watch(wire: Wire, client: redis.Redis) -> None:
     client.set("a", 1)
     assert wire.ask("WATCH a", "MULTI", "INCR a", "EXEC", "MULTI", "INCR a", "EXEC")[3::3] == ["*-1", "[:2]"]
     assert wire.ask("WATCH a", "DEL a", "MULTI", "EXEC")[-1] == "*-1"
+    assert wire.ask("WATCH a new", "SET other 1", "DEL other a new", "MULTI", "EXEC")[-1] == "[]"
+    for key in ("a", "new"):
+        assert wire.ask(f"WATCH {key}", f"SET {key} 1", f"DEL {key}", "MULTI", "EXEC")[-1] == "*-1"
     assert wire.ask("WATCH a", "INCR a", "UNWATCH", "MULTI", "EXEC")[-1] == "[]"
 
 

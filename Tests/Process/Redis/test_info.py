@@ -61,3 +61,28 @@ def test_clients_commands_memory_and_replicas(cluster: Cluster, client: redis.Re
     others = {cluster.nodes[name].redis_port for name in ("n2", "n3")}
     assert (during["connected_slaves"], {during[f"slave{index}"]["port"] for index in (0, 1)}) == (2, others)
     assert client.pipeline().info("server").info().get("a").execute()[1]["role"] == "master"
+
+
+def test_the_fields_that_libraries_read(cluster: Cluster, client: redis.Redis) -> None:
+    nodes = [connect(cluster, node) for node in cluster.nodes]
+
+    def total(field: str) -> int:
+        return sum(node.info("stats")[field] for node in nodes)
+
+    info = client.info()
+    # Redisson's map cache takes a server without `os` for Windows.
+    assert info["os"].startswith("Linux ") and info["tcp_port"] == cluster.nodes["n1"].redis_port
+    assert info["used_memory_peak"] >= info["used_memory"] and info["used_cpu_user"] > 0
+    assert len({node.info("server")["run_id"] for node in nodes}) == 3
+    hits, misses, expired = map(total, ("keyspace_hits", "keyspace_misses", "expired_keys"))
+    client.set("a", 1)
+    client.mget("a", "b", "c")
+    assert total("keyspace_hits") > hits and total("keyspace_misses") >= misses + 2
+    client.pexpire("a", 1)
+    eventually("the key counts as expired", lambda: not client.exists("a") and total("expired_keys") > expired)
+    with Wire(cluster) as wire:
+        wire.ask("SUBSCRIBE a", "SUBSCRIBE b", "PSUBSCRIBE c*")
+        eventually(
+            "they count",
+            lambda: [client.info("stats")[f"pubsub_{kind}"] for kind in ("channels", "patterns")] == [2, 1],
+        )

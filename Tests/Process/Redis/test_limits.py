@@ -57,14 +57,17 @@ def test_only_an_empty_database_can_be_sharded(small: Cluster) -> None:
 
 
 def test_waiters_notice_that_their_database_becomes_sharded(small: Cluster) -> None:
-    with Wire(small) as subscriber, Wire(small) as waiter, connect(small, db=3) as client:
-        subscriber.ask("SELECT 3", "SUBSCRIBE news")
+    with Wire(small) as subscriber, Wire(small) as channel, Wire(small) as waiter, connect(small, db=3) as client:
+        subscriber.ask("SELECT 3", "PSUBSCRIBE news*")
+        channel.ask("SELECT 3", "SUBSCRIBE news")
         waiter.ask("SELECT 3")
         waiter.send("BLPOP jobs 0")
         small.run("redis", "shard", 3)
         client.rpush("jobs", "one")
         assert waiter.read() == "[jobs one]"
         assert "may have missed messages" in subscriber.read()
+        client.publish("news", "m")
+        assert channel.read() == "[message news m]"
 
 
 def test_a_long_word_is_not_normalized(small: Cluster) -> None:

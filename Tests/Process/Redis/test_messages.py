@@ -69,7 +69,7 @@ def test_a_burst_beyond_the_journal_comes_in_order(cluster: Cluster, client: red
 
 
 def test_the_events_of_spring_session(cluster: Cluster, client: redis.Redis, database: int) -> None:
-    assert set(client.config_get("notify-keyspace-events")["notify-keyspace-events"]) >= set("Egx")
+    assert set(client.config_get("notify-keyspace-events")["notify-keyspace-events"]) >= set("AE")
     event, space = f"__keyevent@{database}__", f"__keyspace@{database}__"
     with Wire(cluster, "n1") as deleted, Wire(cluster, "n2") as expired, Wire(cluster, "n3") as one:
         deleted.ask(f"SUBSCRIBE {event}:del")
@@ -84,11 +84,11 @@ def test_the_events_of_spring_session(cluster: Cluster, client: redis.Redis, dat
         assert f"[pmessage __keyevent@*__:expired {event}:expired b]" in iter(expired.read, "")
         client.set("b", 1)
         client.delete("b")
-        assert read(one, 2) == [f"[message {space}:b expired]", f"[message {space}:b del]"]
+        assert read(one, 5) == [f"[message {space}:b {name}]" for name in ("set", "expire", "expired", "set", "del")]
         heard = set()
         while not heard >= {"b]", "bb]"}:
             heard.add(deleted.read().split()[2])
-        assert heard <= {"a]", "b]", "bb]"}
+        assert heard == {"a]", "b]", "bb]"}
 
 
 def test_a_wide_pattern_gets_the_events_that_were_turned_on(cluster: Cluster) -> None:
@@ -96,12 +96,12 @@ def test_a_wide_pattern_gets_the_events_that_were_turned_on(cluster: Cluster) ->
         before.ask("SELECT 5", "PSUBSCRIBE *")
         assert client.config_set("notify-keyspace-events", "Eg")
         after.ask("PSUBSCRIBE *5*")
-        assert client.config_set("notify-keyspace-events", "")
         client.set("a", 1)
         client.delete("a")
         assert "[pmessage *5* __keyevent@5__:del a]" in iter(after.read, "")
         client.publish("news", "m")
         assert before.read() == "[pmessage * news m]"
+        assert client.config_set("notify-keyspace-events", "")
 
 
 def test_every_key_of_a_large_deletion_is_reported(cluster: Cluster, client: redis.Redis, database: int) -> None:
@@ -130,18 +130,16 @@ def test_a_token_hears_only_of_its_prefix(cluster: Cluster, client: redis.Redis,
         assert sorted(read(wire, 2)) == expected
 
 
-def test_what_can_never_get_a_message_is_refused(cluster: Cluster) -> None:
+def test_only_the_events_that_the_port_lacks_are_refused(cluster: Cluster) -> None:
     with Wire(cluster) as wire:
         for command in (
-            "SUBSCRIBE __keyevent@0__:set",
-            "SUBSCRIBE __keyevent@16__:del",
-            "SUBSCRIBE __keyspace@x__:a",
-            "PSUBSCRIBE __keyevent@*__:evicted",
-            "CONFIG SET notify-keyspace-events KEA",
+            "SUBSCRIBE __keyevent@0__:new",
+            "PSUBSCRIBE __keyevent@*__:keymiss",
+            "CONFIG SET notify-keyspace-events KEAn",
         ):
             wire.send(command)
-            assert "only the events 'del' and 'expired'" in wire.read(), command
-        assert wire.ask("PING") == ["+PONG"]
+            assert "no events 'new' and 'keymiss'" in wire.read(), command
+        assert wire.ask("SUBSCRIBE __keyevent@0__:evicted") == ["[subscribe __keyevent@0__:evicted :1]"]
 
 
 def test_a_push_wakes_few_waiters(cluster: Cluster, client: redis.Redis, database: int) -> None:
@@ -228,8 +226,10 @@ def test_subscribers_and_cluster_clients_see_a_failover(own: Cluster) -> None:
             client.publish(f"news{number % 2}", number)
         assert read(news, 40) == [f"[pmessage news* news{number % 2} {number}]" for number in range(40)]
         assert any(line.startswith("[pmessage * +switch-master mymaster ") for line in iter(sentinel.read, ""))
+        # A write that precedes the watch at the new primary is a gap.
         client.set("login", 1, px=2000)
-        assert events.read() == "[message __keyevent@0__:expired login]"
+        event = events.read()
+        assert event == "[message __keyevent@0__:expired login]" or "may have missed messages" in event
     eventually("the node is listed as failed", lambda: dead in client.execute_command("CLUSTER NODES"))
     node = client.execute_command("CLUSTER NODES")[dead]
     assert (node["flags"], node["slots"], node["connected"]) == ("master,fail", [], False)

@@ -126,6 +126,8 @@ final class TwoTokens: Authenticator {
         return tokens[connection] == "right" || tokens[connection] == "once" && !isRevoked
     }
 
+    func grant(of connection: UInt64) -> CallerGrant? { nil }
+
     func refuse(_ method: Method, on connection: UInt64) -> RPCError {
         RPCError(.unauthenticated, "no token for \(method.name)")
     }

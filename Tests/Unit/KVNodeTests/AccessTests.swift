@@ -77,6 +77,7 @@ struct AccessTests {
     private static let forEverybody: Set<Method> = [.authenticate, .introduce]
     private static let forServers: Set<Method> = [
         .heartbeat, .appendEntries, .gather, .getPositions, .getCommits, .reportFlushes, .getRegistryCopy,
+        .reportSubscribers,
     ]
 
     private static func isRefused(_ code: StatusCode?) -> Bool {

@@ -343,6 +343,39 @@ extension Server {
         #expect(try watch.drain() == (disabled == nil ? ["{db0}:a=expired"] : []))
     }
 
+    @Test(arguments: ["{db0}!e", "{db0}!k"])
+    func aWatcherOfEventsBeginsAgainIfItsJournalWasTrimmed(feed: String) throws {
+        let server = Server(shardCount: 1)
+        server.set("other", "1")
+        var request = WatchRequest(key: Array(feed.utf8), isPrefix: true)
+        request.cursor = try #require(server.submit(request).response).cursor
+        server.node.budget.journalLimitBytes.store(200, ordering: .relaxed)
+        for key in ["a", "b", "c", "d"] { _ = server.submit(RunRequest([["SET", key, "1"], ["DEL", key]])) }
+        #expect(server.submit(request).response?.beginAgain == true)
+    }
+
+    /// The primary hands over and returns. Its journal lacks what the other one has executed.
+    @Test(arguments: ["route", "other"])
+    func aWatcherOfEventsOutlastsAFailoverUnlessItsKeysWereWritten(written: String) throws {
+        let replicas = Replicas()
+        let first = Watch("{db0}!kroute", at: replicas.n1)
+        replicas.settleCommits()
+        var request = first.request
+        request.cursor = try #require(first.pending.response).cursor
+        replicas.publish([replicas.n2, replicas.n1, replicas.n3])
+        replicas.settleCommits()
+        _ = replicas.n2.submit(RunRequest([["SET", written, "1"]]))
+        replicas.settleCommits()
+        replicas.publish(replicas.all)
+        replicas.settleCommits()
+        let watch = Watch(request, at: replicas.n1)
+        replicas.settleCommits()
+        if written == "route" { return #expect(watch.pending.response?.beginAgain == true) }
+        _ = replicas.n1.submit(RunRequest([["HSET", "route", "a", "1"]]))
+        replicas.settleCommits()
+        #expect(try watch.drain() == ["{db0}:route=hset"])
+    }
+
     @Test(arguments: [nil, Ablation.passTurn])
     func anUnusedTurnPassesOn(disabled: Ablation?) throws {
         let server = Server(shardCount: 1, ablations: Ablations(only: disabled))

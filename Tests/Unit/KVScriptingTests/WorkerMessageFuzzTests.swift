@@ -69,7 +69,7 @@ struct WorkerMessageFuzzTests {
 
     @Test mutating func aMessageIsAppliedWholeOrNotAtAllAndWithinThePermissions() throws {
         var (applied, appliedToTrees, refused) = (0, 0, 0)
-        for round in 0..<5000 {
+        for round in 0..<10_000 {
             let (keyspace, replies) = (GuardedKeyspace(), OutputBuffer(capacity: 64))
             let none = Arguments(UnsafeBufferPointer(start: nil, count: 0))
             let call = ScriptCall(
@@ -119,12 +119,13 @@ struct WorkerMessageFuzzTests {
             .needRecord,
             .needTreeRecord,
             .needSource,
+            .needSubscribers,
             .run,
             .limit
         )
         message.add(0)
         message.add(kind.rawValue)
-        if kind == .needRecord {
+        if kind == .needRecord || kind == .needSubscribers {
             message.add(Bytes(literal: pick("read", "write", "secret")))
             message.add(pick(0, 1, -1))
         } else if kind == .needTreeRecord {
@@ -143,9 +144,9 @@ struct WorkerMessageFuzzTests {
                     treeRecordName().withUnsafeBytes { message.add(Change(kind: kind, key: $0, value: root)) }
                     continue
                 }
-                var change = Change(kind: pick(.set, .expire, .delete, .publish), key: .empty)
+                var change = Change(kind: pick(.set, .expire, .delete, .publish, .event), key: .empty)
                 change.key = Bytes(literal: pick("write", "write", "write", "write", "read", "secret"))
-                change.value = Bytes(literal: pick("", "a", "24 bytes are still fine.", "25 bytes are one too many"))
+                change.value = Bytes(literal: pick("", "del", "24 bytes are still fine.", "25 bytes are one too many"))
                 change.expiresAt = pick(0, 0, 1001, .max, 1000, .min)
                 message.add(change)
             }

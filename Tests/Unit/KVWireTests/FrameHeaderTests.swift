@@ -114,11 +114,12 @@ struct MethodTests {
             (.getCommits, "kv.PeerService.GetCommits"),
             (.reportFlushes, "kv.PeerService.ReportFlushes"),
             (.getRegistryCopy, "kv.PeerService.GetRegistryCopy"),
+            (.reportSubscribers, "kv.PeerService.ReportSubscribers"),
         ]
         #expect(Method.all.map(\.method) == expected.map(\.0))
         #expect(Method.all.map(\.name) == expected.map(\.1))
         let retired: [UInt16] = [9, 0x104]
-        let numbers = (Array(0...24) + Array(0x100...0x106) + [0x110, 0x111] as [UInt16]).filter {
+        let numbers = (Array(0...24) + Array(0x100...0x106) + [0x110, 0x111, 0x112] as [UInt16]).filter {
             !retired.contains($0)
         }
         #expect(Method.all.map(\.method.rawValue) == numbers)

@@ -177,6 +177,8 @@ enum VectorMessages {
         "GetCommitsRequest": GetCommitsRequest.self, "GetCommitsResponse": GetCommitsResponse.self,
         "ReportFlushesRequest": ReportFlushesRequest.self, "ReportFlushesResponse": ReportFlushesResponse.self,
         "GetRegistryCopyRequest": GetRegistryCopyRequest.self, "GetRegistryCopyResponse": GetRegistryCopyResponse.self,
+        "ReportSubscribersRequest": ReportSubscribersRequest.self,
+        "ReportSubscribersResponse": ReportSubscribersResponse.self,
     ]
 
     /// Further messages of which the vectors set all fields.

@@ -9,6 +9,7 @@
 
 [ "${1:-}" = --trial ] || provide_redis_server
 provide_etcd
+provide_haproxy
 provide_redis_py
 provide_server
 tests=Tests/Process/Redis

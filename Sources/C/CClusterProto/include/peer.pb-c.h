@@ -38,6 +38,10 @@ typedef struct Kv__GetCommitsResponse Kv__GetCommitsResponse;
 typedef struct Kv__GetCommitsResponse__Commit Kv__GetCommitsResponse__Commit;
 typedef struct Kv__GetRegistryCopyRequest Kv__GetRegistryCopyRequest;
 typedef struct Kv__GetRegistryCopyResponse Kv__GetRegistryCopyResponse;
+typedef struct Kv__ReportSubscribersRequest Kv__ReportSubscribersRequest;
+typedef struct Kv__ReportSubscribersRequest__Count Kv__ReportSubscribersRequest__Count;
+typedef struct Kv__ReportSubscribersRequest__EventSetting Kv__ReportSubscribersRequest__EventSetting;
+typedef struct Kv__ReportSubscribersResponse Kv__ReportSubscribersResponse;
 
 
 /* --- enums --- */
@@ -508,6 +512,86 @@ struct  Kv__GetRegistryCopyResponse
     , 0,NULL, 0, 0, 0, 0, 0 }
 
 
+struct  Kv__ReportSubscribersRequest__Count
+{
+  ProtobufCMessage base;
+  /*
+   * The hash of a channel, or 0 for a pattern.
+   */
+  uint64_t channel;
+  ProtobufCBinaryData pattern;
+  /*
+   * What the subscribers may read, as in CallerGrant.
+   */
+  size_t n_read_prefixes;
+  ProtobufCBinaryData *read_prefixes;
+  /*
+   * It replaces the last number, and is 0 when all have left.
+   */
+  uint32_t subscribers;
+};
+#define KV__REPORT_SUBSCRIBERS_REQUEST__COUNT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__report_subscribers_request__count__descriptor) \
+    , 0, {0,NULL}, 0,NULL, 0 }
+
+
+/*
+ * What a caller has set `notify-keyspace-events` to, in one database. The latest setting counts.
+ */
+struct  Kv__ReportSubscribersRequest__EventSetting
+{
+  ProtobufCMessage base;
+  char *caller;
+  uint32_t database;
+  char *letters;
+  uint64_t wall_ms;
+};
+#define KV__REPORT_SUBSCRIBERS_REQUEST__EVENT_SETTING__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__report_subscribers_request__event_setting__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0 }
+
+
+/*
+ * A node tells another one of the subscribers at its Redis port, so that PUBLISH can count them.
+ */
+struct  Kv__ReportSubscribersRequest
+{
+  ProtobufCMessage base;
+  uint64_t process;
+  /*
+   * It grows with each report of the process.
+   */
+  uint64_t number;
+  /*
+   * The counts are the changes since the report with this number. With 0, the recipient forgets all earlier ones.
+   */
+  uint64_t previous;
+  size_t n_counts;
+  Kv__ReportSubscribersRequest__Count **counts;
+  /*
+   * All settings that the sender knows.
+   */
+  size_t n_event_settings;
+  Kv__ReportSubscribersRequest__EventSetting **event_settings;
+};
+#define KV__REPORT_SUBSCRIBERS_REQUEST__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__report_subscribers_request__descriptor) \
+    , 0, 0, 0, 0,NULL, 0,NULL }
+
+
+struct  Kv__ReportSubscribersResponse
+{
+  ProtobufCMessage base;
+  /*
+   * The recipient does not have the previous report, so the sender must report all its subscribers.
+   */
+  protobuf_c_boolean begin_again;
+};
+#define KV__REPORT_SUBSCRIBERS_RESPONSE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__report_subscribers_response__descriptor) \
+    , 0 }
+
+
 /* Kv__IntroduceRequest methods */
 void   kv__introduce_request__init
                      (Kv__IntroduceRequest         *message);
@@ -865,6 +949,50 @@ Kv__GetRegistryCopyResponse *
 void   kv__get_registry_copy_response__free_unpacked
                      (Kv__GetRegistryCopyResponse *message,
                       ProtobufCAllocator *allocator);
+/* Kv__ReportSubscribersRequest__Count methods */
+void   kv__report_subscribers_request__count__init
+                     (Kv__ReportSubscribersRequest__Count         *message);
+/* Kv__ReportSubscribersRequest__EventSetting methods */
+void   kv__report_subscribers_request__event_setting__init
+                     (Kv__ReportSubscribersRequest__EventSetting         *message);
+/* Kv__ReportSubscribersRequest methods */
+void   kv__report_subscribers_request__init
+                     (Kv__ReportSubscribersRequest         *message);
+size_t kv__report_subscribers_request__get_packed_size
+                     (const Kv__ReportSubscribersRequest   *message);
+size_t kv__report_subscribers_request__pack
+                     (const Kv__ReportSubscribersRequest   *message,
+                      uint8_t             *out);
+size_t kv__report_subscribers_request__pack_to_buffer
+                     (const Kv__ReportSubscribersRequest   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__ReportSubscribersRequest *
+       kv__report_subscribers_request__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__report_subscribers_request__free_unpacked
+                     (Kv__ReportSubscribersRequest *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__ReportSubscribersResponse methods */
+void   kv__report_subscribers_response__init
+                     (Kv__ReportSubscribersResponse         *message);
+size_t kv__report_subscribers_response__get_packed_size
+                     (const Kv__ReportSubscribersResponse   *message);
+size_t kv__report_subscribers_response__pack
+                     (const Kv__ReportSubscribersResponse   *message,
+                      uint8_t             *out);
+size_t kv__report_subscribers_response__pack_to_buffer
+                     (const Kv__ReportSubscribersResponse   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__ReportSubscribersResponse *
+       kv__report_subscribers_response__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__report_subscribers_response__free_unpacked
+                     (Kv__ReportSubscribersResponse *message,
+                      ProtobufCAllocator *allocator);
 /* --- per-message closures --- */
 
 typedef void (*Kv__IntroduceRequest_Closure)
@@ -936,6 +1064,18 @@ typedef void (*Kv__GetRegistryCopyRequest_Closure)
 typedef void (*Kv__GetRegistryCopyResponse_Closure)
                  (const Kv__GetRegistryCopyResponse *message,
                   void *closure_data);
+typedef void (*Kv__ReportSubscribersRequest__Count_Closure)
+                 (const Kv__ReportSubscribersRequest__Count *message,
+                  void *closure_data);
+typedef void (*Kv__ReportSubscribersRequest__EventSetting_Closure)
+                 (const Kv__ReportSubscribersRequest__EventSetting *message,
+                  void *closure_data);
+typedef void (*Kv__ReportSubscribersRequest_Closure)
+                 (const Kv__ReportSubscribersRequest *message,
+                  void *closure_data);
+typedef void (*Kv__ReportSubscribersResponse_Closure)
+                 (const Kv__ReportSubscribersResponse *message,
+                  void *closure_data);
 
 /* --- services --- */
 
@@ -975,6 +1115,10 @@ struct Kv__PeerService_Service
                             const Kv__GetRegistryCopyRequest *input,
                             Kv__GetRegistryCopyResponse_Closure closure,
                             void *closure_data);
+  void (*report_subscribers)(Kv__PeerService_Service *service,
+                             const Kv__ReportSubscribersRequest *input,
+                             Kv__ReportSubscribersResponse_Closure closure,
+                             void *closure_data);
 };
 typedef void (*Kv__PeerService_ServiceDestroy)(Kv__PeerService_Service *);
 void kv__peer_service__init (Kv__PeerService_Service *service,
@@ -990,7 +1134,8 @@ void kv__peer_service__init (Kv__PeerService_Service *service,
       function_prefix__ ## get_positions,\
       function_prefix__ ## get_commits,\
       function_prefix__ ## report_flushes,\
-      function_prefix__ ## get_registry_copy  }
+      function_prefix__ ## get_registry_copy,\
+      function_prefix__ ## report_subscribers  }
 void kv__peer_service__introduce(ProtobufCService *service,
                                  const Kv__IntroduceRequest *input,
                                  Kv__IntroduceResponse_Closure closure,
@@ -1023,6 +1168,10 @@ void kv__peer_service__get_registry_copy(ProtobufCService *service,
                                          const Kv__GetRegistryCopyRequest *input,
                                          Kv__GetRegistryCopyResponse_Closure closure,
                                          void *closure_data);
+void kv__peer_service__report_subscribers(ProtobufCService *service,
+                                          const Kv__ReportSubscribersRequest *input,
+                                          Kv__ReportSubscribersResponse_Closure closure,
+                                          void *closure_data);
 
 /* --- descriptors --- */
 
@@ -1049,6 +1198,10 @@ extern const ProtobufCMessageDescriptor kv__get_commits_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_commits_response__commit__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_registry_copy_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_registry_copy_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__report_subscribers_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__report_subscribers_request__count__descriptor;
+extern const ProtobufCMessageDescriptor kv__report_subscribers_request__event_setting__descriptor;
+extern const ProtobufCMessageDescriptor kv__report_subscribers_response__descriptor;
 extern const ProtobufCServiceDescriptor kv__peer_service__descriptor;
 
 PROTOBUF_C__END_DECLS

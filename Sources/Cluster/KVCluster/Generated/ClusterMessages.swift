@@ -3348,6 +3348,220 @@ package struct GetRegistryCopyResponse: GeneratedMessage, Hashable {
     }
 }
 
+/// A node tells another one of the subscribers at its Redis port, so that PUBLISH can count them.
+package struct ReportSubscribersRequest: GeneratedMessage, Hashable {
+    package var process: UInt64
+    /// It grows with each report of the process.
+    package var number: UInt64
+    /// The counts are the changes since the report with this number. With 0, the recipient forgets all earlier ones.
+    package var previous: UInt64
+    package var counts: [ReportSubscribersRequest.Count]
+    /// All settings that the sender knows.
+    package var eventSettings: [ReportSubscribersRequest.EventSetting]
+
+    package init(
+        process: UInt64 = 0,
+        number: UInt64 = 0,
+        previous: UInt64 = 0,
+        counts: [ReportSubscribersRequest.Count] = [],
+        eventSettings: [ReportSubscribersRequest.EventSetting] = []
+    ) {
+        self.process = process
+        self.number = number
+        self.previous = previous
+        self.counts = counts
+        self.eventSettings = eventSettings
+    }
+
+    package init(_ message: Kv__ReportSubscribersRequest) {
+        self.process = message.process
+        self.number = message.number
+        self.previous = message.previous
+        self.counts = UnsafeBufferPointer(start: message.counts, count: message.n_counts).map { ReportSubscribersRequest.Count($0!.pointee) }
+        self.eventSettings = UnsafeBufferPointer(start: message.event_settings, count: message.n_event_settings).map { ReportSubscribersRequest.EventSetting($0!.pointee) }
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 44
+        count += 7 * self.counts.count
+        for element in self.counts { count += element.maxEncodedBytes }
+        count += 7 * self.eventSettings.count
+        for element in self.eventSettings { count += element.maxEncodedBytes }
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__ReportSubscribersRequest {
+        var message = Kv__ReportSubscribersRequest()
+        kv__report_subscribers_request__init(&message)
+        return message
+    }
+
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    package func cMessage(in arena: inout Arena) -> Kv__ReportSubscribersRequest {
+        var message = Self.blank
+        message.process = self.process
+        message.number = self.number
+        message.previous = self.previous
+        message.n_counts = self.counts.count
+        message.counts = arena.list(self.counts) { element, arena in element.stored(in: &arena) }
+        message.n_event_settings = self.eventSettings.count
+        message.event_settings = arena.list(self.eventSettings) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+extension ReportSubscribersRequest {
+    package struct Count: GeneratedMessage, Hashable {
+        /// The hash of a channel, or 0 for a pattern.
+        package var channel: UInt64
+        package var pattern: [UInt8]
+        /// What the subscribers may read, as in CallerGrant.
+        package var readPrefixes: [[UInt8]]
+        /// It replaces the last number, and is 0 when all have left.
+        package var subscribers: Int
+
+        package init(
+            channel: UInt64 = 0,
+            pattern: [UInt8] = [],
+            readPrefixes: [[UInt8]] = [],
+            subscribers: Int = 0
+        ) {
+            self.channel = channel
+            self.pattern = pattern
+            self.readPrefixes = readPrefixes
+            self.subscribers = subscribers
+        }
+
+        package init(_ message: Kv__ReportSubscribersRequest__Count) {
+            self.channel = message.channel
+            self.pattern = [UInt8](message.pattern.view)
+            self.readPrefixes = UnsafeBufferPointer(start: message.read_prefixes, count: message.n_read_prefixes).map { [UInt8]($0.view) }
+            self.subscribers = Int(clamping: message.subscribers)
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 31
+            count += self.pattern.count
+            count += 7 * self.readPrefixes.count
+            for element in self.readPrefixes { count += element.count }
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__ReportSubscribersRequest__Count {
+            var message = Kv__ReportSubscribersRequest__Count()
+            kv__report_subscribers_request__count__init(&message)
+            return message
+        }
+
+        package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        package func cMessage(in arena: inout Arena) -> Kv__ReportSubscribersRequest__Count {
+            var message = Self.blank
+            message.channel = self.channel
+            message.pattern = self.pattern.viewed
+            message.n_read_prefixes = self.readPrefixes.count
+            message.read_prefixes = arena.list(self.readPrefixes) { element, arena in element.viewed }
+            message.subscribers = UInt32(clamping: self.subscribers)
+            return message
+        }
+    }
+}
+
+extension ReportSubscribersRequest {
+    /// What a caller has set `notify-keyspace-events` to, in one database. The latest setting counts.
+    package struct EventSetting: GeneratedMessage, Hashable {
+        package var caller: String
+        package var database: Int
+        package var letters: String
+        package var wallMilliseconds: UInt64
+
+        package init(
+            caller: String = "",
+            database: Int = 0,
+            letters: String = "",
+            wallMilliseconds: UInt64 = 0
+        ) {
+            self.caller = caller
+            self.database = database
+            self.letters = letters
+            self.wallMilliseconds = wallMilliseconds
+        }
+
+        package init(_ message: Kv__ReportSubscribersRequest__EventSetting) {
+            self.caller = String(cString: message.caller!)
+            self.database = Int(clamping: message.database)
+            self.letters = String(cString: message.letters!)
+            self.wallMilliseconds = message.wall_ms
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 31
+            count += self.caller.utf8.count
+            count += self.letters.utf8.count
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__ReportSubscribersRequest__EventSetting {
+            var message = Kv__ReportSubscribersRequest__EventSetting()
+            kv__report_subscribers_request__event_setting__init(&message)
+            return message
+        }
+
+        package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        package func cMessage(in arena: inout Arena) -> Kv__ReportSubscribersRequest__EventSetting {
+            var message = Self.blank
+            message.caller = arena.text(self.caller)
+            message.database = UInt32(clamping: self.database)
+            message.letters = arena.text(self.letters)
+            message.wall_ms = self.wallMilliseconds
+            return message
+        }
+    }
+}
+
+package struct ReportSubscribersResponse: GeneratedMessage, Hashable {
+    /// The recipient does not have the previous report, so the sender must report all its subscribers.
+    package var beginAgain: Bool
+
+    package init(
+        beginAgain: Bool = false
+    ) {
+        self.beginAgain = beginAgain
+    }
+
+    package init(_ message: Kv__ReportSubscribersResponse) {
+        self.beginAgain = message.begin_again != 0
+    }
+
+    package var maxEncodedBytes: Int {
+        3
+    }
+
+    @inline(__always)
+    static var blank: Kv__ReportSubscribersResponse {
+        var message = Kv__ReportSubscribersResponse()
+        kv__report_subscribers_response__init(&message)
+        return message
+    }
+
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    package func cMessage(in arena: inout Arena) -> Kv__ReportSubscribersResponse {
+        var message = Self.blank
+        message.begin_again = self.beginAgain ? 1 : 0
+        return message
+    }
+}
+
 extension GetStatusRequest: RequestMessage {
     package typealias Response = GetStatusResponse
     package static var method: Method { .getStatus }
@@ -3431,4 +3645,9 @@ extension GetCommitsRequest: RequestMessage {
 extension GetRegistryCopyRequest: RequestMessage {
     package typealias Response = GetRegistryCopyResponse
     package static var method: Method { .getRegistryCopy }
+}
+
+extension ReportSubscribersRequest: RequestMessage {
+    package typealias Response = ReportSubscribersResponse
+    package static var method: Method { .reportSubscribers }
 }

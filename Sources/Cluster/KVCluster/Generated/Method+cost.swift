@@ -32,6 +32,7 @@ extension Method {
         case 0x0103: false  // Gather
         case 0x0105: false  // GetPositions
         case 0x0111: false  // GetRegistryCopy
+        case 0x0112: false  // ReportSubscribers
         default: true
         }
     }

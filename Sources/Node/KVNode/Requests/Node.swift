@@ -2,6 +2,7 @@ package import KVCluster
 package import KVCore
 package import KVDiskLog
 package import KVMembership
+package import KVRedis
 package import KVRegistry
 package import KVServing
 package import KVShard
@@ -30,6 +31,7 @@ package final class Node: Sendable {
     let proofs: MembershipProofs
     let lockQueues = LockQueues()
     package let redis: RedisSupport
+    let subscriberReporter: SubscriberReporter
     private let copies: Copies
     private let quarantine: QuarantineWriter
     private let checkpointer: Checkpointer?
@@ -117,8 +119,15 @@ package final class Node: Sendable {
         damage = DamageWatch(context)
         info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: now)
         rebuilder = RegistryRebuilder(context, membership: membership, location: registry)
-        redis = RedisSupport(node: name, budget: context.budget, clocks: environment) { [context] in context.report($0)
-        }
+        let subscribers = SubscriberDirectory(process: process, times: times, clock: context.clock)
+        redis = RedisSupport(
+            node: name,
+            budget: context.budget,
+            clocks: environment,
+            subscribers: subscribers,
+            log: context.report
+        )
+        subscriberReporter = SubscriberReporter(context, membership: membership, directory: subscribers)
         reporter = StatusReporter(
             context,
             info: info,
@@ -163,6 +172,8 @@ package final class Node: Sendable {
         membership.updateClock()
         membership.step(.tick(memoryPercent: context.memoryPercent))
         forwarder.tick()
+        subscriberReporter.advance()
+        redis.noteUsedMemory(bytes: usedMemoryBytes)
         membership.memory.makeRoom(membership)
         replicas.saveCommitMarksIfDue()
         if !membership.memory.hasRoom { reporter.reportFullMemory() }
@@ -232,6 +243,16 @@ package final class Node: Sendable {
 
     /// The Redis ports of the cluster's nodes, by name.
     package var redisAddresses: [String: NodeAddress] { membership.read { $0.redisAddresses } }
+
+    /// The memory of the records, and of the work in progress.
+    package var usedMemoryBytes: Int { pool.allocatedBytes + budget.usedWorkingBytes }
+
+    package var redisFigures: RedisFigures {
+        var figures = redis.figures
+        figures.expiredKeys = table.settings.expiredRedisKeys.load(ordering: .relaxed)
+        figures.process = process
+        return figures
+    }
 
     /// The number of a shard's view, and its nodes with in-sync replicas (members), the primary first.
     package func members(of shard: Int) -> (view: UInt64, names: [String]) {

@@ -67,7 +67,21 @@ struct Call {
         reply.bulk(value)
     }
 
-    func find(_ key: Bytes) -> KeyspaceRecord? { keyspace.find(key, in: .key) }
+    func find(_ key: Bytes) -> KeyspaceRecord? {
+        let record = keyspace.find(key, in: .key)
+        if info.writes { return record }
+        if record == nil { interpreter.lookups.misses += 1 } else { interpreter.lookups.hits += 1 }
+        return record
+    }
+
+    /// Deletes a key that has a value.
+    func delete(_ key: Bytes) {
+        keyspace.delete(key, in: .key)
+        keyspace.note(.del, of: key)
+    }
+
+    /// Tells subscribers what the command has done to its key.
+    func note(_ event: KeyEvent) { keyspace.note(event, of: key) }
 
     /// The collection at the command's key, which is empty if the key has no value.
     func collection(_ type: ValueType) throws -> StoredCollection { try collection(type, at: key) }
@@ -89,6 +103,13 @@ struct Call {
 
     /// Writes a collection back, or deletes its key if it is empty.
     func store(_ collection: StoredCollection) throws { try collection.store(in: keyspace, by: interpreter) }
+
+    /// Stores the collection of the command's key, and tells subscribers how it has changed.
+    func store(_ collection: StoredCollection, after event: KeyEvent) throws {
+        try store(collection)
+        note(event)
+        if collection.isEmpty { note(.del) }
+    }
 
     /// Calls `write` for the items with these ranks, or for all. It stops with an error once the reply is too large.
     @inline(__always)

@@ -24,7 +24,7 @@ enum CollectionCommands {
         var collection = try call.collection(type)
         let ranks = try call.arguments.dropFirst(2).compactMap { try collection.rank(of: $0) }
         call.reply.integer(try collection.remove(at: ranks))
-        if !ranks.isEmpty { try call.store(collection) }
+        if !ranks.isEmpty { try call.store(collection, after: type == .hash ? .hdel : type == .set ? .srem : .zrem) }
     }
 
     /// A small collection comes in one page, as in Redis. The cursor of a large one is the hash of the next name, so

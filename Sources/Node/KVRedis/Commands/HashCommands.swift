@@ -23,14 +23,14 @@ enum HashCommands {
         for index in stride(from: 2, to: call.count, by: 2) {
             try hash.put(.init(name: call[index], value: call[index + 1]))
         }
-        try call.store(hash)
+        try call.store(hash, after: .hset)
         countingNewFields ? call.reply.integer(hash.count - oldCount) : call.reply.ok()
     }
 
     static func setIfAbsent(_ call: Call) throws {
         var hash = try call.collection(.hash)
         guard try hash.rank(of: call[2]) == nil else { return call.reply.integer(0) }
-        try store(call[3], in: &hash, call)
+        try store(call[3], in: &hash, as: .hset, call)
         call.reply.integer(1)
     }
 
@@ -41,7 +41,7 @@ enum HashCommands {
             throw CommandError("ERR hash value is not an integer")
         }
         guard case (let sum, false) = number.addingReportingOverflow(amount) else { throw CommandError.overflow }
-        try sum.withDecimal { try store($0, in: &hash, call) }
+        try sum.withDecimal { try store($0, in: &hash, as: .hincrby, call) }
         call.reply.integer(sum)
     }
 
@@ -53,7 +53,7 @@ enum HashCommands {
             throw CommandError("ERR hash value is not a float")
         }
         let sum = try number.adding(amount, within: call.budget)
-        try sum.withUnsafeBytes { try store($0, in: &hash, call) }
+        try sum.withUnsafeBytes { try store($0, in: &hash, as: .hincrbyfloat, call) }
         call.reply.bulk(sum)
     }
 
@@ -62,8 +62,9 @@ enum HashCommands {
         try hash.item(named: call[2])?.value ?? Bytes(literal: "0")
     }
 
-    private static func store(_ value: Bytes, in hash: inout StoredCollection, _ call: Call) throws {
+    private static func store(_ value: Bytes, in hash: inout StoredCollection, as event: KeyEvent, _ call: Call) throws
+    {
         try hash.put(.init(name: call[2], value: value))
-        try call.store(hash)
+        try call.store(hash, after: event)
     }
 }

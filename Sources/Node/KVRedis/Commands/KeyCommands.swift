@@ -39,7 +39,7 @@ enum KeyCommands {
     static func delete(_ call: Call) {
         var deleted = 0
         for key in call.arguments.dropFirst() where call.find(key) != nil {
-            call.keyspace.delete(key, in: .key)
+            call.delete(key)
             deleted += 1
         }
         call.reply.integer(deleted)
@@ -59,6 +59,8 @@ enum KeyCommands {
             large?.pages.root.owner = Array(call[2])
             call.keyspace.set(call[2], in: .key, to: record.value, expiresAt: record.expiresAt)
             call.keyspace.delete(call.key, in: .key)
+            call.note(.renameFrom)
+            call.keyspace.note(.renameTo, of: call[2])
         }
         overwriting ? call.reply.ok() : call.reply.integer(1)
     }
@@ -90,13 +92,19 @@ enum KeyCommands {
 
     /// Sets the key's deadline, or deletes the key if that deadline has already passed.
     static func expireKey(of call: Call, at deadline: Int64) {
-        if deadline <= call.now { return call.keyspace.delete(call.key, in: .key) }
+        if deadline <= call.now { return call.delete(call.key) }
         call.keyspace.expire(call.key, in: .key, at: deadline)
+        call.note(.expire)
+    }
+
+    static func persistKey(of call: Call) {
+        call.keyspace.expire(call.key, in: .key, at: 0)
+        call.note(.persist)
     }
 
     static func persist(_ call: Call) {
         guard let record = call.find(call.key), record.expiresAt != 0 else { return call.reply.integer(0) }
-        call.keyspace.expire(call.key, in: .key, at: 0)
+        persistKey(of: call)
         call.reply.integer(1)
     }
 
@@ -109,7 +117,7 @@ enum KeyCommands {
     static func versions(_ call: Call) {
         call.reply.array(call.count - 1)
         for key in call.arguments.dropFirst() {
-            call.reply.integer(Int(truncatingIfNeeded: call.find(key)?.version ?? 0))
+            call.reply.integer(Int(truncatingIfNeeded: call.keyspace.watchedVersion(of: key)))
         }
     }
 }

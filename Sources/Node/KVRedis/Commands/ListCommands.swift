@@ -6,7 +6,7 @@ enum ListCommands {
         guard creating || !list.isEmpty else { return call.reply.integer(0) }
         let items = call.arguments.dropFirst(2).map { StoredCollection.Item(name: $0) }
         try list.insert(end == .left ? items.reversed() : items, at: end == .left ? 0 : list.count)
-        try call.store(list)
+        try call.store(list, after: end == .left ? .lpush : .rpush)
         call.reply.integer(list.count)
     }
 
@@ -19,7 +19,7 @@ enum ListCommands {
         if count != nil { call.reply.array(range.count) }
         try call.list(list, range, reversed: end == .right) { call.reply.bulk($0.name) }
         try list.remove(range)
-        if !range.isEmpty { try call.store(list) }
+        if !range.isEmpty { try call.store(list, after: end == .left ? .lpop : .rpop) }
     }
 
     /// One attempt of BLPOP. The session does the waiting.
@@ -36,7 +36,7 @@ enum ListCommands {
         call.reply.bulk(call.key)
         try call.list(list, 0..<1) { call.reply.bulk($0.name) }
         try list.remove(0..<1)
-        try call.store(list)
+        try call.store(list, after: .lpop)
     }
 
     static func get(_ call: Call) throws {
@@ -55,7 +55,7 @@ enum ListCommands {
         let range = list.range(from: index, through: index)
         if range.isEmpty { throw CommandError("ERR index out of range") }
         try list.replace(at: range.lowerBound, with: call[3])
-        try call.store(list)
+        try call.store(list, after: .lset)
         call.reply.ok()
     }
 
@@ -66,7 +66,7 @@ enum ListCommands {
             return call.reply.integer(list.isEmpty ? 0 : -1)
         }
         try list.insert([.init(name: call[4])], at: call[2].spells("after") ? pivot + 1 : pivot)
-        try call.store(list)
+        try call.store(list, after: .linsert)
         call.reply.integer(list.count)
     }
 
@@ -89,7 +89,7 @@ enum ListCommands {
         if list.isEmpty { return }
         try list.remove(kept.upperBound..<list.count)
         try list.remove(0..<kept.lowerBound)
-        try call.store(list)
+        try call.store(list, after: .ltrim)
     }
 
     static func remove(_ call: Call) throws {
@@ -98,7 +98,7 @@ enum ListCommands {
         let limit = count == 0 ? Int.max : Int(clamping: count.magnitude)
         let matches = try ranks(of: call[3], in: list, limit: limit, reversed: count < 0)
         call.reply.integer(try list.remove(at: matches))
-        if !matches.isEmpty { try call.store(list) }
+        if !matches.isEmpty { try call.store(list, after: .lrem) }
     }
 
     /// The ranks of an element's first occurrences, or of its last ones.

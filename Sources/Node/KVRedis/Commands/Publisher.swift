@@ -17,8 +17,7 @@ package struct Publisher {
             throw ExceededLimit(.value, keyspace.maxValueBytes)
         }
         publish(call[2], on: call[1], in: keyspace)
-        // Always reply 0. The number of subscribers is unknown, because they may be connected to any node.
-        call.reply.integer(0)
+        call.reply.integer(keyspace.subscriberCount(of: call[1]))
     }
 
     /// Stores a message. The caller must have checked its size, and the permission for the channel.

@@ -8,7 +8,7 @@ enum SetCommands {
             // Leave the pages of a large set alone if it has the member, because the head will not be stored.
             if try set.large?.item(named: member) == nil { try set.put(.init(name: member)) }
         }
-        if set.count > oldCount { try call.store(set) }
+        if set.count > oldCount { try call.store(set, after: .sadd) }
         call.reply.integer(set.count - oldCount)
     }
 
@@ -28,11 +28,13 @@ enum SetCommands {
         try source.remove(rank..<rank + 1)
         // Store the destination first. Only a growing set can exceed a limit, and a command must not fail after its
         // first write.
-        if try destination.rank(of: call[3]) == nil {
+        let isNew = try destination.rank(of: call[3]) == nil
+        if isNew {
             try destination.put(.init(name: call[3]))
             try call.store(destination)
         }
-        try call.store(source)
+        try call.store(source, after: .srem)
+        if isNew { call.keyspace.note(.sadd, of: call[2]) }
     }
 
     static func pop(_ call: Call) throws {
@@ -57,6 +59,6 @@ enum SetCommands {
             }
             remaining -= length
         }
-        try call.store(set)
+        try call.store(set, after: .spop)
     }
 }

@@ -11,7 +11,7 @@ enum SetOperation {
 
     /// SUNIONSTORE, SINTERSTORE and SDIFFSTORE.
     func store(_ call: Call) throws {
-        try Self.store(combine(call.arguments.dropFirst(2).map { try call.collection(.set, at: $0) }, call), call)
+        try store(combine(call.arguments.dropFirst(2).map { try call.collection(.set, at: $0) }, call), call)
     }
 
     /// ZUNIONSTORE and ZINTERSTORE. Their sources may also be plain sets, whose members have the score 1.
@@ -29,7 +29,7 @@ enum SetOperation {
             let isPlain = call.find(key).map { ValueType.split($0.value).type == .set } ?? false
             return try call.collection(isPlain ? .set : .zset, at: key)
         }
-        try Self.store(combine(sources, call, scores: Scores(call, sourceCount: count)), call)
+        try store(combine(sources, call, scores: Scores(call, sourceCount: count)), call)
     }
 
     /// - Parameter scores: nil for a result that is a plain set.
@@ -73,8 +73,18 @@ enum SetOperation {
         return result
     }
 
-    private static func store(_ result: StoredCollection, _ call: Call) throws {
-        if !result.isEmpty || call.find(call.key) != nil { try call.store(result) }
+    private func store(_ result: StoredCollection, _ call: Call) throws {
+        let event: KeyEvent =
+            switch self {
+            case .union: result.type == .set ? .sunionstore : .zunionstore
+            case .intersection: result.type == .set ? .sinterstore : .zinterstore
+            case .difference: .sdiffstore
+            }
+        if !result.isEmpty {
+            try call.store(result, after: event)
+        } else if call.find(call.key) != nil {
+            call.delete(call.key)
+        }
         call.reply.integer(result.count)
     }
 }

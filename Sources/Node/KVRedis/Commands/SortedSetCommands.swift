@@ -67,7 +67,7 @@ enum SortedSetCommands {
             try set.put(Item(name: item.name, score: score))
             changes += 1
         }
-        if changes > 0 { try call.store(set) }
+        if changes > 0 { try call.store(set, after: options.increments ? .zincr : .zadd) }
         if options.increments { return reply(lastScore, to: call) }
         call.reply.integer(options.countsChanges ? changes : set.count - oldCount)
     }
@@ -86,9 +86,10 @@ enum SortedSetCommands {
     static func count(_ call: Call, by axis: Axis) throws { call.reply.integer(try select(call, by: axis).range.count) }
 
     static func removeRange(_ call: Call, by axis: Axis) throws {
+        let event: KeyEvent = axis == .rank ? .zremrangebyrank : axis == .score ? .zremrangebyscore : .zremrangebylex
         var (set, range) = try select(call, by: axis)
         try set.remove(range)
-        if !range.isEmpty { try call.store(set) }
+        if !range.isEmpty { try call.store(set, after: event) }
         call.reply.integer(range.count)
     }
 
@@ -140,7 +141,7 @@ enum SortedSetCommands {
         let range = highest ? (0..<set.count).suffix(count ?? 1) : (0..<set.count).prefix(count ?? 1)
         try reply(set, range, reversed: highest, withScores: true, inPairs: count != nil && call.reply.resp3, to: call)
         try set.remove(range)
-        if !range.isEmpty { try call.store(set) }
+        if !range.isEmpty { try call.store(set, after: highest ? .zpopmax : .zpopmin) }
     }
 
     /// The command's sorted set, and the positions between the two arguments that follow the key.

@@ -42,12 +42,14 @@ enum StringCommands {
         let isRefused = old == nil ? options.xx : options.nx
         options.get ? call.reply.bulk(old?.value) : isRefused ? call.reply.null() : call.reply.ok()
         if isRefused { return }
-        if let deadline, deadline <= call.now { return call.keyspace.delete(call.key, in: .key) }
+        if let deadline, deadline <= call.now { return call.find(call.key) == nil ? () : call.delete(call.key) }
         try call.store(call[2], expiresAt: options.keepTTL ? old?.expiresAt : deadline)
+        if deadline != nil { call.note(.expire) }
     }
 
     static func setExpiring(_ call: Call, _ format: TimeFormat) throws {
         try call.store(call[3], expiresAt: call.deadline(2, format))
+        call.note(.expire)
         call.reply.ok()
     }
 
@@ -58,7 +60,7 @@ enum StringCommands {
 
     static func getAndDelete(_ call: Call) throws {
         guard let old = try call.string() else { return call.reply.null() }
-        call.keyspace.delete(call.key, in: .key)
+        call.delete(call.key)
         call.reply.bulk(old.value)
     }
 
@@ -66,7 +68,7 @@ enum StringCommands {
         let options = try Options(call, isSet: false)
         guard let old = try call.string() else { return call.reply.null() }
         if let deadline = try options.deadline(for: call) { KeyCommands.expireKey(of: call, at: deadline) }
-        if options.persist, old.expiresAt != 0 { call.keyspace.expire(call.key, in: .key, at: 0) }
+        if options.persist, old.expiresAt != 0 { KeyCommands.persistKey(of: call) }
         call.reply.bulk(old.value)
     }
 
@@ -91,7 +93,7 @@ enum StringCommands {
         let old = try call.string()
         guard let number = old == nil ? 0 : old?.value.integer else { throw CommandError.notInteger }
         guard case (let sum, false) = number.addingReportingOverflow(amount) else { throw CommandError.overflow }
-        try sum.withDecimal { try call.store($0, expiresAt: old?.expiresAt) }
+        try sum.withDecimal { try call.store($0, expiresAt: old?.expiresAt, as: .incrby) }
         call.reply.integer(sum)
     }
 
@@ -107,7 +109,7 @@ enum StringCommands {
             let amount = FloatText(longDouble: call[2])
         else { throw CommandError.notFloat }
         let sum = try number.adding(amount, within: call.budget)
-        try sum.withUnsafeBytes { try call.store($0, expiresAt: old?.expiresAt) }
+        try sum.withUnsafeBytes { try call.store($0, expiresAt: old?.expiresAt, as: .incrbyfloat) }
         call.reply.bulk(sum)
     }
 
@@ -125,17 +127,23 @@ enum StringCommands {
 
     static func append(_ call: Call) throws {
         let old = try call.string()
-        try overwrite(old, from: old?.value.count ?? 0, with: call[2], call)
+        try overwrite(old, from: old?.value.count ?? 0, with: call[2], as: .append, call)
     }
 
     static func setRange(_ call: Call) throws {
         let offset = try call.integer(2)
         guard offset >= 0 else { throw CommandError("ERR offset is out of range") }
         if call[3].isEmpty { return try length(call) }
-        try overwrite(call.string(), from: offset, with: call[3], call)
+        try overwrite(call.string(), from: offset, with: call[3], as: .setrange, call)
     }
 
-    private static func overwrite(_ old: KeyspaceRecord?, from offset: Int, with patch: Bytes, _ call: Call) throws {
+    private static func overwrite(
+        _ old: KeyspaceRecord?,
+        from offset: Int,
+        with patch: Bytes,
+        as event: KeyEvent,
+        _ call: Call
+    ) throws {
         // Redis has this limit too, so it fails only the command.
         guard offset <= (512 << 20) - patch.count else {
             throw CommandError("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
@@ -147,7 +155,7 @@ enum StringCommands {
             value.initializeMemory(as: UInt8.self, repeating: 0)
             value.copyMemory(from: old?.value ?? .empty)
             UnsafeMutableRawBufferPointer(rebasing: value[offset...]).copyMemory(from: patch)
-            try call.store(Bytes(value), expiresAt: old?.expiresAt)
+            try call.store(Bytes(value), expiresAt: old?.expiresAt, as: event)
         }
         call.reply.integer(size)
     }
@@ -175,9 +183,14 @@ extension Call {
         guard size <= keyspace.maxValueBytes else { throw longString }
     }
 
-    fileprivate func store(_ string: Bytes, at otherKey: Bytes? = nil, expiresAt: Int64?) throws {
+    fileprivate func store(_ string: Bytes, at otherKey: Bytes? = nil, expiresAt: Int64?, as event: KeyEvent = .set)
+        throws
+    {
         try checkSize(of: string)
-        func set(_ value: Bytes) { keyspace.set(otherKey ?? key, in: .key, to: value, expiresAt: expiresAt ?? 0) }
+        func set(_ value: Bytes) {
+            keyspace.set(otherKey ?? key, in: .key, to: value, expiresAt: expiresAt ?? 0)
+            keyspace.note(event, of: otherKey ?? key)
+        }
         guard ValueType.hasMagic(string) else { return set(string) }
         ValueType.string.withValue(contentBytes: string.count, fill: { $0.write(string) }, set)
     }

@@ -18,6 +18,8 @@ final class DraftKeyspace: Keyspace {
         let now: Int64
         var newestVersionRead = Version.none
         var writtenBytes = 0
+        /// The channel of the Run's last PUBLISH, and its subscribers. A burst counts them only once.
+        var lastPublished: (channel: Bytes, count: Int)?
         /// Once this is set, every key looks absent and writes are ignored, so the remaining commands end quickly.
         var failure: Refusal?
     }
@@ -31,12 +33,12 @@ final class DraftKeyspace: Keyspace {
     private let settings: ReplicaSettings
     private let support: RedisSupport
     private let budget: WorkBudget
-    /// For each database, the prefix that its keys have in ACLs.
-    private let aclPrefixes = (0..<RedisPartition.databaseCount).map { RecordSpace.key.prefix(in: .init(whole: $0)) }
     private let state = UnsafeMutablePointer<State>.allocate(capacity: 1)
     @exclusivity(unchecked) private var memory = RunMemory()
     @exclusivity(unchecked) private var index = ItemIndex()
     @exclusivity(unchecked) private var deniedKey: [UInt8]?
+    /// The Run's key events that somebody waits for. The records' keys are valid until `end` is called.
+    @exclusivity(unchecked) private(set) var events: [(event: KeyEvent, record: Bytes)] = []
     /// The keys of the scripts whose use in this Run the other replicas must learn of.
     @exclusivity(unchecked) private(set) var scriptsToRenew: [[UInt8]] = []
     /// The wall clock minus the monotonic clock, in milliseconds. It ignores the changes of one millisecond that
@@ -91,6 +93,7 @@ final class DraftKeyspace: Keyspace {
     /// Ends the Run, and frees its memory.
     /// - Returns: a key that the caller's ACL refused, if there was one.
     func end() -> [UInt8]? {
+        if !events.isEmpty { events = [] }
         memory.reset()
         return deniedKey.take()
     }
@@ -98,7 +101,7 @@ final class DraftKeyspace: Keyspace {
     /// Whether a caller may read, or write, any key of the partition's database.
     @inline(__always)
     func allows(_ caller: Caller, in partition: RedisPartition, writing: Bool) -> Bool {
-        caller.isUnlimited || caller.mayUseSomeKey(in: aclPrefixes[partition.database], writing: writing)
+        caller.isUnlimited || caller.mayUseSomeKey(in: RecordSpace.aclPrefix(of: partition.database), writing: writing)
     }
 
     // MARK: Keyspace
@@ -169,6 +172,46 @@ final class DraftKeyspace: Keyspace {
         state.pointee.draft.delete(item)
     }
 
+    var wantsEvents: Bool { settings.interests.wantsEvents }
+
+    func note(_ event: KeyEvent, of key: Bytes) {
+        guard wantsEvents, settings.interests.wants(event), !isReadOnly else { return }
+        events.append((event, recordKey(key, in: .key)))
+    }
+
+    func subscriberCount(of channel: Bytes) -> Int {
+        if let last = state.pointee.lastPublished, last.channel.hasSameBytes(as: channel) { return last.count }
+        let count = support.subscribers.count(of: channel, in: database) { steps in
+            spend(steps)
+            return state.pointee.failure == nil
+        }
+        state.pointee.lastPublished = (memory.copy(channel), count)
+        return count
+    }
+
+    // MARK: WATCH
+
+    /// An absent key may be created and deleted again before EXEC, which leaves only a tombstone. So such a key is
+    /// watched by the complement of the version up to which it is known to be absent.
+    func watchedVersion(of key: Bytes) -> UInt64 {
+        guard let item = item(key, in: .key) else { return 0 }
+        // A value that has just expired still gets its tombstone, which is no change.
+        if item.hasValue || item.isWritten { return item.version.rawValue }
+        let absentAt = max(version, newestVersionRead.rawValue)
+        return Self.isComplement(~absentAt) && settings.cluster.hasRedisEvents ? ~absentAt : 0
+    }
+
+    func hasChanged(_ key: Bytes, since watched: UInt64) -> Bool {
+        guard let item = item(key, in: .key) else { return true }
+        guard !item.hasValue, Self.isComplement(watched), !Self.isComplement(version) else {
+            return item.version.rawValue != watched
+        }
+        let record = state.pointee.draft.store.stripe(item.place.hash).find(item.key, hash: item.place.hash)
+        return record?.version.rawValue ?? 0 > ~watched
+    }
+
+    private static func isComplement(_ version: UInt64) -> Bool { version.leadingZeroBitCount == 0 }
+
     // MARK: Scripts
 
     /// The order of use matters only when a new script pushes an old one out. So the other replicas need to learn only
@@ -214,7 +257,7 @@ final class DraftKeyspace: Keyspace {
 
     private var caller: Caller { state.pointee.caller }
     private var database: Int { state.pointee.partition.database }
-    private var aclPrefix: [UInt8] { aclPrefixes[database] }
+    private var aclPrefix: [UInt8] { RecordSpace.aclPrefix(of: database) }
     private var isReadOnly: Bool { state.pointee.request.readOnly }
 
     private func mayUseDatabase(writing: Bool) -> Bool { allows(caller, in: state.pointee.partition, writing: writing) }
@@ -234,12 +277,17 @@ final class DraftKeyspace: Keyspace {
         return item(name, in: space)
     }
 
+    @inline(__always)
+    private func recordKey(_ name: Bytes, in space: RecordSpace) -> Bytes {
+        let separator = Bytes(start: space.separator.utf8Start, count: space.separator.utf8CodeUnitCount)
+        return memory.join(state.pointee.tag, separator, name)
+    }
+
     /// The draft's item for a record, or nil if the Run has failed. It is valid until the next call.
     private func item(_ name: Bytes, in space: RecordSpace) -> Draft.Item? {
         spend(Self.lookupSteps + name.count / Self.bytesPerStep)
         guard case nil = state.pointee.failure else { return nil }
-        let separator = Bytes(start: space.separator.utf8Start, count: space.separator.utf8CodeUnitCount)
-        let key = memory.join(state.pointee.tag, separator, name)
+        let key = recordKey(name, in: space)
         let count = state.pointee.draft.count
         // Most commands write the key that they have just read.
         if count > 0, case let last = state.pointee.draft.item(at: count - 1), last.key.hasSameBytes(as: key) {

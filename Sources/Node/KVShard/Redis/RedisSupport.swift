@@ -33,9 +33,13 @@ package final class RedisSupport: Sendable {
     /// How long an exceeded limit stays among the node's problems.
     private static var reportMilliseconds: UInt64 { 600_000 }
 
+    package let subscribers: SubscriberDirectory
     private let node: String
     private let budget: MemoryBudget
     private let host: any HostClocks
+    private let hits = Atomic(0)
+    private let misses = Atomic(0)
+    private let peakMemoryBytes = Atomic(0)
     private let options = Mutex(Options())
     private let exceeded = Mutex<[ExceededLimit.Kind: (count: Int, reportsUntil: MonotonicTime)]>([:])
     private let reports = Mutex<[Report]>([])
@@ -45,9 +49,11 @@ package final class RedisSupport: Sendable {
         node: String,
         budget: MemoryBudget,
         clocks: any HostClocks,
+        subscribers: SubscriberDirectory,
         log: @escaping @Sendable (ReplicationEvent) -> Void
     ) {
         self.log = log
+        self.subscribers = subscribers
         self.node = node
         self.budget = budget
         host = clocks
@@ -67,6 +73,24 @@ package final class RedisSupport: Sendable {
     package func noteExceeded(_ kind: ExceededLimit.Kind) {
         let end = host.now + Self.reportMilliseconds
         exceeded.withLock { $0[kind] = (($0[kind]?.count ?? 0) + 1, end) }
+    }
+
+    @inline(__always)
+    func count(_ lookups: RedisFigures.Lookups) {
+        if lookups.hits > 0 { hits.wrappingAdd(lookups.hits, ordering: .relaxed) }
+        if lookups.misses > 0 { misses.wrappingAdd(lookups.misses, ordering: .relaxed) }
+    }
+
+    package func noteUsedMemory(bytes: Int) { peakMemoryBytes.max(bytes, ordering: .relaxed) }
+
+    /// The figures of INFO, as far as this object has them.
+    package var figures: RedisFigures {
+        var figures = RedisFigures()
+        figures.lookups.hits = hits.load(ordering: .relaxed)
+        figures.lookups.misses = misses.load(ordering: .relaxed)
+        figures.peakMemoryBytes = peakMemoryBytes.load(ordering: .relaxed)
+        (figures.channels, figures.patterns) = subscribers.ownTopicCounts
+        return figures
     }
 
     /// How often each limit was exceeded since the node started.

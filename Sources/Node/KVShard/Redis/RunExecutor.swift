@@ -84,6 +84,7 @@ package final class RunExecutor {
     var request: RunRequest.Borrowed { current! }
     var database: Int { location.partition.database }
     var scriptsToRenew: [[UInt8]] { keyspace.scriptsToRenew }
+    var events: [(event: KeyEvent, record: Bytes)] { keyspace.events }
     package var shard: Int { location.shard }
     /// The hash tag that all keys of the Run begin with.
     package var tag: Bytes { location.tag }
@@ -153,6 +154,7 @@ package final class RunExecutor {
     /// - Returns: a key that the caller's ACL refused, if there was one.
     package func end() -> [UInt8]? {
         replies.clear()
+        support.count(exchange(&interpreter.lookups, with: RedisFigures.Lookups()))
         return keyspace.end()
     }
 
@@ -161,7 +163,7 @@ package final class RunExecutor {
     @inline(never)
     private func replyWithKeyCount(in store: ShardStore) {
         let database = location.partition.database
-        let aclPrefix = RecordSpace.key.prefix(in: RedisPartition(whole: database))
+        let aclPrefix = RecordSpace.aclPrefix(of: database)
         guard caller!.mayUse(.empty, in: aclPrefix, writing: false) else { return }
         let count = store.keyCount(inGroup: database)
         let reply = ReplyWriter(replies, resp3: false)
@@ -172,7 +174,7 @@ package final class RunExecutor {
     private var hasChangedWatchedKey: Bool {
         request.watched.contains { watched in
             guard keyspace.obstacle(to: watched.key, writing: false) == nil else { return true }
-            return keyspace.find(watched.key, in: .key)?.version ?? 0 != watched.version.rawValue
+            return keyspace.hasChanged(watched.key, since: watched.version.rawValue)
         }
     }
 

@@ -2,9 +2,11 @@ import KVCluster
 package import KVCore
 import KVDiskLog
 import KVMembership
+import KVRedis
 import KVServing
 import KVStorage
 import KVWire
+import Synchronization
 
 /// One attempt of a write, independent of its operation.
 package struct Write {
@@ -92,10 +94,13 @@ extension ShardReplica {
             let response = draft.makeResponse()
             do throws(Refusal) {
                 try mutation.run(in: &draft, response)
+                if settings.interests.wantsEvents, case .run = mutation { areEventsNamed = true }
                 try append(draft, header, response, as: write, context, reply)
+                if areEventsNamed { noteEvents(of: mutation, header.version) }
                 if case .run(let run) = mutation { tidyUp(after: run.executor.takeUnretainedValue(), draft, context) }
                 return .reply(after: dependency(on: last, .write, rule: .holdWrite))
             } catch {
+                areEventsNamed = false
                 if case .stepRefused(let byLimit) = error {
                     return stop(
                         draft,
@@ -109,6 +114,16 @@ extension ShardReplica {
                 if case .run(let run) = mutation { run.executor.takeUnretainedValue().note(error) }
                 return .refuse(error)
             }
+        }
+    }
+
+    /// Notes the key events of a Run whose entry has been applied.
+    @inline(never)
+    private mutating func noteEvents(of mutation: Mutation, _ version: Version) {
+        areEventsNamed = false
+        guard case .run(let run) = mutation else { return }
+        for (event, record) in run.executor.takeUnretainedValue().events {
+            settings.interests.note(event, of: record, version, shard: shard)
         }
     }
 
@@ -339,6 +354,7 @@ extension ShardReplica {
         for key in keys where mayAppend {
             key.withUnsafeBytes { key in
                 guard hasExpired(key, KeyPlace(key, settings.pool), now: context.now) else { return }
+                if RecordGroup(ofRecord: key)?.kind == .key { settings.expiredRedisKeys.add(1, ordering: .relaxed) }
                 let tombstone = ReplicationEntry.Record(key: key)
                 if !records.isEmpty, records.count + tombstone.bytes > settings.messageBytes {
                     append(records: exchange(&records, with: []), context)

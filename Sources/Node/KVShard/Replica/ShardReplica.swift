@@ -6,7 +6,7 @@ import KVRedis
 package import KVSharding
 package import KVStorage
 package import KVWire
-import Synchronization
+package import Synchronization
 
 /// The inputs that the calling thread passes to each operation on a replica.
 package struct ReplicaContext: Sendable {
@@ -30,6 +30,8 @@ package final class ReplicaSettings: Sendable {
     let clock: ClusterClock
     package let interests: Interests
     let lanes = Lanes()
+    /// How many Redis keys this node's primaries have removed because they had expired.
+    package let expiredRedisKeys = Atomic(0)
     let observer: (any ReplicaObserver)?
     /// Whether there is an observer, in a form that costs a write only one comparison.
     let isObserved: Bool
@@ -144,6 +146,10 @@ package struct ShardReplica: ~Copyable {
     package private(set) var commit = Version.none
     /// An upper bound on the versions of the store's records.
     private var newestRecord = Version.none
+    /// The newest write whose key events this replica has not noted, because another one has executed it (F2).
+    private(set) var eventGap = Version.none
+    /// Whether the entry that is being applied is that of a Run, whose commands have named their key events.
+    var areEventsNamed = false
     /// The version of the first no-op entry of a view that includes this replica, or `.none` until it is applied.
     package private(set) var noOp = Version.none
     var calls: DeduplicationTable
@@ -729,8 +735,8 @@ extension ShardReplica {
         let stripe = store.stripe(place.hash)
         stripe.lock()
         if !snapshots.isEmpty { saveForSnapshots(record.key, hash: place.hash, in: stripe, now: context.now) }
-        let removal =
-            settings.interests.wantsRemovals ? removal(by: record, hash: place.hash, in: stripe, now: context.now) : nil
+        let before =
+            settings.interests.wantsEvents ? valueState(of: record.key, place.hash, in: stripe, now: context.now) : nil
         let outcome =
             record.renewed.isNone
             ? stripe.merge(
@@ -761,7 +767,7 @@ extension ShardReplica {
         case .superseded: return true
         case .stored, .unchanged:
             settings.interests.note(record, version, hash: place.hash, shard: shard)
-            if let removal { settings.interests.note(removal, of: record.key, version, shard: shard) }
+            if let before { noteEvents(of: record, version, replacing: before) }
             store.bookmarkIfRoot(record.key, kind: record.kind)
             store.listIfScript(record.key, version: version, deadline: record.kind == .live ? record.deadline : 0)
             if logs, case .stored = outcome { log?.append(record, version) }
@@ -769,15 +775,31 @@ extension ShardReplica {
         }
     }
 
-    /// Whether a record that is about to be stored ends its key's value, and why. Only the primary knows, because the
-    /// other replicas' deadlines are a little late (F2).
+    private enum ValueState { case absent, expired, live }
+
     @inline(never)
-    private func removal(by record: ReplicationEntry.Record, hash: UInt64, in stripe: Stripe, now: MonotonicTime)
-        -> Feed.Removal?
+    private func valueState(of key: UnsafeRawBufferPointer, _ hash: UInt64, in stripe: Stripe, now: MonotonicTime)
+        -> ValueState
     {
-        guard role.isPrimary, record.renewed.isNone, let old = stripe.find(record.key, hash: hash), old.kind == .live
-        else { return nil }
-        return old.isExpired(at: now) ? .expired : record.kind == .live ? nil : .deleted
+        guard let old = stripe.find(key, hash: hash), old.kind == .live else { return .absent }
+        return old.isExpired(at: now) ? .expired : .live
+    }
+
+    /// Notes the key events that a stored record shows. Only the primary can tell an expiry from a deletion, because
+    /// the other replicas' deadlines are a little late (F2).
+    @inline(never)
+    private mutating func noteEvents(of record: ReplicationEntry.Record, _ version: Version, replacing old: ValueState)
+    {
+        guard role.isPrimary, version.view == view else {
+            if keeps(.primaryRemovals) { eventGap = max(eventGap, version) }
+            return
+        }
+        let interests = settings.interests
+        if old == .expired, record.renewed.isNone { interests.note(.expired, of: record.key, version, shard: shard) }
+        guard !areEventsNamed, record.kind == .live || old == .live else { return }
+        let event: KeyEvent =
+            record.kind != .live ? .del : record.renewed.isNone ? .set : record.deadline == 0 ? .persist : .expire
+        interests.note(event, of: record.key, version, shard: shard)
     }
 
     /// Copies a key's value before it is overwritten, if results that are kept for retries refer to it (S5).

@@ -14,7 +14,9 @@ package final class Interest: @unchecked Sendable {
     package let isPrefix: Bool
     /// The shards that can contain matching keys.
     package let shards: ClosedRange<Int>
-    /// The Redis messages or removals that the prefix stands for, if any.
+    /// The shards that have journals, if not all of `shards` do. A channel is only in two shards of each database.
+    private let fewShards: [Int]?
+    /// The Redis messages or key events that the prefix stands for, if any.
     package let feed: Feed?
 
     // When the interest was last used. The lock of `Interests` guards this field and the following ones.
@@ -26,12 +28,18 @@ package final class Interest: @unchecked Sendable {
     /// here.
     fileprivate var journals: [Journal?]
 
-    fileprivate init(key: [UInt8], isPrefix: Bool, shards: ClosedRange<Int>) {
+    fileprivate init(key: [UInt8], isPrefix: Bool, shards: ClosedRange<Int>, fewShards: [Int]?) {
         self.key = key
         self.isPrefix = isPrefix
         self.shards = shards
+        self.fewShards = fewShards
         feed = isPrefix ? Feed(key: key, isPrefix: true) : nil
-        journals = isPrefix ? Array(repeating: nil, count: shards.count) : []
+        journals = isPrefix ? Array(repeating: nil, count: fewShards?.count ?? shards.count) : []
+    }
+
+    fileprivate func journalIndex(of shard: Int) -> Int? {
+        if let fewShards { return fewShards.firstIndex(of: shard) }
+        return shards.contains(shard) ? shard - shards.lowerBound : nil
     }
 
     /// The interest's estimated memory, excluding the entries of its journals.
@@ -43,15 +51,16 @@ package final class Interest: @unchecked Sendable {
 
     /// Whether a record of the table belongs to the interest.
     package func covers(_ record: UnsafeRawBufferPointer) -> Bool {
-        feed?.spansSlots == true ? Feed.key(ofShardedMessage: record)?.starts(with: key) == true : matches(record)
+        guard let feed, feed.spansPartitions || feed.kind.hasKeyEvents else { return matches(record) }
+        return feed.alias(of: record)?.starts(with: key) == true
     }
 
     /// Whether the interest's journals take a write. A message's tombstone is of no use to its subscribers.
     fileprivate func accepts(_ entry: Journal.Entry) -> Bool {
         switch feed?.kind {
         case .messages: !entry.isTombstone
-        case .removals: entry.removal != nil
-        case .pushes, nil: entry.removal == nil
+        case .removals, .events: entry.event != nil
+        case .pushes, .reports, nil: entry.event == nil
         }
     }
 }
@@ -95,8 +104,10 @@ package final class Interests: @unchecked Sendable {
     private let state = Mutex(State())
     /// Bit n is set if the filter has prefixes of n bytes, and `keysBit` if it has keys.
     private let lengths = Atomic<UInt64>(0)
-    /// The number of interests in feeds of removals, and in the messages of all slots. Their keys are no records' keys.
-    private let removalFeeds = Atomic(0)
+    /// The number of interests in feeds of key events, in those that also want other events than removals, and in the
+    /// messages of several partitions. Their keys are no records' keys.
+    private let eventFeeds = Atomic(0)
+    private let writeFeeds = Atomic(0)
     private let spanningFeeds = Atomic(0)
     private let filter: UnsafeMutablePointer<Atomic<UInt64>>
 
@@ -119,16 +130,22 @@ package final class Interests: @unchecked Sendable {
         if lengths != 0 { note(record, version, hash: hash, shard(), lengths) }
     }
 
-    /// Whether anybody waits for Redis keys to be deleted or to expire.
+    /// Whether anybody waits for events of Redis keys.
     @inline(__always)
-    package var wantsRemovals: Bool { removalFeeds.load(ordering: .relaxed) != 0 }
+    package var wantsEvents: Bool { eventFeeds.load(ordering: .relaxed) != 0 }
 
-    /// Notifies the feeds of removals of a value that has just ended. The caller holds the shard's lock.
+    func wants(_ event: KeyEvent) -> Bool { event.isRemoval ? wantsEvents : writeFeeds.load(ordering: .relaxed) != 0 }
+
+    /// Notifies the feeds of key events. The caller holds the shard's lock.
     @inline(never)
-    func note(_ removal: Feed.Removal, of key: UnsafeRawBufferPointer, _ version: Version, shard: Int) {
-        Feed.key(ofRemoved: key)?.withUnsafeBytes {
-            notify($0, of: .init(key: Array(key), version: version, isTombstone: true, removal: removal), shard)
+    func note(_ event: KeyEvent, of record: UnsafeRawBufferPointer, _ version: Version, shard: Int) {
+        func tell(_ kind: Feed.Kind) {
+            Feed.alias(ofKey: record, in: kind)?.withUnsafeBytes {
+                notify($0, of: .init(key: Array(record), version: version, isTombstone: false, event: event), shard)
+            }
         }
+        if event.isRemoval { tell(.removals) }
+        if writeFeeds.load(ordering: .relaxed) != 0 { tell(.events) }
     }
 
     @inline(never)
@@ -142,7 +159,8 @@ package final class Interests: @unchecked Sendable {
         var entry: Journal.Entry { .init(key: Array(record.key), version: version, isTombstone: record.kind != .live) }
         if mayMatch(record.key, hash: hash, lengths) { notify(record.key, hash: hash, of: entry, shard) }
         guard spanningFeeds.load(ordering: .relaxed) != 0 else { return }
-        Feed.key(ofShardedMessage: record.key)?.withUnsafeBytes { notify($0, of: entry, shard) }
+        Feed.alias(ofMessage: record.key, inAllDatabases: true)?.withUnsafeBytes { notify($0, of: entry, shard) }
+        Feed.alias(ofMessage: record.key, inAllDatabases: false)?.withUnsafeBytes { notify($0, of: entry, shard) }
     }
 
     @inline(__always)
@@ -169,9 +187,8 @@ package final class Interests: @unchecked Sendable {
             for length in state.prefixLengths where length <= key.count {
                 for interest in state.interests[self.hash(key, length: length)] ?? [] {
                     guard interest.isPrefix, interest.key.count == length, interest.matches(key),
-                        interest.shards.contains(shard), interest.accepts(entry)
+                        interest.accepts(entry), let index = interest.journalIndex(of: shard)
                     else { continue }
-                    let index = shard - interest.shards.lowerBound
                     let hasRoom = state.journalBytes < limit
                     state.journalBytes +=
                         (hasRoom
@@ -199,7 +216,14 @@ package final class Interests: @unchecked Sendable {
     // MARK: Waiters
 
     /// Finds or registers an interest. Every write that is applied after this call is matched against it.
-    package func interest(in key: [UInt8], isPrefix: Bool, shards: ClosedRange<Int>, now: MonotonicTime) -> Interest {
+    /// - Parameter fewShards: those of the shards that can have matching keys, or nil for all.
+    package func interest(
+        in key: [UInt8],
+        isPrefix: Bool,
+        shards: ClosedRange<Int>,
+        fewShards: @autoclosure () -> [Int]? = nil,
+        now: MonotonicTime
+    ) -> Interest {
         let hash = key.withUnsafeBytes { self.hash($0, length: $0.count) }
         return state.withLock { state in
             if let known = state.interests[hash]?.first(where: { $0.isPrefix == isPrefix && $0.key == key }) {
@@ -208,7 +232,7 @@ package final class Interests: @unchecked Sendable {
             }
             // New interests displace unused ones faster than they arrive.
             if state.interestBytes > budget.maxWaiterBytes / 16 { examine(2, in: &state, now: now, isCrowded: true) }
-            let interest = Interest(key: key, isPrefix: isPrefix, shards: shards)
+            let interest = Interest(key: key, isPrefix: isPrefix, shards: shards, fewShards: fewShards())
             interest.usedAt = now
             if state.interests[hash] == nil { state.examinations.append(hash) }
             state.interests[hash, default: []].append(interest)
@@ -228,11 +252,10 @@ package final class Interests: @unchecked Sendable {
     /// Returns a shard's journal for a prefix, creating it on first use. The caller holds the shard's lock, and must
     /// drop the returned copy before unlocking.
     package func journal(of interest: Interest, in replica: borrowing ShardReplica) -> Journal {
-        let index = replica.shard - interest.shards.lowerBound
-        let start = replica.start
+        let start = interest.feed?.kind.hasKeyEvents == true ? max(replica.start, replica.eventGap) : replica.start
         let empty = Journal(replicaID: replica.replicaID, from: replica.lastChange)
         return state.withLock { state in
-            if interest.isForgotten { return empty }
+            guard !interest.isForgotten, let index = interest.journalIndex(of: replica.shard) else { return empty }
             if let known = interest.journals[index], known.replicaID == empty.replicaID, known.from >= start {
                 return known
             }
@@ -284,9 +307,10 @@ package final class Interests: @unchecked Sendable {
     private func count(_ interest: Interest, by change: Int, in state: inout State) {
         state.interestBytes += change * interest.bytes
         budget.waiters.add(change * interest.bytes, ordering: .relaxed)
-        if interest.feed?.kind == .removals {
-            removalFeeds.add(change, ordering: .relaxed)
-        } else if interest.feed?.spansSlots == true {
+        if interest.feed?.kind.hasKeyEvents == true {
+            eventFeeds.add(change, ordering: .relaxed)
+            if interest.feed?.kind == .events { writeFeeds.add(change, ordering: .relaxed) }
+        } else if interest.feed?.spansPartitions == true {
             spanningFeeds.add(change, ordering: .relaxed)
         }
         if interest.isPrefix, Self.count(interest.key.count, by: change, in: &state.prefixCounts) {

@@ -9,28 +9,33 @@ package struct Journal {
         package let key: [UInt8]
         package let version: Version
         package let isTombstone: Bool
-        /// Why the value has ended, in the journal of a feed of removals.
-        package var removal: Feed.Removal?
+        /// What has happened to the key, in the journal of a feed of key events.
+        package var event: KeyEvent?
 
         var bytes: Int { 64 + key.count }
     }
 
     private static let maxCount = 2048
-    /// The table does not know why a key is gone, so no scan can make up for a journal of removals that is too short.
-    private static let maxRemovals = 65_536
+    /// The table does not know what has happened to a key, so no scan can make up for a journal that lacks events.
+    private static let maxEvents = 65_536
 
     /// Identifies the local replica whose writes the journal records. It changes when the shard is dropped and
     /// rejoined.
     let replicaID: UInt64
     /// The journal has the newest write of each key that was written after this version.
     package private(set) var from: Version
+    private let createdAt: Version
     private(set) var entries: [Entry] = []
     private(set) var bytes = 0
 
     init(replicaID: UInt64, from: Version) {
         self.replicaID = replicaID
         self.from = from
+        createdAt = from
     }
+
+    /// Whether the journal has dropped an entry that is newer than this version.
+    package func isTrimmed(after version: Version) -> Bool { from > max(version, createdAt) }
 
     /// Records a write, and returns the change in the journal's size in bytes.
     mutating func append(_ entry: Entry) -> Int {
@@ -38,7 +43,7 @@ package struct Journal {
         guard entry.version > from, entry.version >= entries.last?.version ?? .none else { return 0 }
         entries.append(entry)
         bytes += entry.bytes
-        if entry.removal != nil { return entry.bytes + (entries.count >= Self.maxRemovals ? halve() : 0) }
+        if entry.event != nil { return entry.bytes + (entries.count >= Self.maxEvents ? halve() : 0) }
         guard entries.count >= Self.maxCount else { return entry.bytes }
         var seen: Set<[UInt8]> = []
         let change = keep(entries.reversed().filter { seen.insert($0.key).inserted }.reversed())

@@ -24,6 +24,8 @@ final class BorrowedKeyspace: Keyspace {
         /// Whether the server has confirmed that the script's client may write the key.
         var isWritable = false
         var change: Change.Kind?
+        /// The key's last event, if there was no room for it among the queued changes.
+        var lastEvent: KeyEvent?
 
         init(_ key: Bytes, _ record: KeyspaceRecord?) {
             self.key = CopiedBytes(key)
@@ -33,6 +35,11 @@ final class BorrowedKeyspace: Keyspace {
         }
     }
 
+    /// Beyond this size of its key events, a script reports only the last one of each key. So a subscriber cannot make
+    /// a script run out of memory.
+    private static var maxEventBytes: Int { 256 << 10 }
+
+    var wantsEvents = false
     var now: Int64 = 0
     var version: UInt64 = 0
     var maxValueBytes = 0
@@ -45,7 +52,9 @@ final class BorrowedKeyspace: Keyspace {
     @exclusivity(unchecked) private var lastUsed: Entry?
     @exclusivity(unchecked) private var overwritten: [CopiedBytes?] = []
     private var treeRecords: [[UInt8]: (value: CopiedBytes, version: UInt64)] = [:]
-    /// The changes that have no entry: messages, and the records of large collections.
+    private var subscriberCounts: [[UInt8]: Int] = [:]
+    private var eventBytes = 0
+    /// The changes that have no entry: messages, key events, and the records of large collections.
     private let queued = MessageWriter(output: OutputBuffer(capacity: 4 << 10))
 
     init(_ channel: Channel) { self.channel = channel }
@@ -60,7 +69,23 @@ final class BorrowedKeyspace: Keyspace {
 
     /// Queues a PUBLISH for the server to apply. The worker cannot write the message's record itself, because the
     /// record's key depends on the messages that the same request has already published.
-    func queue(message: Bytes, on channel: Bytes) { queued.add(Change(kind: .publish, key: channel, value: message)) }
+    /// - Returns: the number of subscribers, or nil if the script may not use the channel.
+    func publish(_ message: Bytes, on name: Bytes) -> Int? {
+        guard let count = subscriberCounts[Array(name)] ?? fetchSubscriberCount(of: name) else { return nil }
+        queued.add(Change(kind: .publish, key: name, value: message))
+        return count
+    }
+
+    private func fetchSubscriberCount(of name: Bytes) -> Int? {
+        channel.begin(.needSubscribers).add(name)
+        do {
+            var answer = try channel.exchange()
+            guard try answer.kind() == .subscribers else { return nil }
+            let count = try answer.number()
+            subscriberCounts[Array(name)] = count
+            return count
+        } catch { _exit(1) }
+    }
 
     func addChanges(to result: MessageWriter) {
         for entry in entries.values {
@@ -69,6 +94,10 @@ final class BorrowedKeyspace: Keyspace {
             result.add(Change(kind: kind, key: entry.key.bytes, value: value ?? .empty, expiresAt: entry.expiresAt))
         }
         result.output.append(queued.output.bytes)
+        guard eventBytes > Self.maxEventBytes else { return }
+        for entry in entries.values {
+            entry.lastEvent?.name.withUnsafeBytes { result.add(Change(kind: .event, key: entry.key.bytes, value: $0)) }
+        }
     }
 
     func endCommand() { overwritten.removeAll(keepingCapacity: overwritten.count < 64) }
@@ -77,6 +106,8 @@ final class BorrowedKeyspace: Keyspace {
         entries.removeAll(keepingCapacity: entries.count < 64)
         lastUsed = nil
         if !treeRecords.isEmpty { treeRecords = [:] }
+        if !subscriberCounts.isEmpty { subscriberCounts = [:] }
+        eventBytes = 0
         queued.output.clear()
     }
 
@@ -115,6 +146,16 @@ final class BorrowedKeyspace: Keyspace {
     func delete(_ name: Bytes, in space: RecordSpace) {
         if space == .tree { return queued.add(Change(kind: .deleteTreeRecord, key: name)) }
         replace(entry(name, in: space), with: nil, expiresAt: 0)
+    }
+
+    func note(_ event: KeyEvent, of key: Bytes) {
+        guard wantsEvents else { return }
+        eventBytes += 48 + key.count
+        if eventBytes > Self.maxEventBytes {
+            entry(key, in: .key).lastEvent = event
+        } else {
+            event.name.withUnsafeBytes { queued.add(Change(kind: .event, key: key, value: $0)) }
+        }
     }
 
     private func find(treeRecord name: [UInt8]) -> KeyspaceRecord? {

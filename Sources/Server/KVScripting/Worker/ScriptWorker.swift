@@ -79,6 +79,7 @@ package final class ScriptWorker {
         defer { extendLifetime(sha) }
         let writer = ReplyWriter(reply, resp3: try request.flag())
         keyspace.isReadOnly = try request.flag()
+        keyspace.wantsEvents = try request.flag()
         Self.startMicroseconds.store(try request.number(), ordering: .relaxed)
         keyspace.now = Int64(try request.number())
         keyspace.version = UInt64(truncatingIfNeeded: try request.number())
@@ -112,9 +113,8 @@ package final class ScriptWorker {
         if keyspace.isReadOnly || lua.forbidsWrites, CommandTable.find(name: command[0])?.writes == true {
             return reply.error("ERR Write commands are not allowed from read-only scripts.")
         }
-        if command.count == 3, command[0].spells("publish"), keyspace.obstacle(to: command[1], writing: true) == nil {
-            keyspace.queue(message: command[2], on: command[1])
-            return reply.integer(0)
+        if command.count == 3, command[0].spells("publish"), let count = keyspace.publish(command[2], on: command[1]) {
+            return reply.integer(count)
         }
         do throws(ExceededLimit) { try interpreter.execute(command, in: keyspace, reply: reply) } catch {
             exceededLimit = error

@@ -66,6 +66,8 @@ extension Method {
     @inlinable public static var reportFlushes: Method { Method(rawValue: 0x0110) }
     /// `kv.PeerService.GetRegistryCopy`.
     @inlinable public static var getRegistryCopy: Method { Method(rawValue: 0x0111) }
+    /// `kv.PeerService.ReportSubscribers`.
+    @inlinable public static var reportSubscribers: Method { Method(rawValue: 0x0112) }
 
     /// Every method with its full name, in the order of their numbers.
     package static let all: [(method: Method, name: String)] = [
@@ -101,5 +103,6 @@ extension Method {
         (.getCommits, "kv.PeerService.GetCommits"),
         (.reportFlushes, "kv.PeerService.ReportFlushes"),
         (.getRegistryCopy, "kv.PeerService.GetRegistryCopy"),
+        (.reportSubscribers, "kv.PeerService.ReportSubscribers"),
     ]
 }

@@ -234,6 +234,48 @@ class ReportFlushesResponse(_message.Message):
     __slots__ = []
     def __init__(self) -> None: ...
 
+class ReportSubscribersRequest(_message.Message):
+    __slots__ = ["counts", "event_settings", "number", "previous", "process"]
+    class Count(_message.Message):
+        __slots__ = ["channel", "pattern", "read_prefixes", "subscribers"]
+        CHANNEL_FIELD_NUMBER: _ClassVar[int]
+        PATTERN_FIELD_NUMBER: _ClassVar[int]
+        READ_PREFIXES_FIELD_NUMBER: _ClassVar[int]
+        SUBSCRIBERS_FIELD_NUMBER: _ClassVar[int]
+        channel: int
+        pattern: bytes
+        read_prefixes: _containers.RepeatedScalarFieldContainer[bytes]
+        subscribers: int
+        def __init__(self, channel: _Optional[int] = ..., pattern: _Optional[bytes] = ..., read_prefixes: _Optional[_Iterable[bytes]] = ..., subscribers: _Optional[int] = ...) -> None: ...
+    class EventSetting(_message.Message):
+        __slots__ = ["caller", "database", "letters", "wall_ms"]
+        CALLER_FIELD_NUMBER: _ClassVar[int]
+        DATABASE_FIELD_NUMBER: _ClassVar[int]
+        LETTERS_FIELD_NUMBER: _ClassVar[int]
+        WALL_MS_FIELD_NUMBER: _ClassVar[int]
+        caller: str
+        database: int
+        letters: str
+        wall_ms: int
+        def __init__(self, caller: _Optional[str] = ..., database: _Optional[int] = ..., letters: _Optional[str] = ..., wall_ms: _Optional[int] = ...) -> None: ...
+    COUNTS_FIELD_NUMBER: _ClassVar[int]
+    EVENT_SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    PREVIOUS_FIELD_NUMBER: _ClassVar[int]
+    PROCESS_FIELD_NUMBER: _ClassVar[int]
+    counts: _containers.RepeatedCompositeFieldContainer[ReportSubscribersRequest.Count]
+    event_settings: _containers.RepeatedCompositeFieldContainer[ReportSubscribersRequest.EventSetting]
+    number: int
+    previous: int
+    process: int
+    def __init__(self, process: _Optional[int] = ..., number: _Optional[int] = ..., previous: _Optional[int] = ..., counts: _Optional[_Iterable[_Union[ReportSubscribersRequest.Count, _Mapping]]] = ..., event_settings: _Optional[_Iterable[_Union[ReportSubscribersRequest.EventSetting, _Mapping]]] = ...) -> None: ...
+
+class ReportSubscribersResponse(_message.Message):
+    __slots__ = ["begin_again"]
+    BEGIN_AGAIN_FIELD_NUMBER: _ClassVar[int]
+    begin_again: bool
+    def __init__(self, begin_again: bool = ...) -> None: ...
+
 class StoreRequest(_message.Message):
     __slots__ = ["now_ms", "runs", "views"]
     NOW_MS_FIELD_NUMBER: _ClassVar[int]

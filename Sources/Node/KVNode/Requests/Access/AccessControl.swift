@@ -61,6 +61,8 @@ final class AccessControl: Authenticator {
     func isMember(_ connection: UInt64) -> Bool { entry(connection).credentials.isMember }
     func isKnown(_ connection: UInt64) -> Bool { isMember(connection) || entry(connection).credentials.grant != nil }
 
+    func grant(of connection: UInt64) -> CallerGrant? { entry(connection).caller?.grant }
+
     func account(of connection: UInt64) -> Account? {
         let entry = entry(connection)
         if entry.credentials.isMember || rules == nil { return entry.credentials.memberAccount }
@@ -196,7 +198,7 @@ final class AccessControl: Authenticator {
     /// Whether a caller with the verdict `limited` may use all keys that a request names.
     private func allowsKeys(of request: ColdRequest, _ frame: NodeRequest) -> Bool {
         if case .watch(let watch) = request, let feed = Feed(key: watch.key, isPrefix: watch.isPrefix) {
-            return frame.caller.mayFollow(feed)
+            return feed.databases.contains { frame.caller.mayFollow(feed, in: $0) }
         }
         guard let keys = request.keys, case .permission(let permission) = frame.method.need else { return false }
         return keys.allSatisfy { $0.withUnsafeBytes { allows($0, to: permission, on: frame.connection) } }

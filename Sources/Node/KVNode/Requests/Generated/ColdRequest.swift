@@ -28,6 +28,7 @@ enum ColdRequest {
     case getCommits(GetCommitsRequest)
     case reportFlushes(ReportFlushesRequest)
     case getRegistryCopy(GetRegistryCopyRequest)
+    case reportSubscribers(ReportSubscribersRequest)
 
     /// The keys and prefixes that the request uses, or nil if it does not name them all.
     var keys: [[UInt8]]? {
@@ -65,6 +66,7 @@ extension ColdMethod {
         case 0x0106: self.init(size: .medium) { payload throws(RPCError) in .getCommits(try .init(decoding: payload)) }  // GetCommits
         case 0x0110: self.init(size: .large) { payload throws(RPCError) in .reportFlushes(try .init(decoding: payload)) }  // ReportFlushes
         case 0x0111: self.init(size: .small) { payload throws(RPCError) in .getRegistryCopy(try .init(decoding: payload)) }  // GetRegistryCopy
+        case 0x0112: self.init(size: .large) { payload throws(RPCError) in .reportSubscribers(try .init(decoding: payload)) }  // ReportSubscribers
         default: return nil
         }
     }

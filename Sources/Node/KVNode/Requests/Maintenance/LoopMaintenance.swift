@@ -71,7 +71,7 @@ final class LoopMaintenance {
                 now: now.milliseconds,
                 tombstoneRetentionMilliseconds: isCrowded ? 0 : Housekeeping.tombstoneRetentionMilliseconds,
                 removable: replica.removableTombstones,
-                maxExpiryLagMilliseconds: isCrowded || replica.settings.interests.wantsRemovals ? 0 : lag,
+                maxExpiryLagMilliseconds: isCrowded || replica.settings.interests.wantsEvents ? 0 : lag,
                 budget: budget
             ) { key in
                 guard mayExpire, bytes < Self.maxExpiredBytes else { return false }

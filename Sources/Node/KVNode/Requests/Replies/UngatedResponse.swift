@@ -29,3 +29,4 @@ extension GetRegistryCopyResponse: UngatedResponse {}
 extension HeartbeatResponse: UngatedResponse {}
 extension IntroduceResponse: UngatedResponse {}
 extension ReportFlushesResponse: UngatedResponse {}
+extension ReportSubscribersResponse: UngatedResponse {}

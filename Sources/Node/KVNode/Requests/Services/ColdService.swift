@@ -3,6 +3,7 @@ import KVCluster
 import KVCore
 import KVMembership
 import KVServing
+import KVShard
 import KVStatus
 import KVWire
 
@@ -67,6 +68,7 @@ struct ColdService {
         case .getPositions(let request): respond(node.membership.positions(request))
         case .getCommits(let request): respond(cluster.commits(request))
         case .reportFlushes(let request): respond(cluster.take(request))
+        case .reportSubscribers(let request): respond(node.redis.subscribers.take(request, now: now))
         case .getRegistryCopy(let request): node.rebuilder.report(request, respondLater())
         }
         return nil

@@ -40,6 +40,7 @@ extension Method {
         case 0x0106: .membership  // GetCommits
         case 0x0110: .membership  // ReportFlushes
         case 0x0111: .membership  // GetRegistryCopy
+        case 0x0112: .membership  // ReportSubscribers
         default: .nothing
         }
     }

@@ -1,11 +1,9 @@
 internal import KVHistory
-internal import KVNode
-internal import KVShard
 internal import KVSharding
-internal import Synchronization
 
 /// A publisher of numbered messages, which also deletes keys and lets them expire, and a subscriber of both. The
-/// subscriber must get each message once and in order, or be disconnected before a gap. An event must have happened.
+/// subscriber must get each message once and in order, and hear of each deletion, or be disconnected before a gap.
+/// An event must have happened.
 final class RedisMessageCallers {
     private struct Message {
         let channel: String
@@ -19,7 +17,7 @@ final class RedisMessageCallers {
         /// The event that ends it, and the instant from which that may happen.
         var event: String
         var earliest: UInt64
-        var isHeard = false
+        var isDeleted = false
     }
 
     /// What one connection has subscribed to, and heard.
@@ -28,6 +26,7 @@ final class RedisMessageCallers {
         let channels: [String]
         var confirmedAt = UInt64.max
         var heard: Set<Int> = []
+        var heardDeletions: Set<String> = []
 
         init(_ connection: RedisConnection, channels: [String]) {
             self.connection = connection
@@ -56,7 +55,7 @@ final class RedisMessageCallers {
     // MARK: Publishing
 
     func publish(_ done: @escaping () -> Void) {
-        if clients.random.chance(0.3) { return removeKey(expires: clients.random.chance(0.5)) { _ in done() } }
+        if clients.random.chance(0.3) { return removeKey(expires: clients.random.chance(0.5), done) }
         let numbers = messages.count..<messages.count + clients.random.number(1...3)
         for _ in numbers {
             let channel = Self.channels.randomElement(using: &clients.random)!
@@ -64,7 +63,7 @@ final class RedisMessageCallers {
         }
         publisher().send(numbers.map { ["PUBLISH", messages[$0].channel, "\($0)"] }) { [self] replies in
             for (number, reply) in zip(numbers, replies) {
-                messages[number].isAcknowledged = reply == .integer(0)
+                if case .integer = reply { messages[number].isAcknowledged = true }
                 messages[number].isRefused = reply.isRefusal
                 // These few messages fit into their database's allowance, however full a node is.
                 if reply.words == ["-OOM"] { clients.fail("message \(number) is refused for lack of memory") }
@@ -73,8 +72,7 @@ final class RedisMessageCallers {
         }
     }
 
-    /// `done` gets the key if it was certainly deleted.
-    private func removeKey(expires: Bool, _ done: @escaping (String?) -> Void) {
+    private func removeKey(expires: Bool, _ done: @escaping () -> Void) {
         let (name, begin, life) = ("e\(keys.count)", cluster.instant(), UInt64(clients.random.number(20...500)))
         // Clocks drift, and count whole milliseconds.
         keys[name] = Key(
@@ -83,9 +81,12 @@ final class RedisMessageCallers {
             earliest: expires ? begin + life * 950 - 5000 : .max
         )
         publisher().send([["SET", name, "1"] + (expires ? ["PX", "\(life)"] : [])]) { [self] _ in
-            if expires { return done(nil) }
+            if expires { return done() }
             keys[name]?.earliest = cluster.instant()
-            publisher().send([["DEL", name]]) { done($0 == [.integer(1)] ? name : nil) }
+            publisher().send([["DEL", name]]) { [self] replies in
+                keys[name]?.isDeleted = replies == [.integer(1)]
+                done()
+            }
         }
     }
 
@@ -112,8 +113,8 @@ final class RedisMessageCallers {
         new.connection.onMessage = { [self] channel, text in
             if channel.hasPrefix("news.") { return hear(text, on: channel, new) }
             let subject = String(channel.drop { $0 != ":" }.dropFirst())
-            if channel.hasPrefix("__keyspace") { hear(event: text, of: subject) }
-            if channel.hasPrefix("__keyevent") { hear(event: subject, of: text) }
+            if channel.hasPrefix("__keyspace") { hear(event: text, of: subject, new) }
+            if channel.hasPrefix("__keyevent") { hear(event: subject, of: text, new) }
         }
         let events = [
             ["PSUBSCRIBE", "__keyspace@\(Self.database)__:e*"], ["PSUBSCRIBE", "__keyevent@\(Self.database)__:*"],
@@ -156,32 +157,31 @@ final class RedisMessageCallers {
         }
     }
 
-    private func hear(event: String, of name: String) {
+    private func hear(event: String, of name: String, _ subscription: Subscription) {
         clients.count(.messages)
         guard let key = keys[name] else { return clients.fail("a subscriber hears of the key \(name)") }
-        keys[name]?.isHeard = true
+        if event == "del" { subscription.heardDeletions.insert(name) }
+        if event == "set" || event == "expire" && key.event == "expired" { return }
         if event == key.event, cluster.instant() > key.earliest { return }
         clients.doubt("\(name) has not had the event \(event)", since: key.begin, needsDeadlines: key.event != "del")
     }
 
-    /// All replicas serve again. A subscriber that is still connected must have all messages, and hear of a deletion.
+    /// All replicas serve again. A subscriber that is still connected must have all messages, and all deletions.
     func finish() {
         for (number, later) in overtaken.sorted(by: <) where messages[number].isAcknowledged {
             clients.doubt("message \(later) comes before \(number)", since: messages[number].begin)
         }
         guard let subscription else { return }
-        // Key events are lost when their journal lacks memory (F2), and a tiny one may not hold a single event.
-        for process in cluster.processes.values {
-            process.node.budget.journalLimitBytes.store(.max, ordering: .relaxed)
+        var hasDeleted = false
+        removeKey(expires: false) { hasDeleted = true }
+        _ = cluster.run(atMost: 15_000) { hasDeleted }
+        func missedDeletion() -> (key: String, value: Key)? {
+            keys.filter {
+                $1.isDeleted && $1.begin > subscription.confirmedAt && !subscription.heardDeletions.contains($0)
+            }
+            .min { $0.value.begin < $1.value.begin }
         }
-        let (views, begin) = (cluster.viewCount, cluster.instant())
-        var deleted: String??
-        removeKey(expires: false) { deleted = $0 }
-        _ = cluster.run(atMost: 15_000) { deleted != nil }
-        func isComplete() -> Bool {
-            missed(by: subscription) { _ in true } == nil
-                && deleted.map { $0.map { keys[$0]!.isHeard } ?? true } == true
-        }
+        func isComplete() -> Bool { missed(by: subscription) { _ in true } == nil && missedDeletion() == nil }
         if cluster.run(atMost: 15_000, until: { isComplete() || !subscription.connection.isOpen }) { return }
         // Only an answer shows that the connection has lost no packet.
         guard clients.call([["PING"]], on: subscription.connection) != [.lost], subscription.connection.isOpen else {
@@ -189,8 +189,8 @@ final class RedisMessageCallers {
         }
         if let missed = missed(by: subscription, where: { _ in true }) {
             clients.doubt("a subscriber never gets message \(missed)", since: messages[missed].begin)
-        } else if !isComplete(), cluster.viewCount == views {
-            clients.doubt("a subscriber does not hear of a deletion", since: begin)
+        } else if let (name, key) = missedDeletion() {
+            clients.doubt("a subscriber does not hear of the deletion of \(name)", since: key.begin)
         }
     }
 }

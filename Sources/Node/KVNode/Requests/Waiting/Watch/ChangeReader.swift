@@ -82,9 +82,11 @@ struct ChangeReader {
                 // versions, which every in-sync replica has, so this one is forged and its version might never arrive.
                 if position.pass?.through ?? .none > replica.last { return .lost }
                 if position.pass != nil { replica.notePass(after: known, now: now) }
-                if interest.feed?.kind == .removals { return .read(removals(in: journal, found, replica)) }
-                if position.pass == nil, position.since >= journal.from, read(journal, &found, replica, store, now: now)
-                {
+                let isInJournal = position.pass == nil && position.since >= journal.from
+                if interest.feed?.kind.hasKeyEvents == true {
+                    if isInJournal { return events(in: journal, found, replica) }
+                    if journal.isTrimmed(after: position.since) { return .lost }
+                } else if isInJournal, read(journal, &found, replica, store, now: now) {
                     return hasGap(found, for: interest) ? .lost : .read(found)
                 }
                 let through = position.pass?.through ?? replica.lastChange
@@ -104,9 +106,9 @@ struct ChangeReader {
         }
     }
 
-    /// Whether a watcher of messages has missed one (F1).
+    /// Whether a watcher of messages or key events has missed one (F1, F2).
     private func hasGap(_ found: ShardChanges, for interest: Interest) -> Bool {
-        found.hasOmitted && interest.feed?.kind == .messages && !loop.node.ablations.contains(.messageGaps)
+        found.hasOmitted && interest.feed != nil && !loop.node.ablations.contains(.messageGaps)
     }
 
     // MARK: One key
@@ -184,8 +186,8 @@ struct ChangeReader {
         return true
     }
 
-    /// Adds the removals that the journal still has, as far as they fit into a response (F2).
-    private func removals(in journal: Journal, _ start: ShardChanges, _ replica: borrowing ShardReplica) -> ShardChanges
+    /// Adds the journal's key events. They are lost if those of a single write do not fit into a response (F2).
+    private func events(in journal: Journal, _ start: ShardChanges, _ replica: borrowing ShardReplica) -> ChangeReading
     {
         var found = start
         var through = start.next.since
@@ -194,11 +196,11 @@ struct ChangeReader {
             if found.hasMore { break }
             through = entry.version
             found.dependency.include(entry.version)
-            guard let removal = entry.removal, found.bytes < loop.settings.maxResponseBytes / 2 else { continue }
-            found.add(WatchResponse.Change(key: entry.key, value: Array(removal.rawValue.utf8), version: through))
+            found.add(WatchResponse.Change(key: entry.key, value: entry.event?.name ?? [], version: through))
+            if found.bytes > loop.settings.maxResponseBytes { return .lost }
         }
         found.next = WatchPosition(since: found.hasMore ? through : max(through, replica.readable))
-        return found
+        return .read(found)
     }
 
     // MARK: A prefix, by a pass over the table
@@ -227,6 +229,11 @@ struct ChangeReader {
             found = plan.found
             cursor = plan.store.scan(from: start, since: since, maxBytes: maxBytes, budget: Self.passBudget) { record in
                 guard record.version > since, interest.covers(record.key) else { return false }
+                // The table has no events. It can only show that none has happened before the journal began.
+                if interest.feed?.kind.hasKeyEvents == true {
+                    found.hasOmitted = true
+                    return false
+                }
                 if interest.feed != nil, record.kind != .live {
                     if Feed.version(ofMessage: record.key) > since.rawValue { found.hasOmitted = true }
                     return false

@@ -67,7 +67,8 @@ struct WatchCursor: Equatable {
 extension WatchCursor {
     /// Decodes a cursor. Returns nil if it is malformed, or belongs to a watch with a different `check` or other
     /// shards.
-    init?(_ bytes: [UInt8], check: UInt32, shards range: ClosedRange<Int>) {
+    /// - Parameter isSubset: whether the watch covers only some of the shards, as a relayed one does.
+    init?(_ bytes: [UInt8], check: UInt32, shards range: ClosedRange<Int>, isSubset: Bool = false) {
         var offset = 0
         var isCutOff = false
         func read<Number: FixedWidthInteger & BitwiseCopyable>(_: Number.Type) -> Number {
@@ -98,7 +99,7 @@ extension WatchCursor {
             }
             shards.append(Shard(number: number, position: position))
         }
-        guard !isCutOff, isRelayed ? !shards.isEmpty : shards.count == range.count else { return nil }
+        guard !isCutOff, isRelayed || isSubset ? !shards.isEmpty : shards.count == range.count else { return nil }
         self.init(id: id, isRelayed: isRelayed, shards: shards)
     }
 }

@@ -296,7 +296,7 @@ final class Watcher: Waiter {
         {
             return .node(member)
         }
-        let needsPrimary = feed?.kind == .removals && !node.ablations.contains(.primaryRemovals)
+        let needsPrimary = feed?.kind.hasKeyEvents == true && !node.ablations.contains(.primaryRemovals)
         if route.leased != nil, route.isPrimary || !needsPrimary { return .here }
         guard !isRelayed, route.view > 0, let primary = route.members.first, primary != node.name else {
             return .nowhere
@@ -352,7 +352,10 @@ final class Watcher: Waiter {
         if feed.kind == .pushes {
             return changes.filter { !$0.deleted }.map { .init(key: $0.key, version: $0.version) }
         }
-        return caller.isUnlimited ? changes : changes.filter { caller.mayRead(feed.subject(of: $0.key), of: feed) }
+        if caller.isUnlimited { return changes }
+        return changes.filter { change in
+            feed.database(of: change.key).map { caller.mayRead(feed.subject(of: change.key), in: $0) } ?? false
+        }
     }
 
     private func add(_ batch: Batch) {

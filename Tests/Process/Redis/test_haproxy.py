@@ -1,0 +1,96 @@
+"""Runs the HAProxy configuration of docs/redis.md, as it is printed there."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+from harness import ROOT, TOOLS, Cluster, Process, eventually, free_port
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+
+@contextlib.contextmanager
+def haproxy(cluster: Cluster, folder: Path, changes: dict[str, str] | None = None) -> Iterator[int]:
+    assert cluster.credentials
+    port = free_port()
+    text = (ROOT / "docs/redis.md").read_text().split("```haproxy")[1].split("```")[0]
+    places = {"127.0.0.1:6379": f"127.0.0.1:{port}", "/etc/haproxy/ca.pem": str(cluster.credentials.authority)}
+    for name, node in cluster.nodes.items():
+        admin_port = str(node.options["admin_listen"]).rpartition(":")[2]
+        places[f"10.0.0.{name[1]}:9102"] = f"{node.host}:{node.redis_port}"
+        places[f"verifyhost {name} port 9100"] = f"verifyhost {name} port {admin_port}"
+    for placeholder, value in (places | (changes or {})).items():
+        assert placeholder in text
+        text = text.replace(placeholder, value)
+    (folder / "haproxy.cfg").write_text(text)
+    libraries = {"LD_LIBRARY_PATH": ":".join(map(str, TOOLS.glob("usr/lib/*-linux-gnu")))}
+    with Process(TOOLS / "usr/bin/haproxy", "-db", "-f", folder / "haproxy.cfg", environment=libraries):
+        yield port
+
+
+def plain(port: int, password: str | None) -> redis.Redis:
+    return redis.Redis("127.0.0.1", port, password=password, protocol=2, retry=Retry(NoBackoff(), 0), socket_timeout=60)
+
+
+def connected(port: int, cluster: Cluster) -> redis.Redis:
+    assert cluster.credentials
+    client = plain(port, cluster.credentials.token)
+
+    def answers() -> bool:
+        with contextlib.suppress(redis.ConnectionError):
+            return bool(client.ping())
+        return False
+
+    eventually("HAProxy has a node", answers)
+    return client
+
+
+def test_a_program_without_tls_reaches_every_node(cluster: Cluster, client: redis.Redis, tmp_path: Path) -> None:
+    with haproxy(cluster, tmp_path) as port:
+        ports = {node.redis_port for node in cluster.nodes.values()}
+        seen = set()
+
+        def reaches_all() -> bool:
+            seen.add(connected(port, cluster).info("server")["tcp_port"])
+            return seen == ports
+
+        eventually("each node has got a connection", reaches_all)
+        # Dovecot updates a quota in this way.
+        assert connected(port, cluster).pipeline().set("quota", 5).incrby("quota", 2).execute() == [True, 7]
+        assert client.get("quota") == b"7"
+        with pytest.raises(redis.AuthenticationError):
+            plain(port, None).get("quota")
+
+
+@pytest.mark.long
+def test_a_node_with_another_name_is_refused(cluster: Cluster, tmp_path: Path) -> None:
+    with haproxy(cluster, tmp_path, {"verifyhost n1": "verifyhost n9", "verifyhost n2": "verifyhost n9"}) as port:
+        assert {connected(port, cluster).info("server")["tcp_port"] for _ in range(6)} == {
+            cluster.nodes["n3"].redis_port
+        }
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("fault", [signal.SIGSTOP, signal.SIGKILL])
+def test_a_program_without_a_timeout_survives_its_node(own: Cluster, tmp_path: Path, fault: int) -> None:
+    with haproxy(own, tmp_path) as port:
+        client = connected(port, own)
+        client.set("quota", 7)
+        serving = client.info("server")["tcp_port"]
+        name = next(name for name, node in own.nodes.items() if node.redis_port == serving)
+        own.send(fault, name)
+
+        def read() -> list[Any] | None:
+            # A timeout of the client would be another exception, and so fail the test.
+            with contextlib.suppress(redis.ConnectionError, redis.ResponseError):
+                return client.pipeline().get("quota").info("server").execute()
+            return None
+
+        quota, server = eventually("another node answers", read)
+        assert quota == b"7" and server["tcp_port"] != serving
