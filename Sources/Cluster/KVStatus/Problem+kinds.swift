@@ -748,18 +748,32 @@ extension Problem {
         secondsLeft: Int,
         isSpare: Bool
     ) -> Problem {
-        let days = secondsLeft / 86_400
-        let when =
-            secondsLeft <= 0
-            ? "has expired" : days == 0 ? "expires within a day" : "expires in \(days) day\(days == 1 ? "" : "s")"
-        return Problem(
+        Problem(
             .certificateExpires,
             secondsLeft > 0 ? .warning : isSpare ? .notice : .critical,
             about: .nodes,
             nodes: [node],
-            "the certificate \"\(subject)\" of \(source) \(when)",
+            "the certificate \"\(subject)\" of \(source) \(expiry(secondsLeft: secondsLeft))",
             remedy: isSpare ? "renew it, or remove it if nothing needs it" : "renew it"
         )
+    }
+
+    /// It stays a warning after the expiry: the cluster serves all other clients, and nodes may still be restarted.
+    package static func clientCertificateExpires(at node: String, subject: String, secondsLeft: Int) -> Problem {
+        Problem(
+            .certificateExpires,
+            .warning,
+            about: .nodes,
+            nodes: [node],
+            "a client uses the certificate \"\(subject)\", which \(expiry(secondsLeft: secondsLeft))",
+            remedy: "renew it, and give the client its new files"
+        )
+    }
+
+    private static func expiry(secondsLeft: Int) -> String {
+        let days = secondsLeft / 86_400
+        if secondsLeft <= 0 { return "has expired" }
+        return days == 0 ? "expires within a day" : "expires in \(days) day\(days == 1 ? "" : "s")"
     }
 }
 

@@ -18,6 +18,16 @@ package final class ClusterFolder {
     /// `NAME=VALUE` entries, and later files override earlier ones.
     package typealias ServerCheck = (_ files: [[String]]) -> String?
 
+    /// What a renewal has done about one client's certificate.
+    package enum ClientRenewal {
+        /// The client needs these files of its folder.
+        case renewed(files: [String], folder: String)
+        /// The tokens file no longer lists the client.
+        case revoked
+        /// The tokens file lists the client, but `clients/` has no certificate of it.
+        case missing
+    }
+
     package static let defaultDays = 365
     private static let inventoryFile = "inventory.json"
     private static let installed = "/etc/shardkv"
@@ -80,7 +90,7 @@ package final class ClusterFolder {
     /// Changes the inventory, and brings all derived files up to date.
     /// - Parameters:
     ///   - days: the lifetime of the certificates that it issues.
-    ///   - renews: whether to reissue all certificates, and not only the missing ones.
+    ///   - renews: whether to reissue all certificates of the hosts and the operator, and not only the missing ones.
     package func update(
         days: Int = defaultDays,
         renews: Bool = false,
@@ -104,6 +114,20 @@ package final class ClusterFolder {
         let hosts = try PrivateFolder(root["hosts"])
         for old in before where hosts.has(old.node) && !inventory.hosts.contains(where: { $0.node == old.node }) {
             try hosts.move(old.node, to: PrivateFolder(root["retired"]))
+        }
+    }
+
+    /// Renews the certificates of all clients that are not revoked. Each keeps its key, if that is still in its folder.
+    package func renewClients(days: Int) throws -> [(name: String, outcome: ClientRenewal)] {
+        let listed = try TokenFile(path: own["tokens"]).certificateNames
+        let issued = try clientNames()
+        return try listed.union(issued).sorted().map { name in
+            guard listed.contains(name) else { return (name, .revoked) }
+            guard issued.contains(name) else { return (name, .missing) }
+            let folder = try PrivateFolder(root["clients/\(name)"])
+            let files = folder.has("client.key") ? ["client.pem"] : ["client.pem", "client.key"]
+            try CertificateAuthority("ca", in: own).issue("client", in: folder, to: name, days: days)
+            return (name, .renewed(files: files, folder: folder.path))
         }
     }
 
@@ -202,11 +226,16 @@ package final class ClusterFolder {
         try CertificateAuthority(authority, in: own).issue(file, in: folder, to: name, hosts: hosts, days: days)
     }
 
-    private func rotateClients(days: Int) throws {
-        guard root.has("clients") else { return }
+    /// The clients that have a certificate in `clients/`.
+    private func clientNames() throws -> [String] {
+        guard root.has("clients") else { return [] }
         let clients = try PrivateFolder(root["clients"])
-        for name in try clients.names() where clients.has("\(name)/client.pem") {
-            let folder = try PrivateFolder(clients[name])
+        return try clients.names().filter { clients.has("\($0)/client.pem") }
+    }
+
+    private func rotateClients(days: Int) throws {
+        for name in try clientNames() {
+            let folder = try PrivateFolder(root["clients/\(name)"])
             try folder.write("ca.pem", own.read("ca.pem"))
             try issue("client", in: folder, by: "ca", to: name, days: days, renews: false)
         }

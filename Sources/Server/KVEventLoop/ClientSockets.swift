@@ -563,6 +563,7 @@ struct ClientSockets: ~Copyable {
                 for other in workspace.didStep(number, of: tls.session) { table[other].map { close($0) } }
             }
             if isNew && tls.session.isEstablished {
+                tls.noteCertificate()
                 let names = tls.session.peerNames
                 if !names.isEmpty { handler.identified(connection: number, names: names) }
             }
@@ -570,7 +571,10 @@ struct ClientSockets: ~Copyable {
             if decrypted > 0 { return decrypted }
             return tls.session.isClosed ? 0 : Self.wouldBlock
         } catch {
-            if isNew { workspace.endHandshake(of: number) }
+            if isNew {
+                workspace.endHandshake(of: number)
+                tls.noteCertificate()
+            }
             warn(of: error, connection)
             end(connection, saying: workspace.output.bytes)
             return Self.wouldBlock

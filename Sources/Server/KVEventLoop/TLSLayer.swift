@@ -21,12 +21,22 @@ final class TLSLayer {
     /// The size of the plaintext of `unsent`. The caller still has those bytes, and passes them again.
     private var unconfirmedBytes = 0
 
+    /// Where a server notes its clients' certificates, and this connection's entry there.
+    private var clients: ClientCertificates?
+    private var certificateUse: ClientCertificates.Use?
+
     private let acceptsPlain: Bool
     /// Whether this first byte from a client indicates plaintext.
     private let isPlainStart: (UInt8) -> Bool
 
     /// - Parameter port: the listener's application protocol, or nil for ShardKV's own.
-    init(_ context: TLSContext, acceptsPlain: Bool = false, port: (any Port)? = nil) {
+    init(
+        _ context: TLSContext,
+        acceptsPlain: Bool = false,
+        port: (any Port)? = nil,
+        clients: ClientCertificates? = nil
+    ) {
+        self.clients = clients
         session = TLSSession(context, isHTTP2: port?.isHTTP2 == true)
         self.acceptsPlain = acceptsPlain
         // A TLS record begins with its type, 20 to 23.
@@ -40,6 +50,9 @@ final class TLSLayer {
         acceptsPlain = false
         isPlainStart = { _ in false }
     }
+
+    /// Notes the client's certificate. Call it when the handshake has ended, whether it has succeeded or not.
+    func noteCertificate() { certificateUse = session.clientCertificate.flatMap { clients?.note($0) } }
 
     enum Greeting {
         /// The bytes are TLS, or an unknown protocol.

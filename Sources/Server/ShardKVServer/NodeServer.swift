@@ -233,7 +233,7 @@ package final class NodeServer: Sendable {
         let addresses = node.addresses
         let neighbours = SecurityReloader.Neighbours(
             host: addresses[node.name]?.host,
-            hasOtherNodes: addresses.count > 1,
+            nodes: Set(addresses.keys),
             wrongPeers: environment.dialer.wrongPeers,
             failingDials: environment.dialer.failingDials
         )

@@ -14,7 +14,8 @@ final class SecurityReloader: Sendable {
     struct Neighbours {
         /// The host name or IP address at which clients reach this node.
         var host: String?
-        var hasOtherNodes: Bool
+        /// The names of all nodes, with this one's.
+        var nodes: Set<String>
         /// For each node whose address is reachable but fails the handshake, the reason for the failure.
         var wrongPeers: [String: String]
         /// For each node that answers only on connections that are open already, why new ones fail.
@@ -22,6 +23,8 @@ final class SecurityReloader: Sendable {
     }
 
     private static let warningSeconds = 14 * 86_400
+    /// How many certificates of clients are reported at once.
+    private static let maxClients = 32
     /// The period of the audit log, in calls of `refresh`.
     private static let auditSeconds = 60
 
@@ -31,6 +34,8 @@ final class SecurityReloader: Sendable {
         var faults: [String: String] = [:]
         /// The problems that the last `refresh` found, which have already been logged.
         var problems: [Problem] = []
+        /// The certificates that clients use, and that expire soon.
+        var expiringClients: [Certificate] = []
         var refreshCount = 0
     }
 
@@ -48,8 +53,13 @@ final class SecurityReloader: Sendable {
         self.logger = logger
     }
 
-    /// All certificates that the server depends on: its own chain, the CAs, and those for etcd.
-    var certificates: [Certificate] { (security.credentials?.context.certificates ?? []) + (etcd?.certificates ?? []) }
+    /// All certificates that the server depends on, and those of its clients that expire soon.
+    var certificates: [Certificate] { ownCertificates + state.withLock { $0.expiringClients } }
+
+    /// The server's own chain, the CAs, and the certificates for etcd.
+    private var ownCertificates: [Certificate] {
+        (security.credentials?.context.certificates ?? []) + (etcd?.certificates ?? [])
+    }
 
     /// Reloads changed files, logs new problems, and returns all current ones. Call it once a second.
     func refresh(_ neighbours: Neighbours) -> [Problem] {
@@ -69,9 +79,10 @@ final class SecurityReloader: Sendable {
             state.refreshCount += 1
             writeAuditLog(endsPeriod: state.refreshCount.isMultiple(of: Self.auditSeconds))
             state.faults["certificates for etcd"] = etcd?.refresh()
+            let clientProblems = checkClients(neighbours, &state)
             let problems =
                 state.faults.sorted { $0.key < $1.key }.map { Problem.fileRefused(at: node, files: $0, $1) }
-                + expiryProblems + connectionProblems(neighbours)
+                + expiryProblems + clientProblems + connectionProblems(neighbours)
                 + neighbours.failingDials.sorted { $0.key < $1.key }.map { .cannotConnect(from: node, to: $0, $1) }
             for problem in problems where !state.problems.contains(problem) {
                 logger.log(level: problem.severity == .notice ? .notice : .error, "\(problem.text)")
@@ -109,7 +120,7 @@ final class SecurityReloader: Sendable {
     }
 
     private func connectionProblems(_ neighbours: Neighbours) -> [Problem] {
-        if security.isMapSecure, neighbours.hasOtherNodes, let refusal = security.credentials?.refusal {
+        if security.isMapSecure, neighbours.nodes.count > 1, let refusal = security.credentials?.refusal {
             return [.certificateRefused(at: node, refusal.description)]
         }
         if security.isMapSecure, let host = neighbours.host, security.credentials?.context.isFor(host) == false {
@@ -121,9 +132,20 @@ final class SecurityReloader: Sendable {
         }
     }
 
+    /// Other nodes are left out: each reports its own certificate, and keeps its connections after a renewal.
+    private func checkClients(_ neighbours: Neighbours, _ state: inout State) -> [Problem] {
+        let now = Int(SteadyClock.wall.milliseconds / 1000)
+        let expiring = security.credentials?.clients.inUse(nowSeconds: now, expiringBefore: now + Self.warningSeconds)
+        let ofClients = (expiring ?? []).filter { neighbours.nodes.isDisjoint(with: $0.names) }
+        state.expiringClients = ofClients.prefix(Self.maxClients).map(\.certificate)
+        return state.expiringClients.map {
+            .clientCertificateExpires(at: node, subject: $0.subject, secondsLeft: $0.expiresAtSeconds - now)
+        }
+    }
+
     private var expiryProblems: [Problem] {
         let now = Int(SteadyClock.wall.milliseconds / 1000)
-        return certificates.filter { $0.expiresAtSeconds < now + Self.warningSeconds }.map {
+        return ownCertificates.filter { $0.expiresAtSeconds < now + Self.warningSeconds }.map {
             .certificateExpires(
                 at: node,
                 subject: $0.subject,

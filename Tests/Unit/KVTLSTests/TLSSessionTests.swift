@@ -135,6 +135,24 @@ struct TLSSessionTests {
         )
     }
 
+    @Test func aClientsCertificateIsInUseUntilAnHourAfterItsLastConnection() throws {
+        let pair = try TLSPair(client: client(), server: server())
+        _ = pair.shakeHands()
+        let presented = pair.server.clientCertificate
+        let clients = ClientCertificates()
+        func names(at seconds: Int, before limit: Int = .max) -> [String] {
+            clients.inUse(nowSeconds: seconds, expiringBefore: limit).flatMap(\.names)
+        }
+        let use = presented.flatMap(clients.note)
+        withExtendedLifetime(use) {
+            #expect(names(at: 0, before: 0).isEmpty)
+            #expect(names(at: 100_000) == ["web"])
+        }
+        _ = consume use
+        #expect(names(at: 103_599) == ["web"])
+        #expect(names(at: 103_600).isEmpty)
+    }
+
     @Test(arguments: [1, 100, Int.max])
     func bytesArriveWhole(step: Int) throws {
         let pair = try TLSPair(client: client(), server: server())

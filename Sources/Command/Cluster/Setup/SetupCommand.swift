@@ -30,22 +30,18 @@ struct SetupCommand: ParsableCommand {
         func open() throws -> ClusterFolder { try ClusterFolder(folder, serverCheck: ServerVariables.fault) }
 
         /// Changes the folder, and prints its hosts.
-        func update(
-            days: Int = ClusterFolder.defaultDays,
-            renews: Bool = false,
-            _ change: (inout Inventory) throws -> Void
-        ) throws {
+        func update(days: Int = ClusterFolder.defaultDays, _ change: (inout Inventory) throws -> Void) throws {
             let cluster = try open()
-            try cluster.update(days: days, renews: renews, change)
+            try cluster.update(days: days, change)
             try show(cluster.inventory)
         }
 
-        func show(_ inventory: Inventory) throws {
+        func show(_ inventory: Inventory, notes: [String] = []) throws {
             var table = TextTable(header: ["NODE", "HOST", "ZONE", "ETCD"])
             for host in inventory.hosts {
                 table.append([host.node, host.address.rawValue, host.zone ?? "-", host.memberName ?? "-"])
             }
-            try StandardStream.output.write(table.text + nextStep)
+            try StandardStream.output.write(table.text + notes.map { $0 + "\n" }.joined() + nextStep)
         }
 
         var nextStep: String { "next: shardkv setup install \(folder)\n" }
@@ -222,7 +218,15 @@ struct SetupCommand: ParsableCommand {
 
     struct Renew: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Renew the certificates of all nodes and of etcd. Installing them needs no restart."
+            abstract: "Renew the certificates of all nodes, of etcd and of the clients, without a restart.",
+            discussion: """
+                A client whose line was deleted from operator/tokens is revoked, and gets no new certificate. The \
+                command says which files to hand out to the others.
+
+                EXAMPLES
+                  shardkv setup renew cluster
+                  shardkv setup install cluster
+                """
         )
 
         @OptionGroup var target: Target
@@ -230,11 +234,24 @@ struct SetupCommand: ParsableCommand {
         @OptionGroup var lifetime: Lifetime
 
         func run() throws {
-            try target.update(days: lifetime.days, renews: true) { inventory in
+            let cluster = try target.open()
+            try cluster.update(days: lifetime.days, renews: true) { inventory in
                 for name in shared.names where !inventory.sharedNames.contains(name) {
                     inventory.sharedNames.append(name)
                 }
             }
+            let notes = try cluster.renewClients(days: lifetime.days).map { name, outcome in
+                switch outcome {
+                case .renewed(let files, let folder):
+                    "hand out to \(name): \(files.map { "\(folder)/\($0)" }.joined(separator: " and "))"
+                case .revoked: "not renewed: \(name), which is revoked"
+                case .missing:
+                    "not renewed: \(name), which has no certificate in clients/. To issue one, run "
+                        + "shardkv setup client \(target.folder) \(name)"
+                }
+            }
+            let nothing = "nothing to hand out: no client has a certificate"
+            try target.show(cluster.inventory, notes: notes.isEmpty ? [nothing] : notes)
         }
     }
 

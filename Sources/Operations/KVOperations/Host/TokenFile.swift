@@ -61,6 +61,12 @@ package struct TokenFile {
         return lines.count < count
     }
 
+    /// The names of the client certificates that the file admits.
+    package var certificateNames: Set<String> {
+        let entries = lines.compactMap { try? AccessList.entry($0, number: 0) }
+        return Set(entries.filter { $0.proof == .certificate }.map(\.name))
+    }
+
     /// Adds an entry for a client certificate's name. An existing entry is kept, with any restrictions that it has.
     /// - Parameter allow: the permissions. It may be nil only if the name is already listed.
     package mutating func listCertificate(_ name: String, allow: Permissions?) throws(CommandFailure) {
