@@ -106,6 +106,12 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
         let wait = RetryWait.milliseconds(after: error, attempt: candidates[index].failures, context.random)
         candidates[index].askAt = isWorthwhile ? context.now + wait : nil
         candidates[index].failures += 1
+        // A node whose handshake is late is asked again and again, which must not keep the other nodes waiting.
+        let isLateHandshake = error.code == .deadlineExceeded && !error.mayHaveExecuted && !isCutShort
+        if isLateHandshake {
+            isRetry = false
+            if candidates.allSatisfy({ $0.failures > 0 }) { _ = addOthers() }
+        }
     }
 
     package func failure(_ error: RPCError) -> CallFailure {

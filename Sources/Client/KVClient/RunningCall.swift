@@ -240,7 +240,11 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
             if case .running = state.phase { state.plan.deadline } else { nil }
         }
         guard let deadline else { return }
-        if now >= deadline { return end { .failure($0.failure(.noAnswer)) } }
+        if now >= deadline {
+            let servers = client.mapFetch.seeds.sorted().joined(separator: ", ")
+            let message = "there is no shard map: no answer in time from \(servers)"
+            return end { _ in .failure(CallFailure(.deadlineExceeded, message)) }
+        }
         wake(at: deadline, now: now)
         let cancel = client.awaitMap { failure in
             if let failure { self.end { _ in .failure(failure) } } else { self.advance() }

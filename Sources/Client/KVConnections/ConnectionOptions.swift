@@ -5,10 +5,13 @@ package import KVWire
 
 /// How a client's connections behave.
 package struct ConnectionOptions: Sendable {
-    /// The timeout for connecting and receiving the server's HELLO (its handshake frame).
+    /// How long calls wait for a new connection and the server's HELLO (its handshake frame). They then turn to other
+    /// nodes, while the handshake goes on.
     package var connectTimeoutMilliseconds: Int64 = 1000
-    /// When a call times out, its connection is closed if responses were due and nothing has arrived for this long.
-    package var silenceMilliseconds: Int64 = 5000
+    /// How long a handshake may take. By default a server waits as long for it.
+    var handshakeMilliseconds: Int64 { max(10_000, connectTimeoutMilliseconds) }
+    /// How long a server may be silent while responses are due, before its connection counts as dead.
+    package var silenceMilliseconds: Int64 = 3000
     /// The size limit of a response. A larger response fails its call.
     package var maxResponseBytes = Limits.largestPayloadBytes
     /// The size limit of a connection's send queue. New calls fail while it is exceeded.
@@ -23,6 +26,8 @@ package struct ConnectionOptions: Sendable {
     package var tls: TLSOptions?
     /// The token that each connection sends first, for servers that require one.
     package var token: AccessToken?
+    /// Follows the files of the certificates and of the token. Its token replaces `token`.
+    package var reloader: CredentialReloader?
     /// Verifies from a server's HELLO that it is the intended node. Throwing closes the connection before any request
     /// is sent.
     /// - Returns: the request that must be sent first, if any.

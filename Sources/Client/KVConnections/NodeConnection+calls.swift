@@ -35,6 +35,7 @@ extension NodeConnection {
             let outcome = await suspend { send(request, now: now, deadline: deadline, .task($0)) }
             guard case .tooEarly = outcome else { return outcome }
             let hello = await waitForHello(deadline: deadline)
+            if case .tooEarly = hello { return .failed(noHello(.unavailable)) }
             guard case .reply = hello else { return hello }
             now = Self.now
         }
@@ -52,9 +53,11 @@ extension NodeConnection {
     }
 
     /// Encodes a request outside the lock and sends it. `completion` may be called before this returns.
+    /// - Parameter isForOtherNode: whether the server must route the request, even if it is this connection's node.
     /// - Returns: the call's number for `cancel`, or nil if the call has already completed.
     func send(
         _ request: some RequestMessage,
+        isForOtherNode: Bool = false,
         now: Int64,
         deadline: Int64,
         leavesAt: Int64 = Call.never,
@@ -69,6 +72,7 @@ extension NodeConnection {
             }
             request = request.relayed(to: node)
         }
+        let flags = isForOtherNode || isRouted.load(ordering: .relaxed) ? FrameFlags.routed : 0
         let maxBytes = request.maxEncodedBytes
         if maxBytes > Self.largeBytes {
             do throws(Refused) {
@@ -81,12 +85,12 @@ extension NodeConnection {
             }
             var buffer = ByteBuffer()
             buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: maxBytes) { request.encode(to: $0.baseAddress!) }
-            return send(method, .large(buffer), now: now, deadline: deadline, leavesAt: leavesAt, completion)
+            return send(method, flags, .large(buffer), now: now, deadline: deadline, leavesAt: leavesAt, completion)
         }
         return withUnsafeTemporaryAllocation(byteCount: maxBytes, alignment: 8) { bytes in
             let count = request.encode(to: bytes.baseAddress!)
             let payload = Payload.small(UnsafeRawBufferPointer(rebasing: bytes[..<count]))
-            return send(method, payload, now: now, deadline: deadline, leavesAt: leavesAt, completion)
+            return send(method, flags, payload, now: now, deadline: deadline, leavesAt: leavesAt, completion)
         }
     }
 
@@ -106,6 +110,12 @@ extension NodeConnection {
         let wait = waitForHello(
             deadline: deadline,
             .handler { outcome in
+                if case .tooEarly = outcome {
+                    // The handshake goes on, so the caller should come back. A write does after UNAVAILABLE, and a read
+                    // only after a timeout.
+                    let code: StatusCode = request is any MutationRequest ? .unavailable : .deadlineExceeded
+                    return completion(.failed(self.noHello(code)))
+                }
                 guard case .reply = outcome else { return completion(outcome) }
                 let number = self.send(request, now: Self.now, deadline: deadline, completion)
                 if let number, !ticket.register(number) { self.cancel(number) }
@@ -129,7 +139,7 @@ extension NodeConnection {
         if mustFlush { eventLoop.execute { self.flush() } }
     }
 
-    /// Waits for the server's HELLO, and then returns `reply`.
+    /// Waits for the server's HELLO, and then returns `reply`. Returns `tooEarly` if the handshake is late.
     func waitForHello(deadline: Int64) async -> Outcome {
         await suspend { waitForHello(deadline: deadline, .task($0)) }
     }
@@ -168,6 +178,7 @@ extension NodeConnection {
 
     private func send(
         _ method: Method,
+        _ flags: UInt8,
         _ payload: Payload,
         now: Int64,
         deadline: Int64,
@@ -182,7 +193,7 @@ extension NodeConnection {
             )
             let header = FrameHeader(
                 type: .request,
-                flags: isRouted.load(ordering: .relaxed) ? FrameFlags.routed : 0,
+                flags: flags,
                 code: method.rawValue,
                 requestID: number,
                 auxiliary: UInt32(clamping: deadline - now),
@@ -274,14 +285,7 @@ extension NodeConnection.State {
         appended += UInt64(count)
     }
 
-    /// Called when a request is cancelled or times out. Queues a PING to check that the server is alive, if no other
-    /// call is pending or the server has been silent for `pingAfterMilliseconds`.
-    mutating func givenUp(now: Int64, pingAfterMilliseconds: Int64) {
-        guard case .open = phase, pingedAt == nil else { return }
-        guard calls.count == 0 || now - (silentSince ?? now) >= pingAfterMilliseconds else { return }
-        pingedAt = now
-        append(FrameHeader(type: .ping), UnsafeRawBufferPointer(start: nil, count: 0))
-    }
+    mutating func appendPing() { append(FrameHeader(type: .ping), UnsafeRawBufferPointer(start: nil, count: 0)) }
 
     /// Queues a frame without copying its payload.
     mutating func append(_ header: FrameHeader, _ payload: ByteBuffer) {

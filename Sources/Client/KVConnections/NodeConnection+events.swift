@@ -3,39 +3,83 @@ internal import KVWire
 internal import NIOCore
 internal import Synchronization
 
-/// Handles the flushes, answers, deadlines and end of a connection. All functions but `cancel`, `retire` and `end` run
-/// on the event loop.
+/// Handles the flushes, answers, deadlines and end of a connection. All functions but `cancel`, `retire`, `end`,
+/// `probe` and `authenticateAgain` run on the event loop.
 extension NodeConnection {
     /// The granularity of timeouts, in milliseconds. Calls that expire close together share one scan of the table of
     /// pending calls.
     private static let timerGrainMilliseconds: Int64 = 5
-    /// If a call is cancelled or times out after the server has been silent this long, a PING checks that it is alive.
-    private static let pingMilliseconds: Int64 = 1000
+    /// Requests are written in pieces of this size, so that the progress of a large one shows.
+    private static let pieceBytes = 64 << 10
 
     /// Writes all queued requests to the channel, and sets the timer for their deadlines.
     func flush() {
-        let now = Self.now
-        let (batch, channel, timerAt, isDead) = state.withLock { state in
+        let (batch, channel, timerAt, mustCheck) = state.withLock { state in
             state.isFlushScheduled = false
-            if let pingedAt = state.pingedAt, now - pingedAt >= options.silenceMilliseconds {
-                return ([ByteBuffer](), nil as (any Channel)?, nil as Int64?, true)
-            }
             let timerAt = state.isTimerDue ? state.timerAt : nil
             state.isTimerDue = false
             guard let channel = state.channel, state.hasOutput else {
-                return ([], nil, timerAt, false)
+                return ([ByteBuffer](), nil as (any Channel)?, timerAt, false)
             }
-            if state.silentSince == nil, state.calls.count > 0 { state.silentSince = now }
-            return (state.takeOutput(), channel, timerAt, false)
+            return (state.takeOutput(), channel, timerAt, state.liveness.sent())
         }
-        if isDead { return end(silent) }
         if let timerAt { setTimer(at: timerAt) }
-        guard let channel, let last = batch.last else { return }
-        let promise = eventLoop.makePromise(of: Void.self)
-        let count = batch.reduce(0) { $0 + UInt64($1.readableBytes) }
-        promise.futureResult.whenComplete { _ in self.state.withLock { $0.written += count } }
-        for buffer in batch.dropLast() { channel.write(buffer, promise: nil) }
-        channel.writeAndFlush(last, promise: promise)
+        if mustCheck { checkLivenessLater() }
+        guard let channel else { return }
+        for var buffer in batch {
+            while buffer.readableBytes > 0 {
+                let count = min(buffer.readableBytes, Self.pieceBytes)
+                let promise = eventLoop.makePromise(of: Void.self)
+                promise.futureResult.whenComplete { _ in self.state.withLock { $0.written += UInt64(count) } }
+                channel.write(buffer.readSlice(length: count)!, promise: promise)
+            }
+        }
+        channel.flush()
+    }
+
+    private func checkLivenessLater() {
+        let interval = max(1, options.silenceMilliseconds / Int64(Liveness.maxSilentChecks))
+        eventLoop.scheduleTask(in: .milliseconds(interval)) { self.checkLiveness() }
+    }
+
+    /// Sends a PING to a silent server, and ends the connection if that is not answered either.
+    private func checkLiveness() {
+        let step = state.withLock { state -> Liveness.Step in
+            if case .ended = state.phase { return .rest }
+            let step = state.liveness.check(written: state.written, isBlocked: state.flushed > state.written)
+            if step == .ping { state.appendPing() }
+            return step == .giveUp && isWorthWaiting(&state) ? .wait : step
+        }
+        switch step {
+        case .rest: return
+        case .giveUp: return end(silent)
+        case .ping: flush()
+        case .suspect: notify(self, .suspect)
+        case .wait: break
+        }
+        checkLivenessLater()
+    }
+
+    /// Sends a PING if the connection is idle, so that it ends if it is dead.
+    func probe() {
+        let mustFlush = state.withLock { state in
+            guard case .open = state.phase, !state.liveness.isAnswerDue else { return false }
+            state.appendPing()
+            return state.scheduleFlush()
+        }
+        if mustFlush { eventLoop.execute { self.flush() } }
+    }
+
+    /// Whether a silent connection has callers, and all are better off waiting. A task that waits for one node's answer
+    /// does not retry, so it gets its whole timeout, unless another call has already given up.
+    private func isWorthWaiting(_ state: inout State) -> Bool {
+        var isWorthwhile = state.calls.count > 0 && !state.liveness.hasAbandonedCall
+        _ = take(&state) { _, call in
+            if case .task = call.completion { return false }
+            isWorthwhile = false
+            return false
+        }
+        return isWorthwhile
     }
 
     /// A call's completion, and the index of its response frame. This is a struct because a tuple would wrap the
@@ -45,20 +89,19 @@ extension NodeConnection {
         let index: Int
     }
 
-    /// Handles the frames from one socket read, and completes the calls whose responses are among them.
+    /// Handles the frames from one socket read, and completes the calls whose responses are among them. There
+    /// are none while a large response arrives.
     func received(_ frames: [ResponseReader.Frame]) {
         var answered: [Answered] = []
         answered.reserveCapacity(frames.count)
         var load: UInt32?
-        let now = Self.now
         let isDone = state.withLock { state in
             for index in frames.indices where frames[index].header.type == FrameType.response.rawValue {
                 load = frames[index].header.auxiliary & 0xffff
                 guard let call = state.calls.remove(frames[index].header.requestID) else { continue }
                 answered.append(Answered(completion: call.completion, index: index))
             }
-            state.silentSince = state.calls.count == 0 ? nil : now
-            state.pingedAt = nil
+            state.liveness.heard(isAnswerDue: state.calls.count > 0)
             return isDrained(state)
         }
         for call in answered {
@@ -113,7 +156,7 @@ extension NodeConnection {
             guard case .connecting = state.phase else { return ([], false) }
             state.phase = .open(maxPayloadBytes: hello.maxPayloadBytes)
             let waiting = take(&state) { !$1.isAppended }
-            if let token = options.token { authenticate(token, &state) }
+            authenticate(&state)
             if let introduction { introduce(introduction, &state) }
             return (waiting, state.scheduleFlush())
         }
@@ -123,9 +166,21 @@ extension NodeConnection {
         for call in waiting { call.completion(.reply(reply)) }
     }
 
-    /// Sends the token. The response is ignored: if the token is invalid, each later request fails with an error that
-    /// its caller sees.
-    private func authenticate(_ token: AccessToken, _ state: inout State) {
+    /// Presents a changed token. The calls that are pending or follow then outlast the revocation of the old one.
+    func authenticateAgain() {
+        let mustFlush = state.withLock { state in
+            guard state.channel != nil else { return false }
+            if case .connecting = state.phase { return false }
+            authenticate(&state)
+            return state.scheduleFlush()
+        }
+        if mustFlush { eventLoop.execute { self.flush() } }
+    }
+
+    /// Sends the token, if there is one. The response is ignored: if the token is invalid, each later request fails
+    /// with an error that its caller sees.
+    private func authenticate(_ state: inout State) {
+        guard let token = options.reloader?.token ?? options.token else { return }
         sendFirst(AuthenticateRequest(token: token.text), &state, .handler { _ in })
     }
 
@@ -147,14 +202,14 @@ extension NodeConnection {
         _ completion: Completion
     ) {
         let payload = request.encoded()
-        let deadline = Self.now + options.connectTimeoutMilliseconds
+        let deadline = Self.now + options.handshakeMilliseconds
         let call = Call(completion: completion, deadline: deadline, leavesAt: Call.never, position: state.appended)
         guard let number = state.calls.insert(call) else { return }
         let header = FrameHeader(
             type: .request,
             code: Request.method.rawValue,
             requestID: number,
-            auxiliary: UInt32(clamping: options.connectTimeoutMilliseconds),
+            auxiliary: UInt32(clamping: options.handshakeMilliseconds),
             payloadLength: payload.count
         )
         payload.withUnsafeBytes { state.append(header, $0) }
@@ -163,8 +218,8 @@ extension NodeConnection {
     }
 
     /// Stops accepting calls, and closes the connection once the pending calls are answered.
-    func retire() {
-        drain(RPCError(.unavailable, "the node has left \(endpoint)", reason: .draining), drops: false)
+    func retire(because reason: String? = nil) {
+        drain(RPCError(.unavailable, reason ?? "the node has left \(endpoint)", reason: .draining), drops: false)
     }
 
     /// Stops accepting calls, and ends the connection once no call is pending.
@@ -196,23 +251,23 @@ extension NodeConnection {
 
     /// Closes the connection, and fails its calls. Calling it again has no effect.
     func end(_ error: RPCError) {
-        let (ended, flushed, channel, isUsable, hadHello) = state.withLock { state in
+        let (ended, flushed, channels, isUsable, hadHello) = state.withLock { state in
             var isUsable = true
             var hadHello = true
             switch state.phase {
-            case .ended: return (nil as [Call]?, UInt64(0), nil as (any Channel)?, false, true)
+            case .ended: return (nil as [Call]?, UInt64(0), [any Channel](), false, true)
             case .draining: isUsable = false
             case .connecting: hadHello = false
             case .open: break
             }
             state.phase = .ended(error)
-            let channel = state.channel
-            state.channel = nil
+            var channels = state.dials.end(winner: nil)
+            if let channel = state.channel.take() { channels.append(channel) }
             state.dropOutput()
-            return (take(&state) { _, _ in true }, state.flushed, channel, isUsable, hadHello)
+            return (take(&state) { _, _ in true }, state.flushed, channels, isUsable, hadHello)
         }
         guard let ended else { return }
-        channel?.close(promise: nil)
+        for channel in channels { channel.close(promise: nil) }
         if isUsable { notify(self, .unusable(hadHello: hadHello, error)) }
         notify(self, .ended)
         for call in ended {
@@ -234,7 +289,7 @@ extension NodeConnection {
             guard case .open = state.phase, call.isAppended else { return (call, false) }
             let header = FrameHeader(type: .cancel, requestID: number)
             state.append(header, UnsafeRawBufferPointer(start: nil, count: 0))
-            state.givenUp(now: Self.now, pingAfterMilliseconds: Self.pingMilliseconds)
+            state.liveness.hasAbandonedCall = true
             return (call, state.scheduleFlush())
         }
         if mustFlush { eventLoop.execute { self.flush() } }
@@ -257,7 +312,7 @@ extension NodeConnection {
     /// stays pending.
     private func expire() {
         let now = Self.now
-        let (expired, left, timerAt, isSilent, mustFlush, isDone) = state.withLock { state in
+        let (expired, left, timerAt, mustFlush, isDone) = state.withLock { state in
             var left: [(task: Completion, call: LateCall)] = []
             var timerAt = Int64.max
             let expired = take(&state) { number, call in
@@ -273,10 +328,8 @@ extension NodeConnection {
             }
             state.timerAt = timerAt
             state.isTimerDue = false
-            let silence = state.silentSince.map { now - $0 } ?? 0
-            let isSilent = !expired.isEmpty && silence >= options.silenceMilliseconds
-            if !expired.isEmpty { state.givenUp(now: now, pingAfterMilliseconds: Self.pingMilliseconds) }
-            return (expired, left, timerAt, isSilent, state.scheduleFlush(), isDrained(state))
+            if !expired.isEmpty { state.liveness.hasAbandonedCall = true }
+            return (expired, left, timerAt, state.scheduleFlush(), isDrained(state))
         }
         if timerAt != .max { setTimer(at: timerAt) }
         if mustFlush { flush() }
@@ -284,11 +337,7 @@ extension NodeConnection {
             call.completion(.failed(Self.timedOut(wasSent: call.isAppended)))
         }
         for (task, call) in left { task(.late(call)) }
-        if isSilent {
-            end(silent)
-        } else if isDone {
-            end(Self.closed)
-        }
+        if isDone { end(Self.closed) }
     }
 
     private func tooLarge(_ frame: ResponseReader.Frame) -> RPCError {
@@ -308,7 +357,7 @@ extension NodeConnection: NIOScheduledCallbackHandler {
 
 extension NodeConnection {
     /// Removes and returns the calls for which `predicate` holds.
-    private func take(
+    func take(
         _ state: inout State,
         where predicate: (_ number: UInt32, inout Call) -> Bool
     ) -> [Call] {

@@ -22,7 +22,8 @@ final class NodeConnection: Sendable {
         indirect case failed(RPCError)
         /// The request was not sent, because this connection is closing. It may be retried on another connection.
         indirect case unsent(RPCError)
-        /// The request was not sent, because the server's HELLO has not arrived. The caller must wait for it.
+        /// The request was not sent, because the server's HELLO has not arrived. A wait for HELLO ends like this when
+        /// the handshake is late.
         case tooEarly
         /// The caller has stopped waiting, and the answer may still come.
         case late(LateCall)
@@ -68,9 +69,11 @@ final class NodeConnection: Sendable {
         case ended(RPCError)
     }
 
-    /// The events that the connection reports to its owner. Each comes at most once.
+    /// The events that the connection reports to its owner. All but `suspect` come at most once.
     enum Notice {
         case reached(Hello)
+        /// The server is late with its answer to a PING.
+        case suspect
         /// The connection accepts no new calls.
         case unusable(hadHello: Bool, RPCError)
         case ended
@@ -78,6 +81,8 @@ final class NodeConnection: Sendable {
 
     struct State: ~Copyable {
         var phase = Phase.connecting
+        var dials = Dials()
+        /// The channel on which the server has answered.
         var channel: (any Channel)?
         var calls = SlotTable<Call>()
         /// The unwritten bytes are `queue`, and then `output`. Callers append to `output`.
@@ -94,10 +99,7 @@ final class NodeConnection: Sendable {
         var isTimerDue = false
         /// The timer that was set last.
         var timer: NIOScheduledCallback?
-        /// Since when responses have been due without anything arriving, or nil if none are due.
-        var silentSince: Int64?
-        /// When the last PING was sent, or nil if data has arrived since.
-        var pingedAt: Int64?
+        var liveness = Liveness()
     }
 
     let node: String
@@ -131,6 +133,9 @@ final class NodeConnection: Sendable {
     var isOpen: Bool {
         state.withLock { if case .connecting = $0.phase { false } else { true } }
     }
+
+    /// Whether the handshake has outlasted the connect timeout.
+    var wasLate: Bool { state.withLock { $0.dials.latest > 0 } }
 
     /// The error for a request that must reach `node` itself, on a connection that has reached another node.
     var notRoutable: RPCError {

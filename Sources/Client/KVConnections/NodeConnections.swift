@@ -35,6 +35,11 @@ package final class NodeConnections: RequestSender {
         /// All connections that have not ended, including draining ones.
         var alive: [ObjectIdentifier: NodeConnection] = [:]
         var isClosed = false
+        /// The connection that has just fetched the shard map, if its handshake was late. Those with the nodes are then
+        /// likely to be slow too. It routes their requests meanwhile, so that a new client waits only once.
+        var slowSeed: NodeConnection?
+        /// Of a gateway's pool: the pool that it belongs to.
+        weak var owner: NodeConnections?
     }
 
     private static let maxLearned = 1024
@@ -62,6 +67,7 @@ package final class NodeConnections: RequestSender {
             options.connectionsPerNode = 1
             return NodeConnections(endpoints: [:], eventLoopGroup: eventLoopGroup, options: options)
         }
+        for gateway in gateways { gateway.state.withLock { $0.owner = self } }
     }
 
     deinit {
@@ -80,6 +86,7 @@ package final class NodeConnections: RequestSender {
         timeoutMilliseconds: UInt32
     ) async throws(RPCError) -> Request.Response {
         var now = NodeConnection.now
+        reloadCredentials(now: now)
         let deadline = now + Int64(timeoutMilliseconds)
         var canRepeat = true
         while true {
@@ -116,19 +123,30 @@ package final class NodeConnections: RequestSender {
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) -> @Sendable () -> Void {
         let now = NodeConnection.now
+        reloadCredentials(now: now)
         do throws(RPCError) {
             let handler = NodeConnection.Completion.handler { completion($0.result(of: Request.self)) }
             let deadline = now + Int64(timeoutMilliseconds)
-            if let connection = try knownPath(to: node) {
-                return connection.start(request, now: now, deadline: deadline, handler)
+            let known = try knownPath(to: node)
+            if known?.hasHello.load(ordering: .acquiring) != true, let seed = slowSeed(for: Request.method) {
+                if known == nil { _ = try? orderedGateways(for: node).first?.connection(to: node) }
+                let number = seed.send(request, isForOtherNode: true, now: now, deadline: deadline, handler)
+                return { if let number { seed.cancel(number) } }
             }
-            let search = Task {
+            if let known { return known.start(request, now: now, deadline: deadline, handler) }
+            let search = Task { () -> @Sendable () -> Void in
                 do throws(RPCError) {
                     let connection = try await findPath(to: node, deadline: deadline)
-                    handler(await connection.call(request, now: NodeConnection.now, deadline: deadline))
-                } catch { completion(.failure(error)) }
+                    return connection.start(request, now: NodeConnection.now, deadline: deadline, handler)
+                } catch {
+                    completion(.failure(error))
+                    return {}
+                }
             }
-            return { search.cancel() }
+            return {
+                search.cancel()
+                Task { await search.value() }
+            }
         } catch {
             completion(.failure(error))
             return {}
@@ -149,6 +167,7 @@ package final class NodeConnections: RequestSender {
         let now = NodeConnection.now
         let deadline = now + Int64(timeoutMilliseconds)
         let lateAfter = Int64(lateAfterMilliseconds)
+        reloadCredentials(now: now)
         let connection = try knownPath(to: node)
         switch await connection?.attempt(request, now: now, deadline: deadline, lateAfter: lateAfter) ?? .tooEarly {
         case .reply(let frame):
@@ -184,7 +203,7 @@ package final class NodeConnections: RequestSender {
                 gone += node.connections.compactMap(\.self)
                 state.nodes[name] = nil
             }
-            return gone
+            return gone.filter { $0 !== state.slowSeed }
         }
         for connection in gone { connection.retire() }
         for gateway in gateways { gateway.update(endpoints: endpoints.compactMapValues { _ in gateway.options.via }) }
@@ -196,7 +215,8 @@ package final class NodeConnections: RequestSender {
             guard state.endpoints[node] == nil, state.learned[node] != endpoint else { return [] }
             if state.learned.count >= Self.maxLearned { state.learned.removeAll() }
             state.learned[node] = endpoint
-            return state.nodes.removeValue(forKey: node)?.connections.compactMap(\.self) ?? []
+            let gone = state.nodes.removeValue(forKey: node)?.connections.compactMap(\.self) ?? []
+            return gone.filter { $0 !== state.slowSeed }
         }
         for connection in gone { connection.retire() }
     }
@@ -222,7 +242,41 @@ package final class NodeConnections: RequestSender {
 
     private static let closed = RPCError(.cancelled, "the client is closed")
 
+    private var allConnections: [NodeConnection] {
+        ([self] + gateways).flatMap { $0.state.withLock { Array($0.alive.values) } }
+    }
+
+    /// Applies changed files to the open connections. A token can be presented again, but certificates need a new
+    /// handshake.
+    private func reloadCredentials(now: Int64) {
+        options.reloader?.check(now: now) { event in
+            for connection in allConnections {
+                switch event {
+                case .loadedToken: connection.authenticateAgain()
+                case .loadedCertificates where connection.isOpen:
+                    connection.retire(because: "the client's certificates have changed")
+                case .loadedCertificates, .refused: break
+                }
+            }
+        }
+    }
+
     // MARK: The fallback to a gateway
+
+    /// Returns the connection that routes a request while its node's handshake is unfinished, if there is one.
+    private func slowSeed(for method: Method) -> NodeConnection? {
+        guard [.get, .set, .delete, .increment, .touch, .transact, .lock, .scan, .watch].contains(method) else {
+            return nil
+        }
+        let seed = state.withLock { $0.slowSeed }
+        return seed?.hasHello.load(ordering: .acquiring) == true ? seed : nil
+    }
+
+    /// Keeps a connection with a gateway for as long as the handshakes with the nodes may take.
+    private func keepSlowSeed(_ connection: NodeConnection) {
+        state.withLock { $0.slowSeed = connection }
+        connection.eventLoop.scheduleTask(in: .milliseconds(options.handshakeMilliseconds)) { connection.retire() }
+    }
 
     /// Whether the node's requests currently go through a gateway to another node, which routes them.
     package func isRouted(_ node: String) -> Bool {
@@ -301,7 +355,8 @@ package final class NodeConnections: RequestSender {
     private func open(_ name: String, deadline: Int64) async throws(RPCError) -> NodeConnection {
         let connection = try connection(to: name)
         switch await connection.waitForHello(deadline: deadline) {
-        case .reply, .tooEarly, .late: return connection
+        case .reply, .late: return connection
+        case .tooEarly: throw connection.noHello(.deadlineExceeded)
         case .failed(let error), .unsent(let error): throw error
         }
     }
@@ -351,13 +406,20 @@ package final class NodeConnections: RequestSender {
     }
 
     private func take(_ notice: NodeConnection.Notice, of connection: NodeConnection) {
+        if case .suspect = notice {
+            // A network that has lost one connection may have lost all. Calls would find the dead ones one by one.
+            for other in (state.withLock { $0.owner } ?? self).allConnections { other.probe() }
+            return
+        }
         let name = connection.node
         if case .reached(let hello) = notice {
             options.onHello(name, hello)
             if let via = options.via { options.onFallback(name, via) }
+            if options.gateways.addresses[name] != nil, connection.wasLate { keepSlowSeed(connection) }
         }
         let now = NodeConnection.now
         state.withLock { state in
+            if case .unusable = notice, state.slowSeed === connection { state.slowSeed = nil }
             if case .ended = notice { state.alive[ObjectIdentifier(connection)] = nil }
             guard let index = state.nodes[name]?.connections.firstIndex(where: { $0 === connection }) else { return }
             switch notice {
@@ -370,7 +432,7 @@ package final class NodeConnections: RequestSender {
                 if hadHello { return }
                 state.nodes[name]!.backoff.failed(now: now)
                 state.nodes[name]!.lastError = error
-            case .ended: break
+            case .ended, .suspect: break
             }
         }
     }

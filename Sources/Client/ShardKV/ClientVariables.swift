@@ -34,10 +34,12 @@ package struct ClientVariables: Sendable {
     }
 
     package func token() throws(ShardKVError) -> ShardKVClient.Token? {
-        guard let text = self["SHARDKV_TOKEN"] else { return nil }
-        do throws(ShardKVError) { return try ShardKVClient.Token(text) } catch {
-            throw ShardKVError(.invalidArgument, "SHARDKV_TOKEN: \(error.message)")
-        }
+        let name = self["SHARDKV_TOKEN"] == nil ? "SHARDKV_TOKEN_FILE" : "SHARDKV_TOKEN"
+        guard let value = self[name] else { return nil }
+        do throws(ShardKVError) {
+            if name == "SHARDKV_TOKEN" { return try ShardKVClient.Token(value) }
+            return try ShardKVClient.Token(file: value)
+        } catch { throw ShardKVError(.invalidArgument, "\(name): \(error.message)") }
     }
 }
 
@@ -51,7 +53,8 @@ extension ShardKVClient.Configuration {
     ///   - url: such as `shardkv://a:9000,b:9000`. The default is `SHARDKV_URL`, or else the map file in
     ///     `SHARDKV_SHARDMAP`, or else `shardkv://127.0.0.1:9000`.
     ///   - ca: the path of the CA's PEM file, which turns TLS on. The default is `SHARDKV_TLS_CA`.
-    ///   - token: a token that `shardkv token` printed. The default is `SHARDKV_TOKEN`.
+    ///   - token: a token that `shardkv token` printed. The default is `SHARDKV_TOKEN`, or else the file in
+    ///     `SHARDKV_TOKEN_FILE`, whose changes the client follows.
     /// - Throws: INVALID_ARGUMENT for a malformed URL or token.
     public init(url: String? = nil, ca: String? = nil, token: String? = nil) throws(ShardKVError) {
         try self.init(url: url, ca: ca, token: token, variables: .ofProcess)

@@ -10,6 +10,9 @@ final class ServerVerifier: Sendable {
 
     init(seeds: Set<String>) { self.seeds = seeds }
 
+    /// Whether the server belongs to the cluster that the client has met, whichever node it is.
+    func isOfKnownCluster(_ hello: Hello) -> Bool { cluster.withLock { !$0.isEmpty && $0 == hello.cluster } }
+
     /// Checks the handshake frame (HELLO) of the server at the address of `node`.
     /// - Throws: UNAVAILABLE with the reason `wrongPeer`.
     func check(_ hello: Hello, of node: String) throws(RPCError) {

@@ -1,10 +1,12 @@
 package import KVConnections
+internal import KVSharding
 internal import KVTLS
 package import KVWire
 internal import Logging
 
 extension ShardKVClient {
-    /// The client's TLS settings. Certificates and keys are given as paths of PEM files.
+    /// The client's TLS settings. Certificates and keys are given as paths of PEM files. The client notices when
+    /// they change, and replaces its connections without failing a call.
     public struct TLS: Sendable, Hashable {
         /// The CA certificates with which servers are verified, or nil for the system's trust store.
         public var authorities: String?
@@ -48,6 +50,8 @@ extension ShardKVClient {
     /// A secret that gives permissions to its holder. Its description hides it.
     public struct Token: Sendable, Hashable, CustomStringConvertible, CustomReflectable {
         package let secret: AccessToken
+        /// The file from which it was read, if any.
+        private(set) var path: String?
 
         /// Parses a token that `shardkv token` printed, ignoring surrounding whitespace.
         /// - Throws: INVALID_ARGUMENT if the text is not a token.
@@ -61,19 +65,33 @@ extension ShardKVClient {
             self.secret = secret
         }
 
+        /// Reads the token that a file holds. A client follows the file: a new token is in use a second later, also on
+        /// open connections.
+        /// - Throws: INVALID_ARGUMENT if the file cannot be read, or holds no token.
+        public init(file path: String) throws(ShardKVError) {
+            let content: [UInt8]
+            do throws(ShardMapError) { content = try FileSnapshot(path: path).content } catch {
+                throw ShardKVError(.invalidArgument, error.summary)
+            }
+            do throws(ShardKVError) { try self.init(String(decoding: content, as: UTF8.self)) } catch {
+                throw ShardKVError(.invalidArgument, "\(path): \(error.message)")
+            }
+            self.path = path
+        }
+
         /// A placeholder that does not reveal the token.
         public var description: String { secret.description }
         /// An empty mirror, so that `dump` does not reveal the token.
         public var customMirror: Mirror { secret.customMirror }
     }
+}
 
-    /// Reloads the client's certificate and CA certificates if their files have changed.
-    package func refreshCertificates() {
-        switch credentials?.refresh() ?? .none {
-        case .none: break
-        case .loaded: logger.info("the changed certificates are loaded")
-        case .refused(let error):
-            logger.error("the changed certificates are refused, the last good ones stay: \(error)")
+extension Logger {
+    func log(_ event: CredentialReloader.Event) {
+        switch event {
+        case .loadedCertificates: info("the changed certificates are loaded")
+        case .loadedToken: info("the changed token is loaded")
+        case .refused(let why): error("the changed credentials are refused, the last good ones stay: \(why)")
         }
     }
 }

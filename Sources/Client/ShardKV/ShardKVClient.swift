@@ -1,7 +1,6 @@
 package import KVClient
 package import KVConnections
 package import KVSharding
-internal import KVTLS
 internal import KVWire
 public import Logging
 public import NIOCore
@@ -21,8 +20,6 @@ public final class ShardKVClient: Sendable {
     let connections: NodeConnections
     /// The shard map's file, or nil if the map has another source.
     private let file: Mutex<ShardMapFile?>
-    /// The TLS certificates, or nil if TLS is off.
-    let credentials: TLSCredentials?
     let logger: Logger
     let configuration: Configuration
     let timeoutMilliseconds: UInt64
@@ -31,7 +28,7 @@ public final class ShardKVClient: Sendable {
     /// - Parameters:
     ///   - configuration: where the cluster is, and how to call it.
     ///   - eventLoopGroup: performs the I/O. The client never shuts it down.
-    ///   - logger: logs reloads of the shard map and the certificates.
+    ///   - logger: logs reloads of the shard map, the certificates and the token.
     /// - Throws: INVALID_ARGUMENT if the shard map, or a file for TLS, cannot be read or is not valid.
     public init(
         configuration: Configuration,
@@ -49,14 +46,19 @@ public final class ShardKVClient: Sendable {
         }
         options.connectionsPerNode = configuration.connectionsPerNode
         if let tls = configuration.tls { options.tls = try tls.options() }
-        options.token = configuration.token?.secret
-        credentials = options.tls?.credentials
+        options.reloader = CredentialReloader(
+            certificates: configuration.tls == nil ? nil : options.tls?.credentials,
+            token: configuration.token?.secret,
+            tokenPath: configuration.token?.path
+        ) { logger.log($0) }
         let metrics = configuration.metricsFactory.map { ClientMetrics($0) }
         let nodes = NodeTable(observer: metrics)
         options.onLoad = { node, load in nodes.state(of: node).report(load: load) }
         let latestEpoch = Announcement()
         let verifier = ServerVerifier(seeds: Set(seeds.keys))
         options.welcome = { [welcome = options.welcome] node, hello throws(RPCError) in
+            // If another node has taken over this address, only a newer map can tell the client.
+            if hello.node != node, verifier.isOfKnownCluster(hello) { latestEpoch.tell(hello.mapEpoch) }
             try verifier.check(hello, of: node)
             return try welcome(node, hello)
         }
@@ -93,13 +95,11 @@ public final class ShardKVClient: Sendable {
         timeoutMilliseconds = configuration.timeout.milliseconds
     }
 
-    /// Watches the files of the shard map and the certificates until its task is cancelled. Then closes the
-    /// connections.
+    /// Watches the shard map's file until its task is cancelled. Then closes the connections.
     /// - Throws: nothing. The signature matches `Service.run` of swift-service-lifecycle.
     public func run() async throws {
         while (try? await Task.sleep(for: .milliseconds(Int64(ShardMapFile.pollIntervalMilliseconds)))) != nil {
             await refreshShardMap()
-            refreshCertificates()
         }
         await close()
     }

@@ -45,7 +45,7 @@ struct ClientSecurityOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "The file that holds this client's token; without it, the environment variable SHARDKV_TOKEN has the token itself.",
+            "The file that holds this client's token. (default: the token in SHARDKV_TOKEN, or else SHARDKV_TOKEN_FILE)",
             valueName: "file"
         ),
         completion: .file()
@@ -61,11 +61,9 @@ struct ClientSecurityOptions: ParsableArguments {
     }
 
     func token() throws(CommandFailure) -> ShardKVClient.Token? {
-        guard let tokenFile else {
-            do throws(ShardKVError) { return try ClientVariables.ofProcess.token() } catch {
-                throw CommandFailure(error.message)
-            }
-        }
-        return try ShardKVClient.Token(file: tokenFile)
+        do throws(ShardKVError) {
+            guard let tokenFile else { return try ClientVariables.ofProcess.token() }
+            return try ShardKVClient.Token(file: tokenFile)
+        } catch { throw CommandFailure(error.message) }
     }
 }

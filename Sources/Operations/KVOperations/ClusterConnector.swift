@@ -115,22 +115,16 @@ package struct ClusterConnector: Sendable {
             var configuration = ShardKVClient.Configuration(shardMap: source ?? .local)
             configuration.tls = tls
             configuration.token = token
-            // On a busy machine every handshake may outlast the usual second, and then no retry would succeed.
-            configuration.connections.connectTimeoutMilliseconds =
-                Int64(min(max(timeouts.plain / 3, .seconds(1)), .seconds(5)) / .milliseconds(1))
+            // A request for one node is not retried, so with a long timeout it also waits longer for a connection.
+            let timeout = Int64(min(timeouts.plain / 3, .seconds(5)) / .milliseconds(1))
+            let defaults = configuration.connections
+            configuration.connections.connectTimeoutMilliseconds = max(defaults.connectTimeoutMilliseconds, timeout)
+            configuration.connections.silenceMilliseconds = max(defaults.silenceMilliseconds, timeout)
             // Keep the user's addresses as gateways, which forward requests to nodes that cannot be reached directly,
             // even if `configure` replaces the source of the shard map.
             if let source { configuration.connections.gateways = try source.gateways }
             configure(&configuration)
             return try ShardKVClient(configuration: configuration, logger: logger)
         } catch { throw CommandFailure(error) }
-    }
-}
-
-extension ShardKVClient.Token {
-    /// Reads the token that a file holds.
-    package init(file: String) throws(CommandFailure) {
-        let text = try TokenFile.read(file)
-        do throws(ShardKVError) { try self.init(text) } catch { throw CommandFailure("\(file): \(error.message)") }
     }
 }

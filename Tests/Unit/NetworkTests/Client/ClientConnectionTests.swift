@@ -141,7 +141,7 @@ import Testing
         try await server.stop()
     }
 
-    @Test func helloThatNeverComesEndsTheConnection() async throws {
+    @Test func helloThatNeverComesFailsTheCall() async throws {
         let server = try await ScriptedServer.start(hello: nil) { _, _, _ in }
         let connections = connect(server) { $0.connectTimeoutMilliseconds = 30 }
         let failure = await error { try await get(connections) }
