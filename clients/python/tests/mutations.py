@@ -40,8 +40,8 @@ MUTATIONS = [
         "goaway",
         "asked n1 get 1: 2 requests",
         "connection.py",
-        "self.drain(ReplicaError(",
-        "self.close(ReplicaError(",
+        "self.drain(ReplicaError(StatusCode.UNAVAILABLE, message",
+        "self.close(ReplicaError(StatusCode.UNAVAILABLE, message",
     ),
     Mutation(
         "a wrong peer is asked",

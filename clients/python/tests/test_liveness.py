@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import time
 
 from fakes import FakeCluster, Request
 
 from shardkv import ShardKVError
+from shardkv.connection import Waiter
 from shardkv.frames import Method
 from shardkv.liveness import IDLE_SECONDS, PROBE_AFTER_SECONDS, SILENCE_SECONDS, Liveness, Step
 
@@ -61,8 +63,22 @@ def test_a_large_request_that_makes_progress_is_no_silence() -> None:
     liveness = Liveness(0)
     liveness.sent(0)
     for number in range(1, 100):
-        assert liveness.look(number * LOOK, sent_bytes=number, has_backlog=True) is Step.NOTHING
+        assert liveness.look(number * LOOK, sent_bytes=number, is_blocked=True) is Step.NOTHING
     assert Step.GIVE_UP in steps(liveness, 100 * LOOK, 200 * LOOK).values()
+
+
+async def test_requests_that_the_socket_takes_are_no_sign_of_life(cluster: FakeCluster) -> None:
+    """Each look finds a request that has yet to leave, and the socket has taken more since the last one."""
+    await cluster.start(1)
+    async with cluster, cluster.client() as client, asyncio.timeout(60):
+        await client.set("key", "value")
+        cluster["n1"].freeze()
+        link = client._session.link()
+        (connection,) = link.connections._all
+        while not connection.is_closed:
+            link.start("n1", Method.GET, b"", 1, Waiter())
+            connection.look(time.monotonic())
+            await asyncio.sleep(0.01)
 
 
 def test_a_process_that_was_held_up_does_not_take_it_for_silence() -> None:

@@ -106,7 +106,7 @@ def test_arguments_win_over_variables(
         with Client(options=options) as client, pytest.raises(ShardKVError, match=error):
             client.get("color")
     for name, error in (
-        ("SHARDKV_TLS_CA", "TLS cannot be set up from wrong"),
+        ("SHARDKV_TLS_CA", "TLS cannot be set up from /.*/wrong"),
         ("SHARDKV_TOKEN", "invalid SHARDKV_TOKEN"),
     ):
         monkeypatch.setenv(name, "wrong")

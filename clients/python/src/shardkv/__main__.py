@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import re
 import sys
-from pathlib import Path
 
 from .blocking import Client
 from .errors import ShardKVError
@@ -42,14 +41,13 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _options(arguments: argparse.Namespace) -> Options:
-    """Raises OSError if the token's file cannot be read."""
     return Options(
         replicate=arguments.replicate,
         hedge_after=arguments.hedge_after,
         tls=arguments.tls_ca,
         tls_certificate=arguments.tls_certificate,
         tls_key=arguments.tls_key,
-        token=Path(arguments.token_file).read_text() if arguments.token_file else None,
+        token_file=arguments.token_file,
     )
 
 

@@ -90,8 +90,8 @@ class Cluster:
         if self.routing.learn(view):
             self.last_change = object()
 
-    def dial_failed(self, node: str, address: Address, is_wrong_peer: bool = False) -> None:
-        if self.fallback.failed(node, address, is_wrong_peer):
+    def dial_failed(self, node: str, dead_address: Address | None) -> None:
+        if self.fallback.failed(node, dead_address):
             self.last_change = object()
 
     def reached(self, node: str) -> None:

@@ -17,9 +17,12 @@ from .replica_errors import ReplicaError
 from .shard_map import Address
 from .status import Reason, StatusCode
 from .streams import Stream
+from .tls import TLSSession
 
 MAX_UNSENT_BYTES = 256 << 20
 MAX_HELLO_BYTES = 1 << 16
+HANDSHAKE_SECONDS = 10.0
+"""How long a handshake may take. By default a server waits as long for it."""
 DEFAULT_MAX_PAYLOAD_BYTES = 1 << 30
 _MAX_TIMEOUT_MS = 2**32 - 1
 _REQUEST, _RESPONSE = int(FrameType.REQUEST), int(FrameType.RESPONSE)
@@ -88,6 +91,10 @@ class Answer:
 class Connection:
     """Requests leave after HELLO only, so that a node which says none has certainly executed nothing.
 
+    A slow server needs more time for its handshake, but only a new socket escapes a hung one behind a load balancer or
+    a DNS name. So while the first handshake is late, a spare one runs beside it, and is replaced after each
+    `connect_timeout`. The first on which the server speaks wins.
+
     `changed` is called after HELLO, when the connection takes no more requests, and when it is closed.
     """
 
@@ -100,7 +107,7 @@ class Connection:
         """The reason why the connection accepts no more requests, if any."""
         self.dialled_at = monotonic()
         self._is_seed = node in cluster.fallback.seeds
-        self._cluster = cluster
+        self._loop, self._cluster = loop, cluster
         self._changed = changed
         self._parser = FrameParser(MAX_HELLO_BYTES)
         self._unsent: list[tuple[Method, list[Answer], float]] = []
@@ -109,16 +116,12 @@ class Connection:
         self._last_id = 0
         self._liveness = Liveness(monotonic())
         self._max_payload_bytes = DEFAULT_MAX_PAYLOAD_BYTES
-        self._hello_timer = loop.call_later(cluster.options.connect_timeout, lambda: self._lost(TimeoutError()))
-        self._stream = Stream(
-            loop,
-            cluster.look_up(address),
-            cluster.options.connect_timeout,
-            lambda: cluster.credentials.tls_session(address.host),
-            self._read,
-            self._lost,
-        )
-        self._stream.write(PREFACE)
+        self._token = ""
+        self._certificates = cluster.credentials.certificates
+        self._hello_timer = loop.call_later(cluster.options.connect_timeout, self._hello_is_late)
+        self._dials = 0
+        self._stream = self._dial(max(HANDSHAKE_SECONDS, cluster.options.connect_timeout))
+        self._spare: Stream | None = None
 
     @property
     def is_suspect(self) -> bool:
@@ -167,10 +170,13 @@ class Connection:
             self._close_if_done()
 
     def look(self, now: float) -> Step:
-        """Probes a silent node, and ends a connection that died without a word."""
+        """Follows changed credentials, probes a silent node, and ends a connection that died without a word."""
         if not self.is_greeted:
             return Step.NOTHING
-        step = self._liveness.look(now, self._stream.sent_bytes, self._stream.unsent_bytes > 0)
+        self._authenticate()
+        if self._certificates != self._cluster.credentials.certificates:
+            self.drain(ReplicaError(StatusCode.UNAVAILABLE, "the client's certificates have changed", Reason.DRAINING))
+        step = self._liveness.look(now, self._stream.sent_bytes, self._stream.is_blocked)
         if step is Step.GIVE_UP:
             self.close(ReplicaError(StatusCode.UNAVAILABLE, "the node was silent, and did not answer a PING"))
         elif step is Step.PROBE:
@@ -191,18 +197,63 @@ class Connection:
         self.is_closed, self.end = True, self.end or error
         self._hello_timer.cancel()
         self._stream.close()
+        self._close_spare()
         self._changed(self)
-        unsent, calls, self._unsent, self._calls = self._unsent, self._calls, [], {}
-        for _, answers, _ in unsent:
-            for answer in answers:
-                answer.end(error)
+        calls, self._calls = self._calls, {}
+        self._fail_unsent(error)
         message = f"{error.message}; the request may or may not have been executed"
         for answer in calls.values():
             answer.end(ReplicaError(error.code, message, Reason.INDETERMINATE))
 
     def leave_to_parent(self) -> None:
-        """In a forked child: closes its copy of the socket."""
+        """In a forked child: closes its copies of the sockets."""
         self._stream.leave_to_parent()
+        if self._spare:
+            self._spare.leave_to_parent()
+
+    def _dial(self, seconds: float) -> Stream:
+        def received(data: bytes) -> None:
+            if stream is self._spare:
+                self._stream, self._spare = stream, self._stream
+            self._close_spare()
+            stream.received = self._read
+            self._read(data)
+
+        def lost(cause: OSError | None) -> None:
+            if stream is self._stream:
+                self._lost(cause)
+
+        def new_tls() -> TLSSession | None:
+            return self._cluster.credentials.tls_session(self.address.host)
+
+        stream = Stream(self._loop, self._cluster.look_up(self.address), self._dials, seconds, new_tls, received, lost)
+        stream.write(PREFACE)
+        self._dials += 1
+        return stream
+
+    def _hello_is_late(self) -> None:
+        """Releases the requests that wait, so that their calls can turn to other nodes."""
+        seconds = self._cluster.options.connect_timeout
+        if monotonic() - self.dialled_at >= HANDSHAKE_SECONDS:
+            self._lost(TimeoutError())
+            return
+        self._hello_timer = self._loop.call_later(seconds, self._hello_is_late)
+        self._close_spare()
+        if self._stream.received != self._read:
+            self._spare = self._dial(seconds)
+        message = f"no connection to {self.address} in time"
+        self._fail_unsent(ReplicaError(StatusCode.UNAVAILABLE, message, is_connecting=True))
+
+    def _close_spare(self) -> None:
+        if self._spare:
+            self._spare.close()
+            self._spare = None
+
+    def _fail_unsent(self, error: ReplicaError) -> None:
+        unsent, self._unsent = self._unsent, []
+        for _, answers, _ in unsent:
+            for answer in answers:
+                answer.end(error)
 
     def _read(self, data: bytes) -> None:
         try:
@@ -245,14 +296,17 @@ class Connection:
         self._hello_timer.cancel()
         self._parser.max_payload_bytes = self._max_payload_bytes = hello.max_payload_bytes or self._max_payload_bytes
         self._changed(self)
-        if token := self._cluster.credentials.token:
-            self._authenticate(token)
+        self._authenticate()
         unsent, self._unsent = self._unsent, []
         for method, answers, deadline in unsent:
             self.send(method, [answer for answer in answers if answer.outcome is None], deadline - monotonic())
 
-    def _authenticate(self, token: str) -> None:
-        """If the node does not know the token, the answers to the calls behind it say so."""
+    def _authenticate(self) -> None:
+        """Presents the token if it is new. If the node does not know it, the answers to the calls behind it say so."""
+        token = self._cluster.credentials.token
+        if token == self._token:
+            return
+        self._token = token
 
         def close_if_shed() -> None:
             """A busy node may drop the request. It would then refuse every call of this connection."""

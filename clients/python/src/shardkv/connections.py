@@ -46,11 +46,13 @@ class NodeConnections:
                 answer.end(connection)
 
     def look(self) -> bool:
-        """Checks that the nodes live. Returns whether one has become suspect."""
+        """Checks the credentials' files, and that the nodes live. Returns whether one has become suspect."""
         now = monotonic()
+        self._cluster.credentials.reload(now)
+        timeout = min(self._cluster.options.attempt_timeout, self._cluster.options.connect_timeout)
         for node, connection in self._current.items():
-            if not connection.is_greeted and now - connection.dialled_at >= self._cluster.options.attempt_timeout:
-                self._cluster.dial_failed(node, connection.address)
+            if not connection.is_greeted and now - connection.dialled_at >= timeout:
+                self._cluster.dial_failed(node, None)
         return Step.SUSPECT in [connection.look(now) for connection in list(self._all)]
 
     def leave_old_addresses(self) -> None:
@@ -95,7 +97,7 @@ class NodeConnections:
             return
         del self._current[node]
         if not connection.is_greeted and not self.is_closed:
-            self._cluster.dial_failed(node, connection.address, connection.end.reason is Reason.WRONG_PEER)
+            self._cluster.dial_failed(node, None if connection.end.reason is Reason.WRONG_PEER else connection.address)
             self._loop.call_soon(self._dial_failed)
         # If nobody waits, the failure proves nothing: a blocking client does not run between its calls.
         if connection.is_awaited:

@@ -23,7 +23,7 @@ class Fallback:
     def __init__(self, seeds: Mapping[str, Address], is_forced: bool) -> None:
         self.seeds, self.is_forced = seeds, is_forced
         self._unreachable: dict[str, Address | None] = {}
-        """By node or seed: its address, or None if somebody else answers there."""
+        """By node or seed: its address, or None if that is only slow, or somebody else answers there."""
         self._routes: dict[int, Route] = {}
         self._is_in_use = False
         self._probe_at = 0.0
@@ -32,12 +32,12 @@ class Fallback:
     def is_unreachable(self, name: str) -> bool:
         return name in self._unreachable
 
-    def failed(self, name: str, address: Address, is_wrong_peer: bool) -> bool:
+    def failed(self, name: str, dead_address: Address | None) -> bool:
         """A new connection has failed, or is late. Returns whether routes may have changed."""
         if not self.seeds:
             return False
         is_new = name not in self._unreachable
-        self._unreachable[name] = None if is_wrong_peer else address
+        self._unreachable[name] = dead_address
         return is_new
 
     def reached(self, name: str) -> bool:

@@ -147,13 +147,13 @@ class Link(ABC):
             self.close()
             return
         self._timer = self.loop.call_later(LOOK_SECONDS, self._look)
+        if self.connections.look():
+            self._wake_all()
         if self.cluster.has_map:
             self._look_at_map(self)
         if node := self.cluster.fallback.due_probe():
             probe, timeout = kv_pb2.GetViewRequest(shard=1).SerializeToString(), self.cluster.options.connect_timeout
             self.ask(node, Method.GET_VIEW, probe, timeout, lambda _: self.cluster.reached(node))
-        if self.connections.look():
-            self._wake_all()
         self.notice_changes()
 
     def _wake_all(self) -> None:

@@ -36,7 +36,7 @@ class Liveness:
         self._looks = 0
         """The number of checks since the probe was sent."""
         self._sent_bytes = 0
-        self._has_backlog = False
+        self._was_blocked = False
 
     @property
     def is_suspect(self) -> bool:
@@ -54,11 +54,14 @@ class Liveness:
         self._waiting_since = now if is_answer_due else None
         self._probed_at = None
 
-    def look(self, now: float, sent_bytes: int = 0, has_backlog: bool = False) -> Step:
-        """Is told how many bytes the other end has taken so far, and whether more wait."""
-        if self._has_backlog and sent_bytes > self._sent_bytes:
+    def look(self, now: float, sent_bytes: int = 0, is_blocked: bool = False) -> Step:
+        """Is told how many bytes the socket has taken so far, and whether it is too full for the rest.
+
+        A socket with room takes bytes even if nobody is at the other end. Only room in a full one proves life.
+        """
+        if self._was_blocked and sent_bytes > self._sent_bytes:
             self.heard(now, True)  # a large request is on its way, and cannot have been answered yet
-        self._sent_bytes, self._has_backlog = sent_bytes, has_backlog
+        self._sent_bytes, self._was_blocked = sent_bytes, is_blocked
         if self._probed_at is not None:
             self._looks += 1
             if self._looks >= GIVE_UP_FROM_LOOK and now - self._probed_at >= SILENCE_SECONDS:

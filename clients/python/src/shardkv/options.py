@@ -22,6 +22,7 @@ class Options:
     attempt_timeout: float = 0.25
     """How long a call waits for one replica before it turns to others."""
     connect_timeout: float = 1.0
+    """How long calls wait for a new connection before they try other ways. Its handshake may go on for 10 s."""
     replicate: bool = False
     """Sends each write to all replicas at once, and returns on their receipts. That saves one of a write's four network
     hops between replicas in different zones; elsewhere it only costs CPU."""
@@ -40,6 +41,7 @@ class Options:
     """The PEM file of the servers' CA, or a context of your own.
 
     The default is the file in SHARDKV_TLS_CA, if that variable is set. False disables TLS, whatever the variables say.
+    The client follows changes of this file, the certificate and the key. A context is used as it is.
     """
     tls_certificate: File | None = None
     """The client's PEM certificate, for servers that require one.
@@ -57,6 +59,11 @@ class Options:
     """A token that `shardkv token` printed; whitespace around it is removed.
 
     The default is SHARDKV_TOKEN. An empty string sends no token.
+    """
+    token_file: File | None = None
+    """The file that holds the token, in place of `token`. The client follows its changes.
+
+    The default is SHARDKV_TOKEN_FILE, unless SHARDKV_TOKEN is set.
     """
 
     def __post_init__(self) -> None:
@@ -77,6 +84,10 @@ class Options:
         for name in ("tls_server_name", "token"):
             if not isinstance(getattr(self, name), str | None):
                 raise TypeError(f"{name} must be a str, not {type(getattr(self, name)).__name__}")
+        if not isinstance(self.token_file, str | os.PathLike | None):
+            raise TypeError(f"token_file must be a file name, not {type(self.token_file).__name__}")
+        if self.token is not None and self.token_file is not None:
+            raise InvalidArgumentError("give token or token_file, but not both")
         if self.token is not None:
             object.__setattr__(self, "token", self.token.strip())
         for name in ("timeout", "attempt_timeout", "connect_timeout", "hedge_after"):

@@ -161,9 +161,13 @@ class RunningRead(RunningCall[AnyMessage]):
                 may_pass = error.is_transient or error.may_have_executed or error.code is StatusCode.DEADLINE_EXCEEDED
                 # A load balancer may give the next connection to a node that lives.
                 may_pass |= attempt.node in self._cluster.fallback.seeds and error.is_unsent and not error.reason
+                may_pass |= error.is_connecting
                 candidate.is_in_flight = False
                 candidate.ask_at = now + retry_wait(error, candidate.failures) if may_pass else None
                 candidate.failures += 1
+        # A node whose handshake is late is asked again and again, which must not keep the other nodes waiting.
+        if error.is_connecting and all(candidate.failures for candidate in self._candidates):
+            self._add_others()
 
     def _follow(self) -> None:
         """The shard may have a newer view."""

@@ -26,6 +26,8 @@ class ReplicaError(Exception):
     call_floor_ms: int = 0
     view: kv_pb2.View | None = field(default=None, repr=False)
     refused_step: kv_pb2.RefusedStep | None = field(default=None, repr=False)
+    is_connecting: bool = False
+    """The request has stopped waiting for a handshake that goes on."""
 
     def __str__(self) -> str:
         return f"{self.code.name}: {self.message}"

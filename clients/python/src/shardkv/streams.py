@@ -55,12 +55,14 @@ class Stream:
     """All that is written in one turn of the loop leaves in one write, as far as the other end takes it.
 
     `lost` is called at most once, with None if the other end closed the connection, and never after `close`.
+    If the host has several addresses, `turn` says with which to begin.
     """
 
     def __init__(
         self,
         loop: Loop,
         look_up: LookUp,
+        turn: int,
         connect_timeout: float,
         new_tls: Callable[[], TLSSession | None],
         received: Callable[[bytes], None],
@@ -68,11 +70,14 @@ class Stream:
     ) -> None:
         self.tls: TLSSession | None = None
         self._loop, self._new_tls = loop, new_tls
-        self._received, self._lost = received, lost
+        self.received, self._lost = received, lost
+        self._turn = turn
         self._socket: socket.socket | None = None
         self._connect_end = monotonic() + connect_timeout
         self._timer: Timer = loop.call_later(0, lambda: self._await(look_up))
-        self._is_open = self._is_closed = self._is_blocked = False
+        self._is_open = self._is_closed = False
+        self.is_blocked = False
+        """The socket is full: it takes more only when the other end does."""
         self._waiting: list[bytes] = []
         self._sending: bytes | memoryview = b""
         self.unsent_bytes = 0
@@ -100,7 +105,8 @@ class Stream:
         elif isinstance(look_up.outcome, OSError):
             self._lose(look_up.outcome)
         else:
-            self._dial(look_up.outcome, None)
+            first = self._turn % max(1, len(look_up.outcome))
+            self._dial(look_up.outcome[first:] + look_up.outcome[:first], None)
 
     def _dial(self, targets: list[Target], first_error: OSError | None) -> None:
         """Tries each address of the host in turn, each with its share of the time."""
@@ -147,7 +153,7 @@ class Stream:
 
     def _decrypt(self, tls: TLSSession, data: bytes) -> None:
         try:
-            tls.decrypt(data, self._received)
+            tls.decrypt(data, self.received)
         except ssl.SSLError as error:
             if self._socket:
                 with contextlib.suppress(OSError):
@@ -174,7 +180,7 @@ class Stream:
         elif self.tls:
             self._decrypt(self.tls, data)
         else:
-            self._received(data)
+            self.received(data)
 
     def _take_waiting(self) -> bytes:
         data, self._waiting = b"".join(self._waiting), []
@@ -192,8 +198,8 @@ class Stream:
                 self._sending = self._sending or self._take_waiting()
                 sent = self._socket.send(self._sending)
             except BlockingIOError:
-                if not self._is_blocked:
-                    self._is_blocked = True
+                if not self.is_blocked:
+                    self.is_blocked = True
                     self._loop.add_writer(self._socket.fileno(), self._flush)
                 return
             except OSError as error:
@@ -203,8 +209,8 @@ class Stream:
             self._sending = memoryview(self._sending)[sent:] if sent < len(self._sending) else b""
             self.unsent_bytes -= sent
             self.sent_bytes += sent
-        if self._is_blocked:
-            self._is_blocked = False
+        if self.is_blocked:
+            self.is_blocked = False
             self._loop.remove_writer(self._socket.fileno())
 
     def _lose(self, error: OSError | None) -> None:
