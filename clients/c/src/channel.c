@@ -8,12 +8,30 @@
 #include "frame.h"
 #include "transport.h"
 
-/* Bounds the work of one `channel_process`. */
-enum { MAX_RECEIVES = 64 };
+enum {
+    /* Bounds the work of one `channel_process`. */
+    MAX_RECEIVES = 64,
+    /* How long a handshake may take. By default a server waits as long for it. */
+    HANDSHAKE_MS = 10000,
+    /* The caller polls only one descriptor, so a late handshake is checked this often. */
+    LATE_CHECK_MS = 20
+};
+
+typedef struct {
+    transport *transport;
+    const address *to;
+    int64_t begun_ms;
+} connection;
 
 struct channel {
     session session;
-    transport *transport;
+    /* That of the session, and one whose handshake is late. */
+    connection current, late;
+    /* The node of the late handshake has spoken, so the next session takes that connection. */
+    bool is_late_ready;
+    int64_t processed_ms;
+    /* The session has received bytes. */
+    bool has_heard;
     /* The node's HELLO has passed the checks. Until then only the preface is sent: no token, and no request. */
     bool is_verified;
     /* NULL = none. */
@@ -44,18 +62,22 @@ channel *channel_create(shardkv_options options, char *error, size_t error_size)
     channel *self = calloc(1, sizeof(channel) + count * sizeof(address));
     if (self != NULL) {
         self->session = (session){.phase = SESSION_ENDED, .next_deadline_ms = INT64_MAX};
-        self->transport = transport_create();
+        self->current.transport = transport_create();
+        self->late.transport = transport_create();
         self->token = token != NULL ? strndup(token, strcspn(token, "\r\n")) : NULL;
     }
-    if (self == NULL || self->transport == NULL || (token != NULL && self->token == NULL)) {
+    if (self == NULL || self->current.transport == NULL || self->late.transport == NULL ||
+        (token != NULL && self->token == NULL)) {
         snprintf(error, error_size, "memory is exhausted");
     } else if (count == 0) {
         snprintf(error, error_size, "%s must be shardkv://HOST:PORT,HOST:PORT,… without a user or path",
                  options.url != NULL ? "the URL" : "SHARDKV_URL");
     } else if ((certificate != NULL || key != NULL) && (certificate == NULL || key == NULL || ca == NULL)) {
         snprintf(error, error_size, "for a client certificate, give all of tls_certificate, tls_key and tls_ca");
-    } else if (ca != NULL && !transport_use_tls(self->transport, ca, certificate, key, server_name)) {
-        snprintf(error, error_size, "cannot set up TLS with %s", transport_error(self->transport));
+    } else if (ca != NULL && !transport_use_tls(self->current.transport, ca, certificate, key, server_name)) {
+        snprintf(error, error_size, "cannot set up TLS with %s", transport_error(self->current.transport));
+    } else if (ca != NULL && !transport_use_tls(self->late.transport, ca, certificate, key, server_name)) {
+        snprintf(error, error_size, "cannot set up TLS with %s", transport_error(self->late.transport));
     } else {
         self->address_count = url_parse(url, self->addresses);
         uint16_t first;
@@ -69,20 +91,17 @@ channel *channel_create(shardkv_options options, char *error, size_t error_size)
 void channel_free(channel *self) {
     if (self == NULL) return;
     session_free(&self->session);
-    transport_free(self->transport);
+    transport_free(self->current.transport);
+    transport_free(self->late.transport);
     free(self->token);
     free(self);
 }
 
 session *channel_session(channel *self) { return &self->session; }
 
-static const address *current_address(const channel *self) {
-    return &self->addresses[self->turn % self->address_count];
-}
-
 static void fail(channel *self, const char *why) {
     char message[600];
-    snprintf(message, sizeof(message), "%s:%s: %s", current_address(self)->host, current_address(self)->port, why);
+    snprintf(message, sizeof(message), "%s:%s: %s", self->current.to->host, self->current.to->port, why);
     session_end(&self->session, SHARDKV_UNAVAILABLE, message);
 }
 
@@ -99,21 +118,56 @@ static void authenticate(channel *self) {
     session_begin(&self->session, index, &request.base, ignore_answer, NULL, 0);
 }
 
-bool channel_connect(channel *self) {
+static bool has_late(const channel *self) { return transport_fd(self->late.transport) >= 0; }
+
+static void swap_connections(channel *self) {
+    connection former = self->current;
+    self->current = self->late;
+    self->late = former;
+}
+
+bool channel_connect(channel *self, int64_t now_ms) {
     if (self->session.phase != SESSION_ENDED || self->session.failed.count > 0) return false;
     session_free(&self->session);
-    transport_disconnect(self->transport);
-    self->is_verified = false;
-    self->turn++;
+    transport_disconnect(self->current.transport);
+    bool resumes = self->is_late_ready && now_ms - self->late.begun_ms < HANDSHAKE_MS;
+    self->is_verified = self->has_heard = self->is_late_ready = false;
+    if (resumes) {
+        swap_connections(self);
+    } else {
+        self->current.to = &self->addresses[++self->turn % self->address_count];
+        self->current.begun_ms = now_ms;
+    }
     if (!session_init(&self->session)) {
         fail(self, "memory is exhausted");
-    } else if (!transport_connect(self->transport, current_address(self), self->turn / self->address_count)) {
-        fail(self, transport_error(self->transport));
-    } else if (self->token != NULL) {
-        authenticate(self);
+    } else if (!resumes &&
+               !transport_connect(self->current.transport, self->current.to, self->turn / self->address_count)) {
+        fail(self, transport_error(self->current.transport));
+    } else {
+        /* The connection's earlier session has passed the preface on. */
+        if (resumes) session_sent(&self->session, sizeof(frame_preface));
+        if (self->token != NULL) authenticate(self);
     }
     self->session.request_flags = FRAME_FLAG_ROUTED;
     return true;
+}
+
+void channel_leave(channel *self) {
+    if (self->session.phase == SESSION_ENDED) return;
+    session_end(&self->session, SHARDKV_UNAVAILABLE, "the node does not serve requests");
+    if (!self->has_heard && !has_late(self)) swap_connections(self);
+}
+
+/* Advances the late handshake. If its node speaks before that of the session, the session makes way. */
+static void check_late(channel *self, int64_t now_ms) {
+    if (!has_late(self)) return;
+    transport *late = self->late.transport;
+    bool is_served = self->is_verified && self->session.phase != SESSION_ENDED;
+    bool is_wanted = !is_served && now_ms - self->late.begun_ms < HANDSHAKE_MS;
+    ssize_t arrived = is_wanted && transport_send(late) >= 0 ? transport_peek(late) : -1;
+    self->is_late_ready = arrived > 0;
+    if (arrived < 0) transport_disconnect(late);
+    if (arrived > 0) session_end(&self->session, SHARDKV_UNAVAILABLE, "another handshake has finished first");
 }
 
 static void verify(channel *self, const Kv__Hello *hello) {
@@ -130,9 +184,10 @@ static bool receive(channel *self) {
     if (self->session.phase == SESSION_ENDED) return false;
     size_t size;
     uint8_t *room = session_room(&self->session, &size);
-    ssize_t count = room != NULL ? transport_receive(self->transport, room, size) : -1;
-    if (count < 0) fail(self, room != NULL ? transport_error(self->transport) : "memory is exhausted");
+    ssize_t count = room != NULL ? transport_receive(self->current.transport, room, size) : -1;
+    if (count < 0) fail(self, room != NULL ? transport_error(self->current.transport) : "memory is exhausted");
     if (count <= 0) return false;
+    self->has_heard = true;
     session_received(&self->session, (size_t)count);
     if (!self->is_verified && self->session.hello != NULL) verify(self, self->session.hello);
     return true;
@@ -149,23 +204,31 @@ static bool send_some(channel *self, int64_t now_ms) {
     for (size_t taken = 1; taken > 0 && may_send(self);) {
         struct iovec piece;
         session_gather(&self->session, &piece, 1, now_ms);
-        taken = transport_buffer(self->transport, piece.iov_base, piece.iov_len);
+        taken = transport_buffer(self->current.transport, piece.iov_base, piece.iov_len);
         session_sent(&self->session, taken);
     }
-    ssize_t count = transport_send(self->transport);
-    if (count < 0) fail(self, transport_error(self->transport));
+    ssize_t count = transport_send(self->current.transport);
+    if (count < 0) fail(self, transport_error(self->current.transport));
     return count > 0;
 }
 
 void channel_process(channel *self, int64_t now_ms) {
     /* Reading comes first, so that no write is put in doubt by a connection that the server has already closed. */
     for (int count = 0; count < MAX_RECEIVES && receive(self); count++) continue;
+    check_late(self, now_ms);
+    self->processed_ms = now_ms;
     session_expire(&self->session, now_ms);
     while (send_some(self, now_ms)) continue;
     session_deliver(&self->session);
-    if (self->session.phase == SESSION_ENDED) transport_disconnect(self->transport);
+    if (self->session.phase == SESSION_ENDED) transport_disconnect(self->current.transport);
 }
 
-int channel_fd(const channel *self) { return transport_fd(self->transport); }
+int channel_fd(const channel *self) { return transport_fd(self->current.transport); }
 
-short channel_events(const channel *self) { return transport_events(self->transport, may_send(self)); }
+short channel_events(const channel *self) { return transport_events(self->current.transport, may_send(self)); }
+
+int64_t channel_due_ms(const channel *self) {
+    if (self->session.failed.count > 0) return 0;
+    int64_t check_ms = has_late(self) && !self->is_late_ready ? self->processed_ms + LATE_CHECK_MS : INT64_MAX;
+    return check_ms < self->session.next_deadline_ms ? check_ms : self->session.next_deadline_ms;
+}

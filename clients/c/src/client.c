@@ -105,9 +105,7 @@ static void end_attempt(const ProtobufCMessage *response, void *data) {
     if (status.code == SHARDKV_DEADLINE_EXCEEDED && ++tried->timeouts % 2 == 0) tried->attempt_ms *= 2;
 
     bool is_unserved = status.code == SHARDKV_UNAVAILABLE || status.code == SHARDKV_DEADLINE_EXCEEDED;
-    if (is_unserved && now - self->served_ms >= NODE_GRACE_MS) {
-        session_end(connection, SHARDKV_UNAVAILABLE, "the node does not serve requests");
-    }
+    if (is_unserved && now - self->served_ms >= NODE_GRACE_MS) channel_leave(self->channel);
     if (!is_unserved && status.reason != SHARDKV_REASON_OVERLOADED) {
         finish(tried, response, status);
         return;
@@ -124,7 +122,7 @@ static void end_attempt(const ProtobufCMessage *response, void *data) {
 }
 
 static void begin_attempt(shardkv_client *self, operation *due) {
-    if (channel_connect(self->channel)) self->served_ms = now_ms();
+    if (channel_connect(self->channel, now_ms())) self->served_ms = now_ms();
     int64_t now = now_ms();
     request_shorten_wait(due->request, due->wait_end_ms - now);
     int64_t timeout = least(request_wait_ms(due->request) + due->attempt_ms, due->deadline_ms - now);
@@ -261,8 +259,7 @@ int shardkv_fd(const shardkv_client *self) { return channel_fd(self->channel); }
 short shardkv_events(const shardkv_client *self) { return channel_events(self->channel); }
 
 int shardkv_timeout_ms(const shardkv_client *self) {
-    const session *connection = channel_session(self->channel);
-    int64_t next = connection->failed.count > 0 ? 0 : connection->next_deadline_ms;
+    int64_t next = channel_due_ms(self->channel);
     const operation *each;
     TAILQ_FOREACH(each, &self->waiting, link) next = least(next, each->due_ms);
     if (next == INT64_MAX) return -1;

@@ -212,3 +212,10 @@ ssize_t transport_receive(transport *self, void *room, size_t size) {
     ERR_clear_error();
     return tls_result(self, SSL_read(self->tls, room, SSL3_RT_MAX_PLAIN_LENGTH));
 }
+
+ssize_t transport_peek(transport *self) {
+    uint8_t first;
+    if (self->tls == NULL) return socket_result(self, recv(self->socket, &first, 1, MSG_PEEK));
+    ERR_clear_error();
+    return tls_result(self, SSL_peek(self->tls, &first, 1));
+}

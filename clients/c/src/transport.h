@@ -33,5 +33,7 @@ size_t transport_buffer(transport *self, const void *bytes, size_t count);
 ssize_t transport_send(transport *self);
 /* `size` must be at least 16 KiB, a whole TLS record: poll() does not see bytes that remain inside OpenSSL. */
 ssize_t transport_receive(transport *self, void *room, size_t size);
+/* Whether `transport_receive` would return bytes: 1 or 0, and -1 if the connection has failed. */
+ssize_t transport_peek(transport *self);
 
 #endif
