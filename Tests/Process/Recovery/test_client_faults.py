@@ -1,7 +1,7 @@
 """One table of network faults for all clients: each must work again, and apply no write twice.
 
 A row is a client, the way in which it reaches the cluster, and what it does when the fault begins. The rows of one
-fault run side by side against one cluster, each in a network of its own. `-s` shows their times, and with
+fault and client run side by side against one cluster, each in a network of its own. `-s` shows their times, and with
 SHARDKV_MEASURE=1 each must be within 10 s.
 """
 
@@ -162,8 +162,9 @@ def check(fault: str, table: Sequence[tuple[str, str, str]]) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("fault", FAULTS)
-def test_the_whole_table(fault: str) -> None:
-    check(fault, list(itertools.product(CLIENTS, WAYS, ACTIVITIES)))
+@pytest.mark.parametrize("client", CLIENTS)
+def test_the_whole_table(fault: str, client: str) -> None:
+    check(fault, list(itertools.product([client], WAYS, ACTIVITIES)))
 
 
 @pytest.mark.parametrize("fault", [FORGOTTEN, SLOW])
