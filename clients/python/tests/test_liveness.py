@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import socket
 import time
 
-from fakes import FakeCluster, Request
+from fakes import FakeCluster, Request, patient
 
 from shardkv import ShardKVError
 from shardkv.connection import Waiter
@@ -65,6 +67,33 @@ def test_a_large_request_that_makes_progress_is_no_silence() -> None:
     for number in range(1, 100):
         assert liveness.look(number * LOOK, sent_bytes=number, is_blocked=True) is Step.NOTHING
     assert Step.GIVE_UP in steps(liveness, 100 * LOOK, 200 * LOOK).values()
+
+
+async def test_a_request_that_fits_the_socket_may_cross_a_slow_link(cluster: FakeCluster) -> None:
+    """The socket takes all of it at once, and is never full. The PING waits behind it."""
+
+    async def carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, bytes_a_second: float) -> None:
+        with contextlib.closing(writer), contextlib.suppress(OSError):
+            while data := await reader.read(1 << 15):
+                writer.write(data)
+                await asyncio.sleep(len(data) / bytes_a_second)
+
+    async def relay(requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
+        answers, server = await asyncio.open_connection("127.0.0.1", port)
+        rate = len(value) / (PROBE_AFTER_SECONDS + SILENCE_SECONDS + 1.5)
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.gather(carry(requests, server, rate), carry(answers, client, 1e9))
+
+    node, value = (await cluster.start(1))["n1"], bytes(1_000_000)
+    listener = socket.create_server(("127.0.0.1", 0))
+    listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 14)
+    port, node.port = node.port, listener.getsockname()[1]
+    cluster.write_map(["n1"])
+    server = await asyncio.start_server(relay, sock=listener, limit=1 << 12)
+    with contextlib.closing(server):
+        async with cluster, cluster.client(options=patient(timeout=60, attempt_timeout=60)) as client:
+            await client.set("key", value)
+    assert node.greetings == 1
 
 
 async def test_requests_that_the_socket_takes_are_no_sign_of_life(cluster: FakeCluster) -> None:

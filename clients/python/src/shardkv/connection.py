@@ -176,7 +176,7 @@ class Connection:
         self._authenticate()
         if self._certificates != self._cluster.credentials.certificates:
             self.drain(ReplicaError(StatusCode.UNAVAILABLE, "the client's certificates have changed", Reason.DRAINING))
-        step = self._liveness.look(now, self._stream.sent_bytes, self._stream.is_blocked)
+        step = self._liveness.look(now, *self._stream.progress())
         if step is Step.GIVE_UP:
             self.close(ReplicaError(StatusCode.UNAVAILABLE, "the node was silent, and did not answer a PING"))
         elif step is Step.PROBE:

@@ -55,9 +55,9 @@ class Liveness:
         self._probed_at = None
 
     def look(self, now: float, sent_bytes: int = 0, is_blocked: bool = False) -> Step:
-        """Is told how many bytes the socket has taken so far, and whether it is too full for the rest.
+        """Is told how many bytes have left the socket so far, and whether a backlog waits for the other end.
 
-        A socket with room takes bytes even if nobody is at the other end. Only room in a full one proves life.
+        A few bytes leave even if the node hangs. Only a backlog that moves proves life.
         """
         if self._was_blocked and sent_bytes > self._sent_bytes:
             self.heard(now, True)  # a large request is on its way, and cannot have been answered yet

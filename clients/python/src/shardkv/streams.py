@@ -7,6 +7,7 @@ import contextlib
 import os
 import socket
 import ssl
+import sys
 import threading
 from collections.abc import Callable
 from time import monotonic
@@ -17,9 +18,15 @@ from .loops import Loop, Timer
 from .shard_map import Address
 from .tls import TLSSession
 
+if sys.platform == "linux":
+    import fcntl
+    import termios
+
 Target = tuple[Any, ...]
 """What getaddrinfo answers: family, kind, protocol, name, socket address."""
 READ_BYTES = 1 << 16
+BACKLOG_BYTES = 1 << 15
+"""With so many unacknowledged bytes, a socket is waiting for the other end as a full one is."""
 LOOK_UP_POLL_SECONDS = 0.002
 KEEPALIVE_SECONDS = 30
 """Firewalls forget idle connections, and a blocking client sends nothing between its calls."""
@@ -75,9 +82,7 @@ class Stream:
         self._socket: socket.socket | None = None
         self._connect_end = monotonic() + connect_timeout
         self._timer: Timer = loop.call_later(0, lambda: self._await(look_up))
-        self._is_open = self._is_closed = False
-        self.is_blocked = False
-        """The socket is full: it takes more only when the other end does."""
+        self._is_open = self._is_closed = self._is_blocked = False
         self._waiting: list[bytes] = []
         self._sending: bytes | memoryview = b""
         self.unsent_bytes = 0
@@ -88,6 +93,14 @@ class Stream:
             self._loop.call_soon(self._flush)
         self._waiting.append(data)
         self.unsent_bytes += len(data)
+
+    def progress(self) -> tuple[int, bool]:
+        """Returns how many bytes have left the socket, and whether the rest waits for the other end to take them.
+
+        A socket may hold megabytes, so on a slow link it can be busy for long without ever being full.
+        """
+        queued = _unacknowledged_bytes(self._socket) if self._socket and self._is_open else 0
+        return self.sent_bytes - queued, self._is_blocked or queued >= BACKLOG_BYTES
 
     def close(self) -> None:
         self._is_open, self._is_closed = False, True
@@ -198,8 +211,8 @@ class Stream:
                 self._sending = self._sending or self._take_waiting()
                 sent = self._socket.send(self._sending)
             except BlockingIOError:
-                if not self.is_blocked:
-                    self.is_blocked = True
+                if not self._is_blocked:
+                    self._is_blocked = True
                     self._loop.add_writer(self._socket.fileno(), self._flush)
                 return
             except OSError as error:
@@ -209,8 +222,8 @@ class Stream:
             self._sending = memoryview(self._sending)[sent:] if sent < len(self._sending) else b""
             self.unsent_bytes -= sent
             self.sent_bytes += sent
-        if self.is_blocked:
-            self.is_blocked = False
+        if self._is_blocked:
+            self._is_blocked = False
             self._loop.remove_writer(self._socket.fileno())
 
     def _lose(self, error: OSError | None) -> None:
@@ -229,6 +242,14 @@ class Stream:
         if self._socket:
             self._socket.close()
             self._socket = None
+
+
+def _unacknowledged_bytes(opened: socket.socket) -> int:
+    """0 if the system does not tell."""
+    if sys.platform == "linux":
+        with contextlib.suppress(OSError, ValueError):
+            return int.from_bytes(fcntl.ioctl(opened.fileno(), termios.TIOCOUTQ, bytes(4)), sys.byteorder)
+    return 0
 
 
 def _configure(opened: socket.socket) -> None:
