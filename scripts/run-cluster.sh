@@ -124,10 +124,21 @@ check_servers() {
     return $status
 }
 
-# Waits until all nodes serve; fails, having said why, if a server exits or 30 s pass.
-await_ready() {
+# Waits for up to 30 s until each server has its port. Until then, the servers of another run could answer in its place.
+await_ports() { # SERVER-OPTION…
+    local name end=$((SECONDS + 30))
+    # At such a level a server does not log its port. But one that is refused gives up after two seconds.
+    [[ ! "$* --log-level=${SHARDKV_SERVER_LOG_LEVEL:-}" =~ --log-level[\ =](notice|warning|error|critical) ]] ||
+        end=$((SECONDS + 4))
+    for name in "${servers[@]}"; do
+        until grep -qs 'listening on ' "$(log_of "$name")" || [ $SECONDS -ge $end ]; do sleep 0.1; done
+    done
+}
+
+# Waits until all nodes serve; fails, having said why, if a server exits or 30 s more pass.
+await_ready() { # SERVER-OPTION…
     local waiter has_advised=false
-    "$shardkv" status --shardmap "$map" --wait-ready 30 >"$logs/status" 2>&1 &
+    (await_ports "$@" && exec "$shardkv" status --shardmap "$map" --wait-ready 30) >"$logs/status" 2>&1 &
     waiter=$!
     while kill -0 $waiter 2>/dev/null; do
         if [ -n "$stopping" ] || ! check_servers; then
@@ -145,7 +156,6 @@ await_ready() {
         tail -n 1 "$logs/status" >&3
         return 1
     fi
-    # A port that another process holds answers too: our own servers must still be there.
     check_servers
 }
 
@@ -222,7 +232,7 @@ while IFS= read -r name; do
     servers[$!]=$name
 done <<<"$names"
 
-if ! await_ready 2>/dev/null; then
+if ! await_ready "$@" 2>/dev/null; then
     stop_servers 2>/dev/null
     [ -z "$stopping" ] || exit 0
     fail "the cluster did not start; the servers' logs are in $logs$advice"

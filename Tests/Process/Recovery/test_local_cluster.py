@@ -133,6 +133,14 @@ def test_a_killed_node_rejoins_the_script_and_then_blocks_the_next_run(cluster: 
         assert f"stop n1 (process {cluster.nodes['n1'].process.id})" in run.errors
 
 
+def test_the_script_does_not_take_a_running_cluster_for_its_own(cluster: Cluster) -> None:
+    """Those servers are ready at once, while its own still wait for them to end."""
+    cluster.start()
+    cluster.wait_ready(60)
+    with script(cluster, is_ready=False) as run:
+        assert "another cluster is running" in run.errors and not run.output
+
+
 def test_a_cluster_in_memory_ends_with_its_last_server_but_not_while_one_is_paused(cluster: Cluster) -> None:
     give_disks(cluster)
     cluster.start()
