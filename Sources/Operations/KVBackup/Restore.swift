@@ -117,7 +117,7 @@ package struct Restore: Sendable {
         let survey = archive.survey
         // The survey's figures are upper bounds, so most archives need not be read again.
         if capacity.excess(keyBytes: survey.maxKeyBytes, valueBytes: survey.maxValueBytes) == nil,
-            capacity.fitsEachNode(survey.totalBytes)
+            capacity.fitsAnywhere(survey.totalBytes)
         {
             return layout
         }
@@ -128,7 +128,7 @@ package struct Restore: Sendable {
             for record in batch.records where !record.isDeleted && !record.hasExpired(at: time.milliseconds) {
                 guard case .key(let key) = layout.place(record) else { continue }
                 let valueBytes = record.isJoined ? 0 : record.value.count
-                guard let excess = capacity.excess(keyBytes: record.key.count, valueBytes: valueBytes) else {
+                guard let excess = capacity.excess(keyBytes: key.count, valueBytes: valueBytes) else {
                     capacity.add(key: key, valueBytes: record.value.count)
                     continue
                 }

@@ -12,6 +12,9 @@ struct RestoreLayout: Sendable {
         case refused(reason: String)
     }
 
+    /// The most bytes that another layout adds to a key, as from `{db1}` to `{db15.16383}`.
+    static let maxKeyGrowth = 7
+
     /// The empty databases that take their layout from the archive. They must be sharded before the first record.
     private(set) var databasesToShard: [RedisDatabase] = []
 

@@ -57,9 +57,38 @@ def test_a_restore_checks_the_size_limits_before_its_first_write(small: Cluster,
     assert client.dbsize() == 20
 
 
+def test_a_restore_checks_the_keys_in_their_new_layout(small: Cluster, tmp_path: Path) -> None:
+    """The keys fit an ordinary database, and are a few bytes longer in a sharded one."""
+    connect(small, db=6).mset({"short": 1, "k" * ((64 << 10) - len("{db6}:")): 1})
+    small.run("backup", tmp_path / "backup")
+    small.run("redis", "shard", 7)
+    with pytest.raises(HarnessError, match=r"(?s)key too large.*nothing was changed"):
+        small.run("restore", tmp_path / "backup", "--database", 6, "--into", 7, "--yes")
+    assert connect(small, db=7).dbsize() == 0
+
+
+def test_a_restore_checks_the_limit_of_its_database(small: Cluster, tmp_path: Path) -> None:
+    client = connect(small, db=8)
+    for number in range(11):
+        client.set(str(number), "x" * 100_000)
+    small.run("backup", tmp_path / "backup")
+    client.flushdb()
+    restore = ("restore", tmp_path / "backup", "--database", 8, "--into", 9, "--yes")
+    small.run("redis", "limit", 9, "1MiB")
+    with pytest.raises(HarnessError, match="nothing was changed: the keys of database 9 need"):
+        small.run(*restore)
+    assert connect(small, db=9).dbsize() == 0
+    small.run("redis", "limit", 9, "1100KiB")
+    small.run(*restore)
+    assert connect(small, db=9).dbsize() == 11
+
+
 def test_a_database_that_outgrows_a_node_is_named_and_not_restored(small: Cluster, tmp_path: Path) -> None:
     with one_node("40MiB") as larger:
         limit = larger.status()["nodes"][0]["memory_limit_bytes"]
+        # With four shards, some of these small databases share that of the large one.
+        for database in range(16):
+            connect(larger, db=database).set("small", 1)
         client, value = connect(larger, db=5), "x" * 100_000
         for number in range(limit * 7 // 10 // len(value)):
             client.set(str(number), value)

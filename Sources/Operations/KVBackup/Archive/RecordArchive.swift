@@ -40,7 +40,8 @@ struct RecordArchive: Sendable {
         /// The large Redis collections that belong or belonged to a selected key.
         var selectedTrees: Set<TreeName> = []
         var layouts = ArchivedLayouts()
-        /// The sizes of the longest selected key and value, and of all records together. Overwritten versions count.
+        /// The sizes of the longest selected key and value, and of all records together, in any layout. Overwritten
+        /// versions count.
         var maxKeyBytes = 0
         var maxValueBytes = 0
         var totalBytes = 0
@@ -115,11 +116,12 @@ struct RecordArchive: Sendable {
                 switch entry {
                 case .record(let record):
                     directory.recordCount += 1
-                    survey.totalBytes += ClusterCapacity.leastBytes(key: record.key.count, value: record.value.count)
+                    let keyBytes = record.key.count + RestoreLayout.maxKeyGrowth
+                    survey.totalBytes += ClusterCapacity.bytesOfRecord(key: keyBytes, value: record.value.count)
                     if record.kind == .live { survey.layouts.note(key: record.key, value: record.value) }
                     if selection.includes(record: record.key), case .key(let key) = RecordRole(ofRecord: record.key) {
                         survey.selectedDatabases.insert(key.database)
-                        survey.maxKeyBytes = max(survey.maxKeyBytes, record.key.count)
+                        survey.maxKeyBytes = max(survey.maxKeyBytes, keyBytes)
                         survey.maxValueBytes = max(survey.maxValueBytes, record.value.count)
                         if key.database != nil, let tree = TreeName(ofHead: record.value, at: record.key) {
                             survey.selectedTrees.insert(tree)

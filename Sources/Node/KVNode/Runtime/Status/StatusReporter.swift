@@ -203,17 +203,17 @@ final class StatusReporter: Sendable {
         )
     }
 
-    /// The ordinary Redis databases whose shards take half of the memory that records may use.
+    /// The ordinary Redis databases that take half of the memory that records may use.
     private var largeDatabases: [Problem] {
         guard node.shardCount > 1, node.memoryPercent >= 50 else { return [] }
         return replicas.withStores {
             let stores = (1...node.shardCount).compactMap { replicas.table.store($0)?.takeUnretainedValue() }
-            return (0..<RedisPartition.databaseCount).compactMap { database in
-                let holders = stores.filter { $0.keyCount(inGroup: database).keys > 0 }
-                guard holders.count == 1, case let statistics = holders[0].statistics else { return nil }
-                let bytes = Planner.Memory.bytes(keys: statistics.liveCount, bytes: statistics.liveBytes)
-                let percent = 100 * bytes / node.pool.limitBytes
-                return percent >= 50 ? .databaseLarge(database, at: node.name, percent: percent) : nil
+            return replicas.table.settings.databases.usage.compactMap { usage in
+                let percent = 100 * usage.bytes / node.pool.limitBytes
+                guard percent >= 50, stores.count(where: { $0.keyCount(inGroup: usage.database).keys > 0 }) == 1 else {
+                    return nil
+                }
+                return .databaseLarge(usage.database, at: node.name, percent: percent)
             }
         }
     }
