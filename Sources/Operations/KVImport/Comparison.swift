@@ -3,9 +3,6 @@ import KVRedis
 
 /// Compares all keys of the local copy with those of the cluster: their types, values and expiry times.
 struct Comparison {
-    /// How far two expiry times may differ, in milliseconds. Each replica in the cluster keeps them by its own clock.
-    private static let tolerance = 2000
-
     private(set) var keyCount = 0
     /// What is wrong with each key that differs. A key that has changed at the source meanwhile may be among them.
     private(set) var differences: [SourceKey: String] = [:]
@@ -13,10 +10,6 @@ struct Comparison {
     mutating func compare(_ database: Int, of copy: LocalCopy, with target: TargetDatabase, _ monitor: ImportMonitor)
         async throws
     {
-        /// A key that is about to expire may be gone on either side.
-        func isExpiring(at time: Int?) -> Bool {
-            time.map { $0 < target.clusterTime(Int(CalendarTime.now.milliseconds)) + Self.tolerance } ?? false
-        }
         try await copy.scan(database) { names in
             try await copy.read(names, in: database) { portion in
                 let values = portion.compactMap { name, found in
@@ -26,7 +19,7 @@ struct Comparison {
                 for (name, value) in values {
                     let deadline = value.deadline.map(target.clusterTime)
                     guard let difference = Self.difference(of: found[name], from: value, expiringAt: deadline),
-                        !isExpiring(at: deadline)
+                        target.lasts(until: deadline ?? -1)
                     else { continue }
                     differences[SourceKey(database: database, name: name)] = difference
                 }
@@ -36,7 +29,7 @@ struct Comparison {
         }
         try await target.scan { names in
             for (name, expiry) in try await target.expiries(of: copy.absent(of: names, in: database))
-            where expiry == -1 || !isExpiring(at: expiry) {
+            where target.lasts(until: expiry ?? -1) {
                 differences[SourceKey(database: database, name: name)] = "only the cluster has it"
             }
             return true
@@ -46,6 +39,6 @@ struct Comparison {
     private static func difference(of found: Value?, from value: Value, expiringAt deadline: Int?) -> String? {
         guard let found else { return "the cluster has no \(value.type) of this name" }
         guard value.hasSameContent(as: found) else { return "the values differ" }
-        return abs((found.deadline ?? 0) - (deadline ?? 0)) > tolerance ? "the TTLs differ" : nil
+        return abs((found.deadline ?? 0) - (deadline ?? 0)) > TargetDatabase.tolerance ? "the TTLs differ" : nil
     }
 }

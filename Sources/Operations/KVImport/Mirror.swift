@@ -12,6 +12,8 @@ final class Mirror {
         var names: [[UInt8]] = []
         var refusals: [[UInt8]: String] = [:]
         var busy: [(name: [UInt8], value: Value)] = []
+        /// How many of the keys a writer has deleted, before they could expire.
+        var deletionCount = 0
     }
 
     private let copy: LocalCopy
@@ -23,11 +25,13 @@ final class Mirror {
     private(set) var stale: Set<SourceKey> = []
     /// The keys that the cluster cannot store, with the reasons.
     private(set) var obstacles: [SourceKey: String] = [:]
-    /// Counts the changes at the source that cannot be expiries.
+    /// Counts the changes at the source that cannot be expiries. A deletion counts once it has been copied.
     private(set) var writeCount = 0
     /// Whether any key may be stale. That is so at first, and after changes that cause no events.
     private(set) var isAllStale = true
     private var generation: [String?]?
+    /// The source's replication stream, as last seen.
+    private var stream: String?
     /// The large collections that have changed during the import, as the cluster has them. Only their differences are
     /// written. They get their expiry times at the switch: one that took longer to write than it lives would otherwise
     /// have to be written again and again.
@@ -52,8 +56,7 @@ final class Mirror {
         case .unsupported(let reason): return reason
         case .value(let value):
             guard let target else { return "the cluster has databases 0 to 15; choose one with --database" }
-            let longest = value.words.reduce(0) { max($0, $1.count) }
-            return capacity.excess(keyBytes: target.key(name).record.count, valueBytes: longest)
+            return capacity.excess(keyBytes: target.key(name).record.count, valueBytes: value.longestItemBytes)
                 .map { "\($0); shardkv settings raises the limits" }
         }
     }
@@ -63,10 +66,19 @@ final class Mirror {
     @discardableResult
     func noteChanges() throws -> LocalCopy.State {
         let state = try copy.state()
-        try copy.takeEvents { key, mayBeExpiry in
+        try copy.takeEvents { key, isRemoval in
             guard targets.isChosen(key.database) else { return }
             stale.insert(key)
-            if !mayBeExpiry { writeCount += 1 }
+            if !isRemoval { writeCount += 1 }
+        }
+        // If a source without a disk restarts, the cluster has the only copy of its keys.
+        if let present = state.position?.stream, let earlier = exchange(&stream, with: present), earlier != present,
+            generation != state.generation
+        {
+            throw CommandFailure(
+                "the source has restarted or was replaced, so check that it has lost no keys; the cluster keeps its "
+                    + "copy until the next run"
+            )
         }
         // A replica that has lost its source has no generation, and may still resume where it was.
         if generation == nil || state.position != nil, exchange(&generation, with: state.generation) != state.generation
@@ -129,6 +141,8 @@ final class Mirror {
             var small: [(name: [UInt8], value: Value?)] = []
             var large: [(name: [UInt8], value: Value, old: Value?)] = []
             var outcome = Outcome(names: portion.map(\.name))
+            // The busy collections that have expired. The cluster has them without their expiry times.
+            var expired: Set<[UInt8]> = []
             for (name, found) in portion {
                 let old = busy.isEmpty ? nil : busy.removeValue(forKey: SourceKey(database: database, name: name))
                 if let reason = obstacle(to: found, at: name, in: target) {
@@ -137,13 +151,18 @@ final class Mirror {
                     if value.isLarge { large.append((name, value, old)) } else { small.append((name, value)) }
                 } else {
                     small.append((name, nil))
+                    if let target, let deadline = old?.deadline, !target.lasts(until: target.clusterTime(deadline)) {
+                        expired.insert(name)
+                    }
                 }
             }
-            writes[database] = Task { [small, large, outcome] in
+            writes[database] = Task { [small, large, outcome, expired] in
                 guard let target else { return outcome }
-                async let refusals = target.write(small)
+                async let written = target.write(small)
                 var outcome = try await Self.write(large, to: target, areBusy: haveChanged, addingTo: outcome)
-                outcome.refusals.merge(try await refusals) { first, _ in first }
+                let (refusals, deleted) = try await written
+                outcome.refusals.merge(refusals) { first, _ in first }
+                outcome.deletionCount = deleted.count { !expired.contains($0) }
                 return outcome
             }
         }
@@ -175,6 +194,7 @@ final class Mirror {
 
     private func finishWrite(of database: Int) async throws {
         guard let outcome = try await writes.removeValue(forKey: database)?.value else { return }
+        writeCount += outcome.deletionCount
         for (name, value) in outcome.busy { busy[SourceKey(database: database, name: name)] = value }
         if outcome.refusals.isEmpty, obstacles.isEmpty { return }
         for name in outcome.names {

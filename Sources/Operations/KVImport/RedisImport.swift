@@ -41,6 +41,7 @@ package struct RedisImport: Sendable {
         async throws(CommandFailure)
     {
         var targets = Targets?.none
+        var server = TemporaryServer?.none
         do {
             var running = RunningSource?.none
             if case .server(let address) = source { running = try RunningSource(address) }
@@ -54,7 +55,9 @@ package struct RedisImport: Sendable {
             let chosen = await Targets(session, transfer, source: source.name, mapping: databases)
             targets = chosen
             let unfinished = try await chosen.unfinished()
-            let copy = try await load(TemporaryServer(source, program: serverProgram), monitor)
+            let started = try TemporaryServer(source, program: serverProgram)
+            server = started
+            let copy = try await load(started, monitor)
             let mirror = Mirror(from: copy, to: chosen, capacity: capacity, monitor: monitor)
             try await check(copy, for: chosen, mirror, monitor)
             for database in unfinished { _ = try await chosen.claim(database) }
@@ -62,7 +65,10 @@ package struct RedisImport: Sendable {
             let move = Switchover(source: running, copy: copy, targets: chosen, mirror: mirror, monitor: monitor)
             try await move.run(comparesFirst: comparesFirst) { try await ClusterCapacity(session, transfer) }
         } catch {
-            let failure = CommandFailure(wrapping: error)
+            var failure = CommandFailure(wrapping: error)
+            // If the server has died, its connections break a moment before its supervisor notes that.
+            try? await Task.sleep(for: .milliseconds(200))
+            do { try server?.checkHealth() } catch { failure = CommandFailure(wrapping: error) }
             guard targets?.claimed.isEmpty == false else { throw CommandFailure("nothing was changed: \(failure)") }
             throw CommandFailure(
                 "\(failure); the import is unfinished: keep the writers at the source, and run it again"
@@ -104,7 +110,7 @@ package struct RedisImport: Sendable {
                             )
                             obstacleCount += 1
                         } else if let target, case .value(let value) = found {
-                            capacity.add(key: target.key(name).record, valueBytes: value.bytes)
+                            capacity.add(key: target.key(name).record, valueBytes: value.leastStoredBytes)
                         }
                     }
                 }

@@ -18,6 +18,9 @@ struct TargetDatabase: Sendable {
 
     private typealias Outcome = Result<[Reply], CommandFailure>
 
+    /// How far two expiry times may differ, in milliseconds. Each replica in the cluster keeps them by its own clock.
+    static let tolerance = 2000
+
     private static let maxRunsInFlight = 512
     private static let maxKeysPerRun = 128
     private static let maxItemsPerRun = 500
@@ -35,6 +38,12 @@ struct TargetDatabase: Sendable {
     /// Converts a time of this host to the expiry time that the cluster stores.
     func clusterTime(_ deadline: Int) -> Int {
         max(1, min(deadline, Int(TimeToLive.latest) - clockOffset) + clockOffset)
+    }
+
+    /// Whether a key with this reply to PEXPIRETIME is certainly alive. One that is about to expire may be gone on
+    /// either side.
+    func lasts(until expiry: Int) -> Bool {
+        expiry == -1 || expiry >= clusterTime(Int(CalendarTime.now.milliseconds)) + Self.tolerance
     }
 
     /// Calls `body` with the names of the keys, some at a time, until it returns false. A name may come twice.
@@ -56,10 +65,15 @@ struct TargetDatabase: Sendable {
     // MARK: Writing
 
     /// Replaces or deletes keys whose values are not large.
-    /// - Returns: the keys that the cluster has refused, with the reasons.
-    func write(_ values: [(name: [UInt8], value: Value?)]) async throws -> [[UInt8]: String] {
+    /// - Returns: the keys that the cluster has refused, with the reasons, and the deleted keys that were not about to
+    ///   expire.
+    func write(_ values: [(name: [UInt8], value: Value?)]) async throws
+        -> (refusals: [[UInt8]: String], deleted: [[UInt8]])
+    {
         let steps = values.map { name, value in
-            guard let value else { return Step(name: name, commands: [RedisKey.command("DEL", name)]) }
+            guard let value else {
+                return Step(name: name, commands: ["PEXPIRETIME", "DEL"].map { RedisKey.command($0, name) })
+            }
             let time = value.deadline.map { "\(clusterTime($0))" }
             let commands =
                 value.type == .string
@@ -68,16 +82,19 @@ struct TargetDatabase: Sendable {
                     + (time.map { [RedisKey.command("PEXPIREAT", name, $0)] } ?? [])
             return Step(name: name, commands: commands, bytes: value.bytes)
         }
+        let absent = Set(values.lazy.filter { $0.value == nil }.map(\.name))
         var refusals: [[UInt8]: String] = [:]
+        var deleted: [[UInt8]] = []
         for (name, outcome) in try await perform(steps, readOnly: false) {
             switch outcome {
+            case .success(let replies) where absent.contains(name):
+                if let expiry = replies[0].integer, lasts(until: expiry) { deleted.append(name) }
             case .success(let replies): if let error = replies.compactMap(\.error).first { refusals[name] = error }
-            case .failure(let failure): refusals[name] = failure.message
+            // The cluster also refuses to delete a key that it could never have stored.
+            case .failure(let failure): if !absent.contains(name) { refusals[name] = failure.message }
             }
         }
-        // The cluster also refuses to delete a key that it could never have stored.
-        for (name, value) in values where value == nil && !refusals.isEmpty { refusals[name] = nil }
-        return refusals
+        return (refusals, deleted)
     }
 
     /// Makes a key equal to a large collection, by writing only what differs. The key is left without an expiry time,

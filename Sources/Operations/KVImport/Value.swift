@@ -60,6 +60,18 @@ struct Value: Sendable {
 
     var wordsPerItem: Int { type == .hash || type == .zset ? 2 : 1 }
 
+    /// The size of the string, or of the largest item, without a score.
+    var longestItemBytes: Int { itemBytes.reduce(0, max) }
+
+    /// A lower bound on the size in the cluster, where a score is shorter than its text.
+    var leastStoredBytes: Int { itemBytes.reduce(0, +) }
+
+    private var itemBytes: some Sequence<Int> {
+        stride(from: 0, to: words.count, by: wordsPerItem).lazy.map {
+            words[$0].count + (type == .hash ? words[$0 + 1].count : 0)
+        }
+    }
+
     /// Whether this is a collection that is written and read in several steps.
     var isLarge: Bool { type != .string && (words.count > 512 || bytes > 64 << 10) }
 

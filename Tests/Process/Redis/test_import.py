@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import functools
+import itertools
+import os
 import random
 import signal
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import redis
-from harness import Cluster, eventually, free_port, real_redis
+from harness import Cluster, Process, eventually, free_port, real_redis, redis_program
 from imports import HOUR, Import, contents
 from servers import connect
 
@@ -130,12 +134,13 @@ def test_changes_without_events_arrive_too(target: Cluster, port: int) -> None:
 def test_nothing_is_written_if_a_key_cannot_be_stored_or_the_target_has_keys(target: Cluster, port: int) -> None:
     old, new = redis.Redis(port=port), connect(target)
     old.mset({"good": 1, "huge": "x" * 300_000})
+    old.hset("wide", "f" * 150_000, "v" * 150_000)
     old.xadd("jobs", {"a": 1})
     redis.Redis(port=port, db=17).set("far", 1)
     refused = Import(target, port)
-    assert "nothing was changed: the cluster cannot store 3 keys" in refused.failure()
+    assert "nothing was changed: the cluster cannot store 4 keys" in refused.failure()
     named = "".join(refused.messages("cannot_store"))
-    assert all(word in named for word in ('"huge"', '"jobs"', "stream", '"far" of database 17'))
+    assert all(word in named for word in ('"huge"', '"wide"', '"jobs"', "stream", '"far" of database 17'))
     assert new.dbsize() == 0
 
     new.set("theirs", 1)
@@ -144,6 +149,13 @@ def test_nothing_is_written_if_a_key_cannot_be_stored_or_the_target_has_keys(tar
     moved.wait_for("ready")
     moved.switch()
     assert (new.keys(), connect(target, db=3).keys()) == ([b"theirs"], [b"far"])
+
+
+def test_nothing_is_written_beyond_the_limit_of_a_database(target: Cluster, port: int) -> None:
+    redis.Redis(port=port).mset({str(number): "x" * 100_000 for number in range(12)})
+    target.run("redis", "limit", 4, "1MiB")
+    assert "nothing was changed: the keys of database 4 need" in Import(target, port, "--database", "0:4").failure()
+    assert connect(target, db=4).dbsize() == 0
 
 
 def test_a_field_with_a_ttl_cannot_be_stored(target: Cluster, port: int) -> None:
@@ -174,6 +186,47 @@ def test_the_switch_waits_for_obstacles_and_writers(target: Cluster, port: int) 
     assert "still gets writes" in running.wait_for("switch_refused", 2)
     running.switch()
     assert connect(target).get("count") == old.get("count")
+
+
+def test_deletions_block_the_switch_and_expiries_do_not(target: Cluster, port: int) -> None:
+    old = redis.Redis(port=port)
+    old.mset({str(number): 1 for number in range(3000)})
+    old.hset("hash", mapping={str(number): 1 for number in range(3000)})
+    running = Import(target, port)
+    running.wait_for("ready")
+    numbers = map(str, itertools.count())
+    for count, remove in enumerate((old.delete, functools.partial(old.hdel, "hash"))):
+        running.ask_to_switch()
+        while len(running.messages("switch_refused")) == count:
+            assert remove(next(numbers)) and running.process.is_running
+            time.sleep(0.01)
+    # A large collection that has changed is in the cluster without its expiry time.
+    expiring = old.pipeline().pexpire("hash", 400)
+    for number in range(100):
+        expiring.set(f"brief{number}", 1, px=20 * (number + 1))
+    expiring.execute()
+    running.switch()
+
+
+def test_the_copy_outlives_a_source_that_restarts_empty(target: Cluster, port: int, tmp_path: Path) -> None:
+    old = redis.Redis(port=port)
+    old.set("only", "copy")
+    running = Import(target, port)
+    running.wait_for("ready")
+    old.shutdown(nosave=True)
+    running.ask_to_switch()
+    options = ("--bind", "127.0.0.1", "--port", port, "--dir", tmp_path, "--dbfilename", "none", *QUICK)
+    with Process(redis_program("server"), *options):
+        assert "the source has restarted" in running.failure()
+    assert connect(target).get("only") == b"copy"
+
+
+def test_the_end_of_the_temporary_replica_is_named(target: Cluster, port: int) -> None:
+    running = Import(target, port)
+    running.wait_for("ready")
+    (socket,) = Path(target.environment["TMPDIR"]).glob("*/socket")
+    os.kill(redis.Redis(unix_socket_path=str(socket)).info()["process_id"], signal.SIGKILL)
+    assert "has exited" in running.failure()
 
 
 def test_the_comparison_finds_differences_and_a_second_run_repairs_them(target: Cluster, port: int) -> None:

@@ -85,8 +85,9 @@ final class LocalCopy {
     }
 
     /// Reports all changes that the server has applied since the last call.
-    /// - Parameter body: gets each changed key, and whether the change may have been an expiry.
-    func takeEvents(_ body: (SourceKey, _ mayBeExpiry: Bool) -> Void) throws {
+    /// - Parameter body: gets each changed key, and whether it was removed. A replica is told of an expiry by a
+    ///   deletion, so it cannot tell the two apart.
+    func takeEvents(_ body: (SourceKey, _ isRemoval: Bool) -> Void) throws {
         guard let events else { return }
         // The reply follows all earlier events.
         try events.send([command("PING")])
@@ -95,8 +96,8 @@ final class LocalCopy {
             let digits = channel.prefix { $0 != UInt8(ascii: "_") }
             guard let database = Int(String(decoding: digits, as: UTF8.self)) else { continue }
             let event = channel.dropFirst(digits.count + "__:".utf8.count)
-            let mayBeExpiry = ["del", "expired", "hdel", "hexpired"].contains { event.elementsEqual($0.utf8) }
-            body(SourceKey(database: database, name: message[3].bytes), mayBeExpiry)
+            let isRemoval = ["del", "expired"].contains { event.elementsEqual($0.utf8) }
+            body(SourceKey(database: database, name: message[3].bytes), isRemoval)
         }
     }
 

@@ -63,7 +63,8 @@ final class TemporaryServer {
         let advice = "it must be at least as new as the source: see --server-program"
         if access("\(directory)/ended", F_OK) == 0 {
             throw CommandFailure(
-                "\(program) has exited: \(log.suffix(4).map(Self.message).joined(separator: "; ")) (\(advice))"
+                "\(program) has exited: \(log.suffix(4).map(Self.message).joined(separator: "; ")) (it needs memory "
+                    + "for the source's data, and \(advice))"
             )
         }
         guard let line = log.first(where: { line in Self.hopeless.contains { line.contains($0) } }) else { return }
