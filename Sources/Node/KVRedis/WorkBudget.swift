@@ -12,7 +12,7 @@ package final class WorkBudget {
     private static var stepsPerReading: Int { 4096 }
 
     private let clocks: RunClocks
-    @exclusivity(unchecked) private var steps = 0
+    @exclusivity(unchecked) package private(set) var steps = 0
     @exclusivity(unchecked) private var nextReading = stepsPerReading
     /// The thread's CPU time at the Run's first reading, in nanoseconds.
     @exclusivity(unchecked) private var firstReading: Int?

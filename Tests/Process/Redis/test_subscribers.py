@@ -78,6 +78,24 @@ def test_a_channel_spans_the_databases_that_the_token_may_read(cluster: Cluster)
         assert {limited.read(), limited.read()} == {"[message shared seven]", "[pmessage * shared seven]"}
 
 
+def test_the_patterns_of_a_reader_cannot_make_a_publish_fail(cluster: Cluster) -> None:
+    assert cluster.credentials
+    token = cluster.credentials.add_token("patterns", "read", "{db5}:")
+    with Wire(cluster, "n2") as reader, connect(cluster, db=5) as client:
+        eventually("the token is known", lambda: reader.ask(f"AUTH {token}") == ["+OK"])
+        patterns = [f"room:*{number}{'x' * 1000}" for number in range(40)] + ["room:*", "user:1:*", "user:1?"]
+        reader.send(" ".join(["PSUBSCRIBE", *patterns]))
+        assert [reader.read() for _ in patterns][-1].endswith(":43]")
+        transaction = client.pipeline()
+        for number in range(20):
+            transaction.publish(f"room:{number}", "m")
+        *rooms, user, nobody = transaction.publish("user:1:a", "m").publish("other", "m").execute()
+        assert min(rooms) >= 1 and user >= 1 and nobody == 0
+        assert client.publish("user:1:a", "m") == 1
+    with connect(cluster, db=5) as client:
+        eventually("the patterns are forgotten", lambda: client.publish("room:1", "m") == 0)
+
+
 def events_of_writes(client: redis.Redis, how: str) -> list[tuple[str, str]]:
     with client.pubsub() as subscriber:
         subscriber.psubscribe("__key*@0__:*")

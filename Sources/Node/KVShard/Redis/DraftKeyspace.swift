@@ -20,6 +20,8 @@ final class DraftKeyspace: Keyspace {
         var writtenBytes = 0
         /// The channel of the Run's last PUBLISH, and its subscribers. A burst counts them only once.
         var lastPublished: (channel: Bytes, count: Int)?
+        /// The work that the Run has spent on counting subscribers.
+        var countingSteps = 0
         /// Once this is set, every key looks absent and writes are ignored, so the remaining commands end quickly.
         var failure: Refusal?
     }
@@ -29,6 +31,8 @@ final class DraftKeyspace: Keyspace {
     private static var bytesPerStep: Int { 12 }
     /// The most bytes that are charged for finding a value. A command that uses more charges for that itself.
     private static var maxFoundBytes: Int { 64 << 10 }
+    /// The most work that a Run spends on the patterns of subscribers, which must not be able to make it fail.
+    private static var maxCountingSteps: Int { 1_000_000 }
 
     private let settings: ReplicaSettings
     private let support: RedisSupport
@@ -182,7 +186,10 @@ final class DraftKeyspace: Keyspace {
     func subscriberCount(of channel: Bytes) -> Int {
         if let last = state.pointee.lastPublished, last.channel.hasSameBytes(as: channel) { return last.count }
         let count = support.subscribers.count(of: channel, in: database) { steps in
+            guard state.pointee.countingSteps < Self.maxCountingSteps else { return false }
+            let before = budget.steps
             spend(steps)
+            state.pointee.countingSteps += budget.steps - before
             return state.pointee.failure == nil
         }
         state.pointee.lastPublished = (memory.copy(channel), count)

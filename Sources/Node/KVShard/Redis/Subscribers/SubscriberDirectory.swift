@@ -58,7 +58,8 @@ package final class SubscriberDirectory: SubscriberRegistry {
     // MARK: Counting
 
     /// The number of subscriptions that get a message on a channel of a database.
-    /// - Parameter spend: charges steps of the Run's work budget, and returns whether it may go on.
+    /// - Parameter spend: charges steps of the Run's work budget, and returns whether it may go on. Once it may not,
+    ///   every pattern that begins like the channel counts.
     func count(of channel: Bytes, in database: Int, spend: (Int) -> Bool) -> Int {
         let matches = state.withLock { state in
             var matches = SubscriberCounts.Matches()
@@ -66,12 +67,16 @@ package final class SubscriberDirectory: SubscriberRegistry {
             for other in state.reported.values { other.counts.find(channel, in: database, &matches) }
             return matches
         }
-        guard spend(8 * matches.examinedCount) else { return 0 }
+        var count = matches.candidates.reduce(matches.count) { $0 + $1.total }
+        guard spend(16 * matches.lookupCount) else { return count }
         // A compiled pattern takes 2 KiB or more, which is too much to keep for the subscribers of all nodes.
-        return matches.candidates.reduce(matches.count) { sum, candidate in
-            guard spend(64 + 16 * candidate.pattern.count + channel.count) else { return sum }
-            return candidate.pattern.withUnsafeBytes(Glob.init)?.matches(channel) == true ? sum + candidate.count : sum
+        for candidates in matches.candidates {
+            for (pattern, subscribers) in candidates.counts {
+                guard spend(64 + 16 * pattern.count + channel.count) else { return count }
+                if pattern.withUnsafeBytes(Glob.init)?.matches(channel) != true { count -= subscribers }
+            }
         }
+        return count
     }
 
     var ownTopicCounts: (channels: Int, patterns: Int) { state.withLock { ($0.own.channelCount, $0.own.patternCount) } }
