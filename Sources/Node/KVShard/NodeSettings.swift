@@ -17,6 +17,8 @@ package final class NodeSettings: Sendable {
 
     private final class Limit: Sendable {
         let bytes = Atomic(0)
+        /// The least size of the database that was seen since the limit was set.
+        let leastUsedBytes = Atomic(Int.max)
     }
 
     /// The size limit of a client's request. It leaves room for a stored key that exceeds a lowered limit.
@@ -71,6 +73,11 @@ package final class NodeSettings: Sendable {
     /// The most bytes that a Redis database may take at this node, or 0 if it has no limit.
     package func limit(ofDatabase database: Int) -> Int { databaseLimits[database].bytes.load(ordering: .relaxed) }
 
+    /// Notes the size of a Redis database, and returns the least one that was noted under its present limit.
+    func leastUsedBytes(ofDatabase database: Int, noting bytes: Int) -> Int {
+        databaseLimits[database].leastUsedBytes.min(bytes, ordering: .relaxed).newValue
+    }
+
     /// Whether a disk keeps its copy of a shard during a catch-up, and notes its commits (R9, R16).
     package var hasDiskCopies: Bool { value.format >= ClusterSettings.diskCopyFormat }
 
@@ -105,7 +112,9 @@ package final class NodeSettings: Sendable {
         maxValueBytes.store(limits.maxValueBytes, ordering: .relaxed)
         level.store(value.durability == .memory ? 0 : value.durability == .logged ? 1 : 2, ordering: .relaxed)
         for (database, limit) in databaseLimits.enumerated() {
-            limit.bytes.store(value.databaseLimits[database] ?? 0, ordering: .relaxed)
+            let bytes = value.databaseLimits[database] ?? 0
+            guard limit.bytes.exchange(bytes, ordering: .relaxed) != bytes else { continue }
+            limit.leastUsedBytes.store(.max, ordering: .relaxed)
         }
         hasDatabaseLimits.store(!value.databaseLimits.isEmpty, ordering: .relaxed)
         let request = Limits(maxKeyBytes: stored.maxKeyBytes, maxValueBytes: limits.maxValueBytes)

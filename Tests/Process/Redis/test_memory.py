@@ -73,6 +73,28 @@ def test_a_limit_stops_only_the_new_data_of_its_database(small: Cluster, databas
         client.flushdb()
 
 
+def test_leases_are_renewed_and_released_far_above_a_lowered_limit(small: Cluster) -> None:
+    leases = [f"lease {number:020}" for number in range(1000)]
+    with connect(small, db=7) as client:
+        client.mset({"lock": "me", "cache": bytes(500_000)})
+        for first in range(0, 1000, 250):
+            client.zadd("leases", {leases[number]: number for number in range(first, first + 250)})
+        small.run("redis", "limit", 7, "64KiB")
+        eventually(
+            "both nodes know the limit",
+            lambda: {node for problem in small.problems("database_full") for node in problem["nodes"]} == {"n1", "n2"},
+        )
+        # These move to the last page, which must be split.
+        for number in range(0, 1000, 7):
+            assert client.zadd("leases", {leases[number]: 5000 + number}, xx=True, ch=True) == 1
+        with pytest.raises(redis.exceptions.OutOfMemoryError):
+            client.zadd("leases", {"new": 1})
+        # This is how python-redis-lock releases.
+        assert client.pipeline().lpush("signal", 1).pexpire("signal", 1000).delete("lock").execute() == [1, True, 1]
+        small.run("redis", "limit", 7, "none")
+        client.flushdb()
+
+
 def test_a_wrong_limit_is_refused(small: Cluster) -> None:
     for arguments, problem in (((16, "1GiB"), "0 to 15"), ((1, 512), "add a unit"), ((1, "much"), "much")):
         with pytest.raises(HarnessError, match=problem):

@@ -96,6 +96,12 @@ public struct TreeRecordKey {
     /// The whole key of the collection's root record.
     package var rootKey: [UInt8] { RecordSpace.tree.prefix(in: partition) + id.rootName }
 
+    /// The size of the items in this record. A root, an inner page and a damaged one have none.
+    package func itemBytes(in value: Bytes) -> Int {
+        guard !isRoot, value.first == 0, let leaf = try? Page(number: 0, decoding: value) else { return 0 }
+        return leaf.bytes
+    }
+
     /// A test for the write path, which lets every root pass, and hardly any other key.
     @inlinable @inline(__always)
     public static func mayBeRoot(_ key: UnsafeRawBufferPointer) -> Bool {

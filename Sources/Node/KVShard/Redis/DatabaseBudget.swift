@@ -13,6 +13,8 @@ package struct DatabaseBudget {
     /// Writes that a full node still takes. The raw value says how far they may exceed its limit, in sixty-fourths. The
     /// less important ones stop first.
     enum Headroom: Int {
+        /// A write that only moves items of large collections, but splits a page.
+        case move = 1
         /// Messages for which their database's allowance is too small.
         case excessMessages = 2
         /// A deletion that leaves a small, short-lived key behind.
@@ -61,11 +63,14 @@ package struct DatabaseBudget {
         return excess <= allowed + slabBytes
     }
 
-    /// Whether a release may add so many bytes, even if the node or the database is full.
-    func admitsRelease(of growth: Int, in database: Int) -> Bool {
-        let limit = settings.limit(ofDatabase: database)
-        return (limit == 0 || dataBytes(of: database) + growth - limit <= max(64 << 10, limit / 16))
-            && hasHeadroom(.release)
+    /// Whether a release or a move may add so many bytes, even if the node or the database is full. Moves get only half
+    /// of the margin. If a limit was lowered below the database's size, the margin begins at that size.
+    func admits(_ headroom: Headroom, of growth: Int, in database: Int) -> Bool {
+        guard hasHeadroom(headroom) else { return false }
+        guard case let limit = settings.limit(ofDatabase: database), limit > 0 else { return true }
+        let bytes = dataBytes(of: database)
+        let start = max(limit, settings.leastUsedBytes(ofDatabase: database, noting: bytes))
+        return bytes + growth - start <= max(64 << 10, start / 16) / (headroom == .move ? 2 : 1)
     }
 
     /// A mask with bit N set if database N has used this share of its limit.
@@ -108,13 +113,16 @@ struct DatabaseGrowth {
     /// Whether the call only swaps keys for small ones with a time to live. Some libraries release a lock that way:
     /// they delete it, and push to a list for which the others wait.
     private(set) var isRelease: Bool
+    /// Whether the call would be a release, or add nothing, except that the pages of large collections grow.
+    private(set) var growsOnlyPages = false
 
     /// Messages and scripts count as data unless the draft may use allowances.
     init(_ draft: borrowing Draft) {
         let mayUseAllowances = draft.mayUseAllowances
         isRelease = mayUseAllowances
         var addedKeys = 0
-        var growthOfOthers = 0
+        var growthOfValues = 0
+        var growthOfPages = 0
         for index in 0..<draft.count {
             let item = draft.item(at: index)
             guard item.isWritten, let group = RecordGroup(ofRecord: item.key) else { continue }
@@ -127,8 +135,10 @@ struct DatabaseGrowth {
                 data += item.growth
                 live[database] += item.liveGrowth
                 if item.hasValue, item.growth != 0 { resizesValue = true }
-                if group.kind != .key || item.hadValue && item.hasValue {
-                    growthOfOthers += item.growth
+                if group.kind != .key {
+                    growthOfPages += item.growth
+                } else if item.hadValue && item.hasValue {
+                    growthOfValues += item.growth
                 } else if item.hasValue {
                     addedKeys += 1
                     if item.deadline == 0 || item.key.count + item.value.count > Self.maxSignalBytes {
@@ -139,6 +149,20 @@ struct DatabaseGrowth {
                 }
             }
         }
-        if addedKeys > 0 || growthOfOthers > 0 { isRelease = false }
+        growsOnlyPages = isRelease && addedKeys <= 0 && growthOfValues <= 0 && growthOfPages > 0
+        if addedKeys > 0 || growthOfValues + growthOfPages > 0 { isRelease = false }
+    }
+
+    /// Whether the items of large collections grow. They do not if a lease in a sorted set gets a new score, although
+    /// that moves it to another page, which may have to be split. It decodes the pages.
+    static func addsItems(_ draft: borrowing Draft) -> Bool {
+        var growth = 0
+        for index in 0..<draft.count {
+            let item = draft.item(at: index)
+            guard item.isWritten, let record = TreeRecordKey(item.key) else { continue }
+            growth += record.itemBytes(in: item.value)
+            growth -= draft.store.withRecord(Array(item.key)) { record.itemBytes(in: $0.value) } ?? 0
+        }
+        return growth > 0
     }
 }

@@ -151,7 +151,7 @@ final class DraftKeyspace: Keyspace {
         if memory.extraBytes > 0, memory.extraBytes > max(settings.maxEntryBytes, settings.budget.workingBytes / 4) {
             return fail(.redisLimit(ExceededLimit(.work)))
         }
-        if space == .message || space == .script { state.pointee.draft.mayUseAllowances = true }
+        if space == .message || space == .script || space == .tree { state.pointee.draft.mayUseAllowances = true }
         // The request outlives the draft, so a value that lies within it needs no copy.
         let isInRequest = state.pointee.request.commands.encloses(value)
         state.pointee.draft.set(

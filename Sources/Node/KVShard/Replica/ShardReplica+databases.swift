@@ -25,11 +25,21 @@ extension ShardReplica {
         }
         let scriptExcess = budget.bytes(of: .script, in: database) + growth.scripts - budget.scriptAllowance
         let scripts = max(0, min(growth.scripts, scriptExcess))
-        let isExempt = growth.isRelease && budget.admitsRelease(of: growth.live[database], in: database)
+        var isMove = false
+        if growth.growsOnlyPages, isNearlyFull(database, after: growth) { isMove = !DatabaseGrowth.addsItems(draft) }
+        let isExempt =
+            (growth.isRelease || isMove)
+            && budget.admits(isMove ? .move : .release, of: growth.live[database], in: database)
         try checkLimit(of: database, growth: scripts + (isExempt ? 0 : growth.live[database]), draft)
         totals.growth = scripts + (isExempt ? min(0, growth.data) : growth.data)
         totals.resizesValue = growth.resizesValue
         if growth.messages > 0 || growth.scripts > 0 || growth.isRelease { totals.leavesLimitToStore = false }
+    }
+
+    private func isNearlyFull(_ database: Int, after growth: DatabaseGrowth) -> Bool {
+        if role.isFull || role.fullDatabases >> database & 1 == 1 || !settings.budget.hasRoomForRecords { return true }
+        let limit = settings.cluster.limit(ofDatabase: database)
+        return limit > 0 && settings.databases.dataBytes(of: database) + growth.live[database] > limit
     }
 
     private func checkLimit(of database: Int, growth: Int, _ draft: borrowing Draft) throws(Refusal) {

@@ -91,8 +91,8 @@ package struct Draft {
     private let scratchEnd: UnsafeMutableRawPointer
     /// Which result is being filled in: 0 for the response itself, or n for that of a transaction's nth operation.
     private var resultPlace = 0
-    /// Whether the call is a Run that has published a message, stored a script or deleted a key. A full node may then
-    /// have to admit it although it grows (see `DatabaseBudget`).
+    /// Whether the call is a Run that has published a message, stored a script or a page, or deleted a key. A full
+    /// node may then have to admit it although it grows (see `DatabaseBudget`).
     var mayUseAllowances = false
 
     @inline(__always)
