@@ -24,6 +24,8 @@ struct TransactionBatch {
         /// The number of commands that the node executes.
         var count = 0
         var writes = false
+        /// 1 if a transaction begins with such a SELECT, as those in a replication stream do; otherwise 0.
+        var selectCount = 0
     }
 
     private let client: Client
@@ -70,13 +72,18 @@ struct TransactionBatch {
         guard let first = command(at: offset) else { return nil }
         switch first.info.session {
         case .select:
-            return first.arguments[1].integer == client.database ? Step(kind: .select, bytes: first.length) : nil
+            return selectsSameDatabase(first) ? Step(kind: .select, bytes: first.length) : nil
         case .multi:
             var step = Step(kind: .transaction, bytes: first.length)
             while allowsTransactions, let next = command(at: offset + step.bytes) {
                 if next.info.session == .exec {
                     step.bytes += next.length
                     return step.count > 0 ? step : nil
+                }
+                if step.count == 0, step.selectCount == 0, selectsSameDatabase(next) {
+                    step.bytes += next.length
+                    step.selectCount = 1
+                    continue
                 }
                 guard next.info.isAllowedInMulti, add(next, to: &step, maxBytes: maxBytes) else { break }
             }
@@ -101,6 +108,10 @@ struct TransactionBatch {
             let info = CommandTable.find(name: arguments[0]), info.accepts(argumentCount: arguments.count)
         else { return nil }
         return Queued(info: info, arguments: arguments, offset: offset, length: length)
+    }
+
+    private func selectsSameDatabase(_ command: Queued) -> Bool {
+        command.info.session == .select && command.arguments[1].integer == client.database
     }
 
     /// Adds a data command to the Run, or returns false if it cannot be part of it.
@@ -142,7 +153,8 @@ struct TransactionBatch {
             executed -= step.count
             guard executed >= 0 else { return }
             answer(step) {
-                if step.kind == .transaction { client.reply.array(step.count) }
+                if step.kind == .transaction { client.reply.array(step.selectCount + step.count) }
+                for _ in 0..<step.selectCount { client.reply.ok() }
                 for _ in 0..<step.count { client.replies.append(reader.skip() ?? ErrorReply.malformedReply) }
             }
         }
@@ -164,9 +176,9 @@ struct TransactionBatch {
             client.countCommands(1)
         case .transaction:
             client.reply.ok()
-            for _ in 0..<step.count { client.reply.status("QUEUED") }
+            for _ in 0..<step.selectCount + step.count { client.reply.status("QUEUED") }
             writeResult()
-            client.countCommands(step.count + 2)
+            client.countCommands(step.selectCount + step.count + 2)
         }
         client.queue.removeFirst(bytes: step.bytes)
     }

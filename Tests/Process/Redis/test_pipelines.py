@@ -32,8 +32,9 @@ def test_transactions_and_scripts_share_runs(cluster: Cluster, database: int, wi
     assert wire.ask(script) == [":1"]
     pipeline, expected = [], []
     for number in range(1, 41):
-        pipeline += [f"SELECT {database}", "MULTI", "SET {t}a 1", "INCR {t}b", "EXEC"] + [script] * has_scripts
-        expected += ["+OK", "+OK", "+QUEUED", "+QUEUED", f"[+OK :{number}]"] + [f":{number + 1}"] * has_scripts
+        pipeline += [f"SELECT {database}", "MULTI", f"SELECT {database}", "SET {t}a 1", "INCR {t}b", "EXEC"]
+        pipeline += [script] * has_scripts
+        expected += ["+OK", "+OK", *["+QUEUED"] * 3, f"[+OK +OK :{number}]"] + [f":{number + 1}"] * has_scripts
     before = runs()
     assert wire.ask(*pipeline) == expected
     assert runs() - before <= (60 if has_scripts else 20)
