@@ -16,8 +16,9 @@ struct RequestDigestTests {
         var after: [UInt8]
     }
 
-    /// Clients and forwarding nodes change these fields between attempts, or they are the id itself.
-    private static let perAttempt: Set = ["view", "call", "request_id", "wait_ms", "ticket"]
+    /// Clients and forwarding nodes change these fields between attempts, or they are the id itself. A node of 0.2.0
+    /// drops `transaction_sizes`.
+    private static let perAttempt: Set = ["view", "call", "request_id", "wait_ms", "ticket", "transaction_sizes"]
 
     private static func changes(of message: UnsafePointer<ProtobufCMessageDescriptor>) -> [Change] {
         UnsafeBufferPointer(start: message.pointee.fields, count: Int(message.pointee.n_fields)).flatMap { field in
