@@ -9,7 +9,9 @@ extension ProcessTests {
             var outputs: [String] = []
             for _ in 0..<2 {
                 let arguments = ["--seed", "1", "--histories", "8", "--jobs", "1", "--verbose"]
-                let result = try await RunningProcess(arguments, executable: Binary.built("Simulate")).finish()
+                let simulation = try RunningProcess(arguments, executable: Binary.built("Simulate"))
+                // A debug build computes for over a minute, and shares its cores with other tests.
+                let result = try await simulation.finish(within: 900)
                 #expect(result.exitCode == 0, "\(result.text)")
                 outputs.append(result.text)
             }
