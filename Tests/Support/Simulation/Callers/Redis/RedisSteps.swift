@@ -143,7 +143,9 @@ struct RedisSteps {
             ("PING", "+PONG"), ("PING hello", "hello"), ("ECHO hello", "hello"), ("ROLE", "master"),
             ("READONLY", "+OK"), ("HELLO", "standalone"), ("HELLO 4", "-NOPROTO"), ("SELECT 16", "-ERR"),
             ("CLIENT SETNAME other", "+OK"), ("CLIENT ID", ":"), ("CLIENT KILL", "-ERR"), ("WAIT 1 0", ":"),
-            ("INFO", "role:master"), ("INFO memory", "noeviction"), ("CONFIG GET data*", "databases 16"),
+            // The other sections of INFO describe the real process and its host, so a seed would not decide them.
+            ("INFO clients stats replication keyspace", "role:master"), ("INFO persistence", "loading:0"),
+            ("CONFIG GET data*", "databases 16"),
             ("CONFIG SET notify-keyspace-events Ex", "+OK"), ("COMMAND INFO get", "get :2 +readonly"),
             ("COMMAND GETKEYS mset a 1 b 2", "a b"), ("COMMAND LIST", "zscan"), ("CLUSTER KEYSLOT a", ":15495"),
             ("CLUSTER SLOTS", port), ("CLUSTER SHARDS", port), ("CLUSTER NODES", "myself"),
