@@ -28,6 +28,7 @@ These have [commands of their own](../testing.md).
 
 ## Other pages
 - [Redis compatibility](redis.md): the tested libraries, random commands and third-party suites.
+- [A node returns to a nearly full cluster](turnover.md), after its sessions have been replaced.
 - [Instructions per request](instructions.md), which CI checks.
 - [Generated stubs through faults, containers and the dashboard](tests.md).
 - [Older figures](2026-12.md), with their misses. They are no longer measured.
