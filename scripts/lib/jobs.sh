@@ -1,13 +1,13 @@
 # Runs commands side by side, each with a log of its own. It prints their progress, their runners' summaries and their
 # failures, and leaves the rest in the logs. It needs requirements.sh.
 
-logs=.build/test-logs
+# shellcheck source=scripts/lib/failures.sh
+source "$(dirname "${BASH_SOURCE[0]}")/failures.sh"
+
 # More jobs would only make each of them slower, and starve the servers that the tests start.
 max_jobs=4
 progress_seconds=15
 declare -A job_names=() job_starts=()
-
-log_of() { echo "$logs/${1// /-}.log"; }
 
 # start_job NAME COMMAND… runs a command in the background, as soon as fewer than max_jobs are running.
 start_job() {
@@ -46,7 +46,7 @@ report_job() {
         summary_of "$1"
     else
         echo "== $1: $3 s, exit code $2; the whole log is $(log_of "$1")"
-        failures_of "$1"
+        without_passed <"$(log_of "$1")"
         failed_steps+=("$1")
     fi
 }
@@ -55,20 +55,6 @@ report_job() {
 summary_of() {
     local summaries='^(✔|✘) Test run with|^[0-9]+ passed|^Ran [0-9]+ test|^OK( |$)|: [0-9]+ tests passed$'
     grep -aE "$summaries" "$(log_of "$1")" || true
-}
-
-# failures_of NAME prints a log, except the compiler's progress, and the Swift tests that have passed or been skipped.
-# Lines are held until their test's outcome is known. So a test that crashes is printed too.
-failures_of() {
-    awk '
-        /^\[[0-9]+\/[0-9]+\] |^↳ (Testing Library Version|Target Platform)/ { next }
-        /^(✔|➜) / && !/ Test run with / { held = ""; has_failed = 0; next }
-        /^◇ / { has_failed = 0 }
-        /^◇ (Test run|Suite) / { next }
-        /^✘ / { printf "%s", held; held = ""; has_failed = 1 }
-        has_failed { print; next }
-        { held = held $0 "\n" }
-        END { printf "%s", held }' "$(log_of "$1")"
 }
 
 # show_progress prints how far each job is: by the latest count of SwiftPM or pytest, or by the tests that have passed.

@@ -8,6 +8,7 @@ from .cluster import Cluster, Node, in_a_ring
 from .credentials import Credentials, make_certificates
 from .disks import SimulatedDisk, flip_bits, preload
 from .etcd import Etcd
+from .logs import end_of_log
 from .machines import Machine
 from .network import Network
 from .processes import Process, eventually, flags, free_port, reserved_port
@@ -27,6 +28,7 @@ __all__ = [
     "Process",
     "SimulatedDisk",
     "call",
+    "end_of_log",
     "etcd_program",
     "eventually",
     "export_into_redis",

@@ -15,9 +15,11 @@ from typing import Any
 
 from .credentials import Credentials
 from .etcd import Etcd
+from .logs import end_of
 from .network import Network
 from .processes import Process, Resources, flags, free_port
 from .programs import HarnessError, call, fetch, server_program
+from .stacks import await_backtrace, describe_threads
 
 ShardMap = Sequence[Sequence[str]]
 """The nodes of shard 1, of shard 2, and so on."""
@@ -182,6 +184,7 @@ class Cluster(Resources):
             log = self.folder / f"{name}.log"
             process = Process(*command, *flags(node.options), log=log, environment=variables, cores=self._cores)
             node.latest = self.enter_context(process)
+            self.callback(await_backtrace, process)
             self._expected.add(name)
 
     def send(self, number: int, *names: str) -> None:
@@ -205,13 +208,13 @@ class Cluster(Resources):
         process = self.nodes[name].process
         self._expected.discard(name)
         if (code := process.finish()) not in codes:
-            raise HarnessError(f"{name} exited with code {code}: {process.errors[-2000:]}")
+            raise HarnessError(f"{name} exited with code {code}: {end_of(process.errors, 20)}")
 
     def check_running(self) -> None:
         """Fails if a node has exited that was neither killed nor stopped."""
         for name in self._expected.copy():
             if not (process := self.nodes[name].process).is_running:
-                raise HarnessError(f"{name} exited with code {process.finish()}: {process.errors[-3000:]}")
+                raise HarnessError(f"{name} exited with code {process.finish()}: {end_of(process.errors, 20)}")
 
     def write_map(self, shards: ShardMap, ports: Mapping[str, int] | None = None, name: str = "map") -> Path:
         """Replaces the map file atomically. Another `name` makes a file for clients, which may have other ports."""
@@ -260,4 +263,8 @@ class Cluster(Resources):
                 self.check_running()
                 time.sleep(0.02)
             if status.finish() != 0:
-                raise HarnessError(f"the cluster is not ready after {seconds} s: {status.output}{status.errors}")
+                report = f"the cluster is not ready after {seconds} s: {status.output}{status.errors}"
+                for name in re.findall(r"(\S+): (?:UNAVAILABLE|DEADLINE_EXCEEDED)", status.errors):
+                    if name in self._expected:
+                        report += f"{name} {describe_threads(self.nodes[name].process)}\n"
+                raise HarnessError(report)

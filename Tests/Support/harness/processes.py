@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import IO, TypeVar
 
+from .logs import end_of_log
 from .programs import HarnessError
 
 Result = TypeVar("Result")
@@ -164,8 +165,7 @@ class Resources(contextlib.ExitStack):
 
         def show_logs(failure: object, *_: object) -> None:
             for log in sorted(temporary.glob("*.log")) if failure else []:
-                lines = log.read_text(errors="replace").splitlines()[-12:]
-                print(f"== {log.name}", *(line[:300] for line in lines), sep="\n", file=sys.stderr)
+                print(end_of_log(log), file=sys.stderr)
 
         self.push(show_logs)
         return temporary

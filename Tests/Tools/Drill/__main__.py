@@ -25,8 +25,6 @@ from harness import HarnessError
 from ledger import REDIS_WRITES
 from load import Load
 
-from shardkv import ShardKVError
-
 FULL = {"size": 2 << 30, "clients": 200, "rate": 1000, "seconds": 3.0, "wait_seconds": 300, "window_size": 100_000}
 SMALL = {"size": 32 << 20, "clients": 100, "rate": 600, "seconds": 0.5, "wait_seconds": 120, "window_size": 5000}
 
@@ -68,12 +66,14 @@ def step(drill: Drill, title: str | None) -> Iterator[None]:
     """Times a step, and prints the violations that it has brought to light."""
     print(f"{title} …", file=sys.stderr, flush=True)
     began_at, known, known_problems = monotonic(), len(drill.violations), len(drill.reported_problems)
+    drill.current_step = str(title)
     yield
     new = len(drill.violations) - known
     drill.steps.append((str(title), monotonic() - began_at, new))
     lines = [f"{key!r}: {detail}" for _, key, detail in islice(drill.violations.values(), known, known + 5)]
     lines += [f"status reports: {summary}" for summary in drill.reported_problems[known_problems:]]
     print(f"  {monotonic() - began_at:.1f} s, {new} violations", *lines, sep="\n  ", file=sys.stderr, flush=True)
+    drill.findings += [f"after {title}: {line}" for line in lines]
 
 
 def run(drill: Drill) -> None:
@@ -125,13 +125,14 @@ def main() -> None:
         drill = Drill(options, backup=Path(folder))
         try:
             run(drill)
-        except (HarnessError, ShardKVError) as error:
+        except Exception as error:
             failure = error
     page = report.page(drill, failure)
-    print(page, end="")
+    print(page, end="", flush=True)
     if options.result:
         options.result.write_text(page)
-    sys.exit(0 if report.has_passed(drill, failure) else 1)
+    if not report.has_passed(drill, failure):
+        sys.exit(report.diagnosis(drill, failure))
 
 
 if __name__ == "__main__":

@@ -61,6 +61,11 @@ class Drill:
         self.figures: list[Figure] = []
         self.steps: list[tuple[str, float, int]] = []
         """The title, the seconds and the number of new violations of each finished step."""
+        self.current_step = ""
+        self.findings: list[str] = []
+        """The first violations and reported problems of each step."""
+        self.logs = LOGS
+        """The folder that gets the logs of the latest cluster when that ends."""
         self.disks: dict[str, SimulatedDisk] = {}
         self._samples = count()
 
@@ -70,8 +75,10 @@ class Drill:
         if self.options.turnover:
             options["max_memory"] = self.options.size
         policy = {"shards": self.options.shards} if self.options.shards else None
+        self.logs = LOGS / name
+        shutil.rmtree(self.logs, ignore_errors=True)
         cluster = Cluster(options=options, policy=policy, redis=True, disks=not self.options.without_disks)
-        cluster.callback(_keep_logs, cluster, LOGS / name)
+        cluster.callback(_keep_logs, cluster, self.logs)
         return cluster
 
     def run_load(self) -> None:
@@ -164,7 +171,6 @@ class Drill:
 
 
 def _keep_logs(cluster: Cluster, folder: Path) -> None:
-    shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     for log in cluster.folder.glob("*.log"):
         shutil.copy(log, folder)

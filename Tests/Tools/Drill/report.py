@@ -7,12 +7,17 @@ import shlex
 import sys
 import textwrap
 import time
+import traceback
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from pathlib import Path
 
 from drill import Drill, Figure, ShardsWaitError
-from harness import ROOT, HarnessError, call, server_program
+from harness import ROOT, HarnessError, call, end_of_log, server_program
 from ledger import Kind
+
+LOG_LINES = 48
+"""How many lines of all nodes' logs a diagnosis has."""
 
 
 def has_passed(drill: Drill, failure: Exception | None) -> bool:
@@ -48,6 +53,18 @@ and clients shared one machine. Violations are counted once for each key."""
         "\n".join(["## Where this comes from", *(f"- {fact}" for fact in _origin(drill))]),
     ]
     return "\n\n".join(parts) + "\n"
+
+
+def diagnosis(drill: Drill, failure: Exception | None) -> str:
+    """Why the drill has failed. The most important lines come last."""
+    logs = sorted(drill.logs.glob("n*.log"))
+    parts = [*(end_of_log(log, LOG_LINES // len(logs)) for log in logs), *drill.findings]
+    if failure:
+        calls = [each for each in traceback.extract_tb(failure.__traceback__) if "/Drill/" in each.filename]
+        parts.append(f"error: the step '{drill.current_step}' did not end")
+        parts += [f"  {Path(each.filename).name}:{each.lineno}: {each.line}" for each in calls[1:]]
+        parts.append(f"{type(failure).__name__}: {failure}")
+    return "\n".join(parts)
 
 
 def _table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:

@@ -113,6 +113,25 @@ def test_jobs_print_summaries_and_whole_failures_and_log_the_rest(tmp_path: Path
     assert (tmp_path / ".build/test-logs/good.log").read_bytes() == (tmp_path / "good").read_bytes()
 
 
+def test_ci_ends_with_the_output_of_the_failed_steps(tmp_path: Path) -> None:
+    passed = ["◇ Test a() started.", "error: noise", "✔ Test a() passed after 1 seconds."]
+    crashed = ["◇ Test crashes() started.", "== failed: CrashTests"]
+    (tmp_path / "swift").write_text("\n".join([*passed, *crashed, *passed, ""]), encoding="utf-8")
+    run = with_script_functions(
+        f"source scripts/lib/jobs.sh; cd {tmp_path}; echo 'error: no tools' >ended; "
+        "(step good; echo 'error: noise'; step long; echo 'E  cause'; seq 100; check false; "
+        "step swift; cat swift; check false; finish) >steps 2>&1 || true; "
+        "(start_job job sh -c 'echo cause; false'; await_jobs; finish) >jobs 2>&1 || true; "
+        "explain_failures 24 steps jobs ended"
+    )
+    assert run.stdout.splitlines() == [
+        *("== failed: long; see steps", "E  cause", "…", "98", "99", "100"),
+        *("== failed: swift; see steps", *crashed),
+        *("== failed: job; see jobs", "cause"),
+        *("== failed: a suite has ended early; see ended", "error: no tools"),
+    ]
+
+
 @pytest.mark.parametrize("state, package", [("installed", "libluajit2"), ("not-installed", "libluajit")])
 def test_the_scripts_keep_the_installed_luajit_and_remove_no_package(state: str, package: str) -> None:
     host = f'dpkg-query() {{ echo {state}; }}; pkg-config() {{ [ "$2" != luajit ]; }}; apt-get() {{ :; }}'

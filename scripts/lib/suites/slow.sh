@@ -129,11 +129,15 @@ step "rest of the small drill"
 check wait "$drill"
 cat .build/drill.log
 
-step "slow Swift tests that wait; beside them the rest of the gRPC tests"
 beside .build/grpc.log scripts/test.sh grpc --rest
+grpc=$job
+
+step "slow Swift tests that wait"
 check waiting_tests
-wait "$job" || failed_steps+=("the gRPC tests: $(cat .build/grpc.log)")
-tail -n 3 .build/grpc.log
+
+step "rest of the gRPC tests"
+check wait "$grpc"
+cat .build/grpc.log
 
 step "rest of the Python client's tests"
 # Some run the Swift examples, which they find beside the debug build's server.
