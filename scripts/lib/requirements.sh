@@ -55,6 +55,15 @@ beside() {
     trap 'kill -- "${job_groups[@]}" 2>/dev/null || true' EXIT
 }
 
+# when_idle COMMAND… runs a part of a job in the CPU time that all other processes leave. Linux shares the CPU equally
+# among sessions, and each server of a test has its own. So the command needs a session of low priority.
+when_idle() (
+    setsid bash -c '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec nice -n 19 "$@"' bash "$@" <&0 &
+    # This shell's own kill would signal the group in which it has started the command.
+    trap 'bash -c "kill -- -$!"' TERM
+    wait $!
+)
+
 fail() {
     echo "error: $*" >&2
     exit 1

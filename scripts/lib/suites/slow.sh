@@ -63,6 +63,17 @@ fi
 step "release build"
 SHARDKV_ABLATIONS=0 "${build_release[@]}" --product shardkv
 
+# The seeds follow from the commit's sources, so each change of them tries new ones, and a second run the same.
+sources=$(git rev-parse HEAD:Sources 2>/dev/null || echo 00000001)
+seed=$((16#${sources:0:8}))
+
+random_histories() {
+    SHARDKV_ABLATIONS=0 when_idle "${build_release[@]}" --product Simulate &&
+        when_idle "$release/Simulate" --histories 300 --seed "$seed"
+}
+beside .build/histories.log random_histories
+histories=$job
+
 step "rest of the installations"
 wait "$tools" || fail "cannot install the tests' tools: $(cat .build/tools.log)"
 
@@ -80,33 +91,19 @@ step "rest of the debug build"
 wait "$debug_build" || fail "the debug build failed: $(cat .build/debug-build.log)"
 debug=$PWD/.build/debug
 
-# The seeds follow from the commit's sources, so each change of them tries new ones, and a second run the same.
-sources=$(git rev-parse HEAD:Sources 2>/dev/null || echo 00000001)
-seed=$((16#${sources:0:8}))
-
-random_histories() {
-    SHARDKV_ABLATIONS=0 nice -n 19 "${build_release[@]}" --product Simulate &&
-        nice -n 19 "$release/Simulate" --histories 300 --seed "$seed"
-}
-
-# slow_swift_tests JOBS runs the patterns of its input, so many at a time. Each prints its output in one piece.
+# slow_swift_tests JOBS [WRAPPER] runs the patterns of its input, so many at a time. Each prints its output whole.
 slow_swift_tests() {
     # shellcheck disable=SC2016
     SHARDKV_BINARY=$debug/shardkv SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000} \
-        xargs -d '\n' -n 1 -P "$1" bash -c '
+        "${@:2}" xargs -d '\n' -n 1 -P "$1" bash -c '
         output=$("$@" 2>&1) || { printf "%s\n" "$output" "== failed: ${*: -1}"; exit 1; }
         echo "$output"' bash "${swift_tests[@]}" --filter
 }
 waiting='ProcessTests|IntegrationTests|KVRegistryTests|NetworkTests|FakeClusterTests'
 waiting_tests() { slow_test_patterns | grep -E "$waiting" | slow_swift_tests 3; }
-computing_tests() {
-    swift_tests=(nice -n 19 "${swift_tests[@]}")
-    slow_test_patterns | grep -vE "$waiting" | slow_swift_tests 2
-}
+computing_tests() { slow_test_patterns | grep -vE "$waiting" | slow_swift_tests 2 when_idle; }
 
-# These only compute, and have no deadlines. They take the CPU that all further steps leave.
-beside .build/histories.log random_histories
-histories=$job
+# Like the histories, these only compute, and have no deadlines.
 beside .build/computing-tests.log computing_tests
 computing=$job
 
