@@ -55,7 +55,9 @@ package final class ScriptSupervisor: Sendable {
     private let noteMemory: @Sendable (_ change: Int) -> Void
     private let warn: @Sendable (String) -> Void
     private let state = Mutex(State())
+    /// The thread waits for it without a timeout, which a `DispatchSemaphore` would measure by the wall clock.
     private let work = DispatchSemaphore(value: 0)
+    private let isWoken = Atomic(false)
 
     /// - Parameter noteMemory: is called with each change in the bytes charged for workers. A worker is charged for its
     ///   memory at startup and, once an event loop takes it, for `memoryBytes` too.
@@ -75,7 +77,7 @@ package final class ScriptSupervisor: Sendable {
     func isStartingSpare() -> Bool {
         guard state.withLock({ $0.spare == nil }) else { return false }
         // After a failure the thread waits for the next demand.
-        work.signal()
+        wake()
         return true
     }
 
@@ -90,7 +92,7 @@ package final class ScriptSupervisor: Sendable {
     }
 
     private func take() throws(StartFailure) -> Worker? {
-        defer { work.signal() }
+        defer { wake() }
         return try state.withLock { state throws(StartFailure) in
             if !state.hasThread { try startThread() }
             state.hasThread = true
@@ -108,7 +110,7 @@ package final class ScriptSupervisor: Sendable {
             $0.killed.append(worker)
             $0.statistics.losses[loss, default: 0] += 1
         }
-        work.signal()
+        wake()
     }
 
     func noteScript(nanoseconds: UInt64) {
@@ -131,11 +133,14 @@ package final class ScriptSupervisor: Sendable {
         guard failure == 0 else { throw StartFailure(reason: String(cString: strerror(failure))) }
     }
 
+    /// Asks the thread for one more round, however often it is called before that begins.
+    private func wake() { if !isWoken.exchange(true, ordering: .sequentiallyConsistent) { work.signal() } }
+
     private func supervise() -> Never {
         var lastFailure: StartFailure?
         while true {
             work.wait()
-            while work.wait(timeout: .now()) == .success {}
+            isWoken.store(false, ordering: .sequentiallyConsistent)
             for worker in state.withLock({ exchange(&$0.killed, with: []) }) { reap(worker) }
             if case .success = state.withLock({ $0.spare }) { continue }
             let spare = Result(catching: start)

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 import redis
-from harness import Cluster, eventually, real_redis
+from harness import Cluster, SimulatedDisk, eventually, real_redis
 from servers import connect
 
 ORDINARY = r"""
@@ -78,9 +78,10 @@ HOSTILE = {
 }
 
 
-def small_node() -> Cluster:
+def small_node(start: bool = True) -> Cluster:
     options = {"max_memory": "128MiB"}
-    return Cluster(1, shard_map=[["n1"]], etcd_members=0, disks=False, secure=False, redis=True, options=options)
+    departures: dict[str, Any] = {"shard_map": [["n1"]], "etcd_members": 0, "disks": False, "secure": False}
+    return Cluster(1, **departures, redis=True, options=options, start=start)
 
 
 @pytest.fixture(scope="module")
@@ -254,6 +255,15 @@ def test_script_is_retried_if_its_worker_does_not_run(alone: Cluster, number: in
         eventually("the signal arrives", lambda: number == signal.SIGSTOP or is_dead(oldest))
         assert client.pipeline().incr("n").eval("return redis.call('incr', 'n')", 0).execute() == [1, 2]
         eventually("the worker is reaped", lambda: not Path(f"/proc/{oldest}").exists())
+
+
+def test_the_start_of_a_worker_does_not_wait_for_the_wall_clock() -> None:
+    """Only the process's clock is ahead. So each of its waits is like one during which the clock is set back."""
+    with small_node(start=False) as cluster:
+        SimulatedDisk(cluster.nodes["n1"]).set_clock_offset(7200)
+        cluster.start()
+        cluster.wait_ready()
+        assert connect(cluster).eval("return 1", 0) == 1
 
 
 @pytest.mark.parametrize("library", ["cjson", "cjson.new()"])
