@@ -73,7 +73,7 @@ package final class NodeServer: Sendable {
     /// How often the node checks that the registry accepts writes.
     private static let registryMilliseconds = 1000
 
-    let watchdog = Watchdog()
+    let watchdog: Watchdog
     private let configuration: Configuration
     private let logger: Logger
     private let membership: Membership
@@ -108,6 +108,7 @@ package final class NodeServer: Sendable {
         environment: ServerEnvironment,
         node: Node,
         server: EpollServer,
+        watchdog: Watchdog,
         data: DataDirectory?,
         scripts: ScriptSupervisor,
         snapshot: RegistrySnapshot
@@ -120,6 +121,7 @@ package final class NodeServer: Sendable {
         self.environment = environment
         self.node = node
         self.server = server
+        self.watchdog = watchdog
         self.data = data
         self.scripts = scripts
         publisher = MapPublisher(membership.registry)
@@ -169,7 +171,6 @@ package final class NodeServer: Sendable {
     /// - Throws: if some records were neither written to disk nor handed over to another node.
     package func run(_ signals: ServerSignals) async throws(ShutdownFailure) {
         signals.beginServing()
-        watchdog.start(passes: server.passCounter, mayExit: data != nil, logger)
         let manager = ServiceManager()
         // The exit does not wait for this task, because a connection attempt to a dead host cannot be cancelled.
         let etcdProbes = Task { await self.probeEtcd() }

@@ -75,6 +75,9 @@ struct Startup {
         let redisAddress = try listen(server).flatMap {
             configuration.redis?.address(boundTo: $0, nodeHost: addresses.advertised.host)
         }
+        // The ports are open from here on, and the rest of the start may wait for long.
+        let watchdog = Watchdog()
+        watchdog.start(passes: server.passCounter, mayExit: data != nil, logger)
         if let data, let objection = ticket.objection(withDiskOf: data.found.incarnation) {
             ticket = try await awaitRebuild(because: objection, node, data, environment)
             node.setMapError(try await publishMap(identity, record))
@@ -94,6 +97,7 @@ struct Startup {
             environment: environment,
             node: node,
             server: server,
+            watchdog: watchdog,
             data: data,
             scripts: scripts,
             snapshot: try await registry.read()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ctypes
 import os
+import shutil
 import signal
 import time
 from pathlib import Path
@@ -63,3 +64,19 @@ def test_a_stuck_loop_fails_the_health_check_and_ends_its_node_but_a_pause_does_
         time.sleep(2)
         assert health(paused) == 200
         assert ["stood still" in node.process.errors for node in (stuck, paused)] == [True, False]
+
+
+@pytest.mark.waits
+def test_a_loop_that_is_stuck_while_the_start_waits_is_noticed() -> None:
+    with Cluster(1, policy={"shards": 1, "replicas": 1}, etcd_members=0, secure=False) as cluster:
+        node = cluster.nodes["n1"]
+        cluster.kill()
+        shutil.rmtree(cluster.folder / "registry")
+        cluster.start()
+        eventually("the node waits for a rebuild", lambda: "the start waits" in node.process.errors)
+        thread = stop_loop(node)
+        try:
+            eventually("the node notices", lambda: "stood still" in node.process.errors)
+        finally:
+            node.process.send(signal.SIGKILL)
+            os.waitpid(thread, WAIT_FOR_THREADS)
