@@ -19,8 +19,9 @@ struct ShardRecovery: Sendable {
     private var asked: Set<String> = []
     private var retryAt = MonotonicTime.zero
     private var writeOffs = RecoveryPlan.WriteOffs()
-    /// Since when the plan has waited only for nodes that the shard may safely continue without.
-    private var mayGoOnSince: MonotonicTime?
+    /// When the grace period has begun, for each absent node that the shard may safely continue without. Only that
+    /// node's return cancels it: on a busy host, the nodes that are present lose contact now and then.
+    private var absentSince: [String: MonotonicTime] = [:]
     /// Since when the plan has had no node or disk left to wait for.
     private var decidedSince: MonotonicTime?
 
@@ -49,7 +50,10 @@ struct ShardRecovery: Sendable {
             known.reaches($0.key) && known.roster.incarnation(of: $0.key) == $0.value.incarnation
         }
         plan = RecoveryPlan(view, of: shard, reports: reports, writeOffs: writeOffs, known)
-        mayGoOnSince = plan.mayLeaveOutAwaited ? mayGoOnSince ?? known.now : nil
+        absentSince = absentSince.filter { !known.reaches($0.key) }
+        if plan.mayLeaveOutAwaited {
+            for node in plan.awaited where absentSince[node] == nil { absentSince[node] = known.now }
+        }
         decidedSince = waits(known) ? nil : decidedSince ?? known.now
         guard known.now >= retryAt else { return [] }
         let listed = (view.replicas + view.former.map(\.replica)).map(\.node) + known.roster.owners(of: shard)
@@ -117,6 +121,7 @@ struct ShardRecovery: Sendable {
 
     private func waits(_ known: ClusterState) -> Bool {
         if plan.awaited.isEmpty { return !plan.missingDisks.isEmpty || !plan.incompleteDisks.isEmpty }
-        return !plan.mayLeaveOutAwaited || known.now < (mayGoOnSince ?? known.now) + known.times.absence
+        return !plan.mayLeaveOutAwaited
+            || plan.awaited.contains { known.now < (absentSince[$0] ?? known.now) + known.times.absence }
     }
 }

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import signal
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-from direct import ALL, attempt, expect_unavailable, keys_of, members_at, read_all, wait_for_members
+from direct import ALL, attempt, becomes, expect_unavailable, keys_of, members_at, read_all, wait_for_members
 from harness import Cluster, Network, SimulatedDisk, eventually
 
 from shardkv import Client, Options, ShardKVError
@@ -17,7 +18,7 @@ from shardkv import kv_pb2 as kv
 pytestmark = pytest.mark.waits
 SHARDS = range(1, 5)
 KEYS = keys_of("key", 100)
-LONGER_THAN_THE_WAIT = 38
+SHORTER_THAN_THE_WAIT, LONGER_THAN_THE_WAIT = 24, 38
 """A shard gives an absent member 30 s."""
 
 
@@ -74,10 +75,19 @@ def wait_until_served(cluster: Cluster, name: str) -> None:
         eventually(f"{name} serves {key!r}", lambda key=key: attempt(cluster, name, kv.GetRequest(key=key)), 90, 0.5)
 
 
-def test_two_of_three_go_on_by_themselves() -> None:
+def test_two_of_three_go_on_by_themselves_although_one_stalls_now_and_then() -> None:
+    def serves_before_the_next_stall() -> bool:
+        if becomes(lambda: attempt(site.cluster, "n2", kv.GetRequest(key=KEYS[0])), SHORTER_THAN_THE_WAIT):
+            return True
+        site.cluster.send(signal.SIGSTOP, "n3")
+        time.sleep(2)
+        site.cluster.send(signal.SIGCONT, "n3")
+        return False
+
     with filled_site() as site:
         site.cut_power(*ALL)
         site.cluster.start("n2", "n3")
+        eventually("n2 serves", serves_before_the_next_stall)
         wait_until_served(site.cluster, "n2")
         site.expect(b"before", "n2", "n3")
         eventually("the shards take writes", lambda: site.write(b"after"), 60)
