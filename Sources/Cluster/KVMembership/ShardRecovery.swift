@@ -13,6 +13,8 @@ import KVSharding
 struct ShardRecovery: Sendable {
     let view: ShardView
     private let shard: Int
+    /// Since when no member has been in reach.
+    private var beganAt: MonotonicTime
     /// The plan computed from the nodes' reports at the last `advance`.
     private(set) var plan: RecoveryPlan
     private var reports: [String: CopyReport] = [:]
@@ -31,7 +33,11 @@ struct ShardRecovery: Sendable {
     init(_ view: ShardView, of shard: Int, continuing earlier: ShardRecovery? = nil, _ known: ClusterState) {
         self.view = view
         self.shard = shard
-        if let earlier, earlier.view.members == view.members { writeOffs = earlier.writeOffs }
+        beganAt = known.now
+        if let earlier, earlier.view.members == view.members {
+            writeOffs = earlier.writeOffs
+            beganAt = earlier.beganAt
+        }
         plan = RecoveryPlan(view, of: shard, reports: [:], writeOffs: writeOffs, known)
     }
 
@@ -103,7 +109,10 @@ struct ShardRecovery: Sendable {
 
     /// Whether the consistent copy on this node's disk would serve the shard better than any that is reported (R9). It
     /// does if it alone is known to have every write, or if the shard would otherwise go on with an inconsistent one.
+    ///
+    /// Loading that copy ends a catch-up and reads the whole disk, so a member's short stall is no reason for it.
     func needsDiskCopy(_ known: ClusterState) -> Bool {
+        guard plan.hasLostAllMembers || known.now >= beganAt + known.times.isolation else { return false }
         guard let own = reports[known.node]?.copy.position, own.isInconsistent, let winner = plan.winner,
             winner.loss != nil
         else { return false }

@@ -89,6 +89,15 @@ import Testing
         #expect(cluster.get("key", on: "n1") == "nothing", story.log)
     }
 
+    @Test func aShortStallOfTheOnlyMemberEndsNoCatchUp() throws {
+        let story = try catchingUp()
+        let before = story.view
+        story.cluster.hang("n1")
+        story.cluster.run(milliseconds: 2000)
+        #expect(story.view == before, story.log)
+        #expect(story.cluster.run(atMost: 10_000) { story.view > before }, story.log)
+    }
+
     @Test(arguments: [nil, Ablation.carriedCopy]) func aCheckpointKeepsThatCopy(without rule: Ablation?) throws {
         let story = try catchingUp(without: rule)
         for _ in 1...2 { try writeCheckpoint(on: "n2", story) }
