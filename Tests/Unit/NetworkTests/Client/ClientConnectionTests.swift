@@ -6,6 +6,7 @@ import KVWire
 import NIOCore
 import NIOPosix
 import Synchronization
+import TestCluster
 import Testing
 
 /// Connections over real TCP, against a server that each test scripts.
@@ -425,8 +426,8 @@ import Testing
     }
 
     @Test func aRefusedConnectionIsRememberedAndTriedAgain() async throws {
-        let server = try await ScriptedServer.start(Self.echo)
-        let port = server.port
+        let port = try freePorts(1)[0]
+        let server = try await ScriptedServer.start(port: port, Self.echo)
         let connections = connect(server)
         try await server.stop()
         for _ in 0..<3 {
