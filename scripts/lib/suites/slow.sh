@@ -38,7 +38,8 @@ tools=$job
 swift package resolve
 beside .build/debug-build.log nice -n 19 swift build --build-tests "${debug_options[@]}"
 debug_build=$job
-build_release=(swift build -c release --scratch-path .build/slow)
+# Debug information takes long to compile, and with it a crashed server needs minutes for its backtrace.
+build_release=(swift build -c release --scratch-path .build/slow -debug-info-format none)
 release=$("${build_release[@]}" --show-bin-path)
 export SHARDKV_BINARY=$release/shardkv
 chaos_server=$SHARDKV_BINARY
