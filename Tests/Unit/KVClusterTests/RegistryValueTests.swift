@@ -1,3 +1,4 @@
+import Foundation
 import KVCluster
 import KVCore
 import KVSharding
@@ -34,7 +35,21 @@ import Testing
         #expect(String(decoding: view.json, as: UTF8.self) == expected)
     }
 
+    /// Release 0.2.0 wrote its values with `JSONEncoder`.
+    @Test func textAndNamesAreWrittenAsFoundationWritesThem() throws {
+        let text = String((UInt8.min...UInt8.max).map { Character(Unicode.Scalar($0)) }) + "\u{2028}\u{1f642}"
+        let fields = ["10": text, "2": "", "Z": "", "a": "", "aB": "", "aa": "", "é": ""]
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        let json = JSONValue.object(fields.map { .init(name: $0.key, value: .string($0.value)) }).canonicalBytes
+        #expect(try json == Array(encoder.encode(fields)))
+        #expect(try JSONParser.parse(json)["10"] == .string(text))
+    }
+
     @Test(arguments: [
+        [#""view": 7"#, #""view": 7, "view": 8"#, #"it has "view" twice"#],
+        [#""copies": 1"#, #""copies": -1"#, #""copies": it is negative"#],
+        ["}]", "}", "it is not a JSON object"],
         [#""format": 1"#, #""format": 2"#, "it has format 2, and this release reads format 1"],
         [#""view": 7, "#, "", #""view" is missing"#],
         [#""process": 4711"#, #""process": -1"#, #""members": "process": it is not a valid UInt64"#],

@@ -7,7 +7,7 @@ import KVWire
 /// compare-and-set. So the two cannot race, and leave a running node with settings that it cannot support.
 package struct ClusterSettings: Sendable, Hashable {
     /// Where all replicas have a write when it is acknowledged, from the weakest level to the strongest.
-    package enum Durability: String, Sendable, CaseIterable, Comparable, Codable {
+    package enum Durability: String, Sendable, CaseIterable, Comparable, RegistryField {
         /// In memory.
         case memory
         /// In memory, and on disk within a second.

@@ -1,17 +1,15 @@
-#if canImport(FoundationEssentials)
-    internal import FoundationEssentials
-#else
-    internal import Foundation
-#endif
+package import KVCore
 
 /// A value of the registry: a JSON object with named fields and a format number.
 ///
 /// A later release may add fields without raising the format. This release keeps them when it rewrites the value. A
 /// greater format means that older releases would misunderstand the value, so they refuse it.
+///
+/// These types do not use `Codable`, which is several times slower: a failover reads and writes a view for each shard.
 package protocol RegistryValue: RegistryObject {}
 
-/// A `Codable` object that keeps the fields that it does not know. It is a registry value, or a part of one.
-package protocol RegistryObject: Codable {
+/// An object that keeps the fields that it does not know. It is a registry value, or a part of one.
+package protocol RegistryObject: RegistryField {
     /// The fields that `init(fields:)` did not read.
     var unknownFields: UnknownFields { get set }
 
@@ -24,159 +22,106 @@ package struct RegistryValueError: Error, Sendable, Hashable, CustomStringConver
     package let description: String
 
     package init(_ description: String) { self.description = description }
+
+    init(expected type: Any.Type) { description = "it is not a valid \(type)" }
 }
 
 /// Fields that only a later release understands.
 package struct UnknownFields: Sendable, Hashable {
-    fileprivate var values: [String: OpaqueValue] = [:]
+    /// Nil if there are none, so that copying the object costs no reference count.
+    fileprivate var values: [String: JSONValue]?
 
     package init() {}
 }
 
 /// Decodes the fields of an object by name, and remembers which ones were taken.
 package struct RegistryReader {
-    fileprivate let container: KeyedDecodingContainer<FieldName>
-    fileprivate var taken: [String] = []
+    private let members: [JSONValue.Member]
+    private var isTaken: [Bool]
+
+    fileprivate init(_ object: JSONValue) throws(RegistryValueError) {
+        guard case .object(let members) = object else { throw RegistryValueError("it is not a JSON object") }
+        self.members = members
+        isTaken = Array(repeating: false, count: members.count)
+    }
 
     /// - Throws: if the field is missing, or has another type.
-    package mutating func take<Field: Decodable>(_ name: String) throws(RegistryValueError) -> Field {
+    package mutating func take<Field: RegistryField>(_ name: String) throws(RegistryValueError) -> Field {
         guard let field: Field = try takeIfPresent(name) else { throw RegistryValueError("\"\(name)\" is missing") }
         return field
     }
 
     /// - Throws: if the field has another type, or is a negative number.
-    package mutating func takeIfPresent<Field: Decodable>(_ name: String) throws(RegistryValueError) -> Field? {
-        taken.append(name)
-        do {
-            let field = try container.decodeIfPresent(Field.self, forKey: FieldName(stringValue: name))
-            if Field.self == Int.self, let number = field as? Int, number < 0 {
-                throw RegistryValueError("it is negative")
-            }
-            return field
-        } catch {
-            let reason = (error as? RegistryValueError)?.description ?? "it is not a valid \(Field.self)"
-            throw RegistryValueError("\"\(name)\": \(reason)")
+    package mutating func takeIfPresent<Field: RegistryField>(_ name: String) throws(RegistryValueError) -> Field? {
+        guard let index = members.indices.first(where: { !isTaken[$0] && members[$0].name == name }) else { return nil }
+        isTaken[index] = true
+        if case .null = members[index].value { return nil }
+        do throws(RegistryValueError) { return try Field(jsonValue: members[index].value) } catch {
+            throw RegistryValueError("\"\(name)\": \(error)")
         }
+    }
+
+    /// Makes an object of the fields that are not taken yet.
+    fileprivate mutating func takeObject<Object: RegistryObject>() throws(RegistryValueError) -> Object {
+        var object = try Object(fields: &self)
+        guard isTaken.contains(false) else { return object }
+        var unknown: [String: JSONValue] = [:]
+        for index in members.indices where !isTaken[index] {
+            let name = members[index].name
+            guard members.count(where: { $0.name == name }) == 1 else {
+                throw RegistryValueError("it has \(JSONText.quotedShort(name)) twice")
+            }
+            unknown[name] = members[index].value
+        }
+        object.unknownFields.values = unknown
+        return object
     }
 }
 
 /// Collects the fields of an object.
 package struct RegistryWriter {
-    fileprivate var fields: [(name: String, value: any Encodable)] = []
+    fileprivate var members: [JSONValue.Member] = []
+
+    fileprivate init(_ object: some RegistryObject) {
+        members.reserveCapacity(12)
+        object.write(to: &self)
+        for (name, value) in object.unknownFields.values ?? [:] { members.append(.init(name: name, value: value)) }
+    }
 
     /// Appends a field, unless its value is nil.
-    package mutating func put(_ name: String, _ field: (some Encodable)?) {
-        if let field { fields.append((name, field)) }
+    package mutating func put(_ name: String, _ field: (some RegistryField)?) {
+        if let field { members.append(.init(name: name, value: field.jsonValue)) }
     }
 }
 
 extension RegistryObject {
-    package init(from decoder: any Decoder) throws {
-        try self.init(reading: RegistryReader(container: decoder.container(keyedBy: FieldName.self)))
+    package init(jsonValue: JSONValue) throws(RegistryValueError) {
+        var reader = try RegistryReader(jsonValue)
+        self = try reader.takeObject()
     }
 
-    fileprivate init(reading reader: consuming RegistryReader) throws {
-        try self.init(fields: &reader)
-        for name in reader.container.allKeys where !reader.taken.contains(name.stringValue) {
-            unknownFields.values[name.stringValue] = try reader.container.decode(OpaqueValue.self, forKey: name)
-        }
-    }
-
-    package func encode(to encoder: any Encoder) throws {
-        var writer = RegistryWriter()
-        var container = encoder.container(keyedBy: FieldName.self)
-        write(to: &writer)
-        for (name, value) in unknownFields.values { writer.put(name, value) }
-        for (name, value) in writer.fields { try container.encode(value, forKey: FieldName(stringValue: name)) }
-    }
+    package var jsonValue: JSONValue { .object(RegistryWriter(self).members) }
 }
+
+/// The format number of all values that this release reads and writes.
+private let registryFormat = 1
 
 extension RegistryValue {
     /// - Throws: if the value is malformed, or has a format that this release does not know.
     package init(json: [UInt8]) throws(RegistryValueError) {
-        do { self = try JSONDecoder().decode(Formatted<Self>.self, from: Data(json)).value } catch {
-            throw error as? RegistryValueError ?? RegistryValueError("it is not a JSON object")
+        var reader = try RegistryReader((try? JSONParser.parse(json)) ?? .null)
+        let format: Int = try reader.take("format")
+        guard format == registryFormat else {
+            throw RegistryValueError("it has format \(format), and this release reads format \(registryFormat)")
         }
+        self = try reader.takeObject()
     }
 
     /// The value as JSON. Equal values have equal bytes, so a retried write can tell from the stored bytes whether its
     /// first attempt succeeded.
     package var json: [UInt8] {
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
-        do { return Array(try encoder.encode(Formatted(value: self))) } catch {
-            preconditionFailure("a registry value has only fields that JSON can express: \(error)")
-        }
-    }
-}
-
-/// A value with its format number as one more field.
-private struct Formatted<Value: RegistryValue> {
-    static var format: Int { 1 }
-
-    let value: Value
-}
-
-extension Formatted: Codable {
-    init(from decoder: any Decoder) throws {
-        var reader = RegistryReader(container: try decoder.container(keyedBy: FieldName.self))
-        let format: Int = try reader.take("format")
-        guard format == Self.format else {
-            throw RegistryValueError("it has format \(format), and this release reads format \(Self.format)")
-        }
-        value = try Value(reading: reader)
-    }
-
-    func encode(to encoder: any Encoder) throws {
-        var container = encoder.container(keyedBy: FieldName.self)
-        try container.encode(Self.format, forKey: FieldName(stringValue: "format"))
-        try value.encode(to: encoder)
-    }
-}
-
-private struct FieldName: CodingKey {
-    let stringValue: String
-    var intValue: Int? { nil }
-
-    init(stringValue: String) { self.stringValue = stringValue }
-    init?(intValue: Int) { nil }
-}
-
-/// The value of an unknown field. `Decimal` keeps all digits of a 64-bit number.
-private enum OpaqueValue: Codable, Hashable, Sendable {
-    case null
-    case boolean(Bool)
-    case number(Decimal)
-    case string(String)
-    case array([OpaqueValue])
-    case object([String: OpaqueValue])
-
-    init(from decoder: any Decoder) throws {
-        let container = try decoder.singleValueContainer()
-        if container.decodeNil() {
-            self = .null
-        } else if let flag = try? container.decode(Bool.self) {
-            self = .boolean(flag)
-        } else if let number = try? container.decode(Decimal.self) {
-            self = .number(number)
-        } else if let text = try? container.decode(String.self) {
-            self = .string(text)
-        } else if let items = try? container.decode([OpaqueValue].self) {
-            self = .array(items)
-        } else {
-            self = .object(try container.decode([String: OpaqueValue].self))
-        }
-    }
-
-    func encode(to encoder: any Encoder) throws {
-        var container = encoder.singleValueContainer()
-        switch self {
-        case .null: try container.encodeNil()
-        case .boolean(let flag): try container.encode(flag)
-        case .number(let number): try container.encode(number)
-        case .string(let text): try container.encode(text)
-        case .array(let items): try container.encode(items)
-        case .object(let fields): try container.encode(fields)
-        }
+        var writer = RegistryWriter(self)
+        writer.put("format", registryFormat)
+        return JSONValue.object(writer.members).canonicalBytes
     }
 }

@@ -375,4 +375,4 @@ extension ShardView.Loss: RegistryObject {
     }
 }
 
-extension ShardView.Loss.Kind: Codable {}
+extension ShardView.Loss.Kind: RegistryField {}

@@ -38,6 +38,7 @@ package struct JSONParser {
 
     private mutating func object(depth: Int) throws(JSONError) -> JSONValue {
         var members: [JSONValue.Member] = []
+        members.reserveCapacity(8)
         try sequence(closedBy: "}") { (parser) throws(JSONError) in
             guard parser.peek == UInt8(ascii: "\"") else { throw parser.unexpected("a name in double quotes") }
             let name = try parser.string()
@@ -108,7 +109,11 @@ extension JSONParser {
     private mutating func string() throws(JSONError) -> String {
         let start = offset
         offset += 1
-        var content: [UInt8] = []
+        // Most strings have only printable ASCII and no escapes, and need no buffer.
+        let plain = bytes[offset...].prefix(while: Self.isPlain)
+        offset = plain.endIndex
+        if take("\"") { return String(decoding: plain, as: UTF8.self) }
+        var content = Array(plain)
         while let byte = peek {
             switch byte {
             case UInt8(ascii: "\""):
@@ -129,6 +134,10 @@ extension JSONParser {
             }
         }
         throw unexpected("'\"'")
+    }
+
+    private static func isPlain(_ byte: UInt8) -> Bool {
+        0x20..<0x80 ~= byte && byte != UInt8(ascii: "\"") && byte != UInt8(ascii: "\\")
     }
 
     /// Parses the escape sequence after a backslash.
