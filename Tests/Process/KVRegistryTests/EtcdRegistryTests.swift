@@ -83,7 +83,7 @@ import Testing
         try await registry.put("a", "1")
         var state = registry.state.withLock { $0 }
         #expect(state.hedgeTime == EtcdRegistry.hedgeTimes.upperBound)
-        for _ in 1...3 { state.noteAnswer(after: .milliseconds(1)) }
+        for _ in 1...5 { state.noteAnswer(after: .milliseconds(1)) }
         #expect(state.hedgeTime == EtcdRegistry.hedgeTimes.lowerBound)
     }
 

@@ -14,15 +14,15 @@ package struct EtcdPeer: Sendable {
 extension EtcdRegistry {
     package func listMembers() async throws(RegistryError) -> [EtcdPeer] {
         (try await call("/v3/cluster/member/list", "{}").answer.members ?? []).map {
-            EtcdPeer(id: $0.id, name: $0.name, peerURL: $0.peerURLs?.first, hasStarted: !$0.endpoints.isEmpty)
+            EtcdPeer(id: $0.id, name: $0.name, peerURL: $0.peerURLs.first, hasStarted: !$0.endpoints.isEmpty)
         }
     }
 
     package func addMember(peerURL: String) async throws(RegistryError) {
-        _ = try await call("/v3/cluster/member/add", EtcdMessages.json(["peerURLs": [peerURL]]))
+        _ = try await call("/v3/cluster/member/add", EtcdMessages.addMember(peerURL: peerURL))
     }
 
     package func remove(_ member: EtcdPeer) async throws(RegistryError) {
-        _ = try await call("/v3/cluster/member/remove", EtcdMessages.json(["ID": member.id]))
+        _ = try await call("/v3/cluster/member/remove", EtcdMessages.removeMember(id: member.id))
     }
 }

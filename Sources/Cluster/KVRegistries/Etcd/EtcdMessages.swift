@@ -1,3 +1,4 @@
+internal import KVCore
 internal import KVRegistry
 
 #if canImport(FoundationEssentials)
@@ -8,70 +9,32 @@ internal import KVRegistry
 
 /// The messages of etcd's JSON interface (version 3.4 or later) that the registry needs, for the keys below one prefix.
 ///
-/// That interface encodes bytes in Base64, and 64-bit numbers as strings.
+/// That interface encodes bytes in Base64, and 64-bit numbers as strings. So nothing in a request needs an escape.
 struct EtcdMessages {
     let prefix: String
 
-    private struct Keys: Encodable {
-        var key: Data
-        var rangeEnd: Data?
-        var minModRevision: String?
-        var sortOrder: String?
-        var sortTarget: String?
-        var startRevision: String?
-        var keysOnly: Bool?
-        var serializable: Bool?
-    }
-
-    private struct Transaction: Encodable {
-        struct Comparison: Encodable {
-            let key: Data
-            let target = "MOD"
-            let result: String
-            let modRevision: String
-        }
-
-        struct Operation: Encodable {
-            var requestTxn: Transaction?
-            var requestPut: EtcdAnswer.Pair?
-            var requestRange: Keys?
-        }
-
-        var compare: [Comparison]
-        var success: [Operation]
-        var failure: [Operation]?
-    }
-
     /// A request for the revision of one key. With nil, it reads a key that does not exist.
-    func read(_ name: String?) -> String { Self.json(Keys(key: key(name ?? ""), keysOnly: true)) }
+    func read(_ name: String?) -> String { #"{\#(key(name ?? "")),"keys_only":true}"# }
 
     /// A serializable read, which a member serves without contacting the leader.
-    var localRead: String { Self.json(Keys(key: key(""), keysOnly: true, serializable: true)) }
+    var localRead: String { #"{\#(key("")),"keys_only":true,"serializable":true}"# }
 
     /// A transaction that tests whether etcd accepts writes. Its condition is always false, so it only reads the key's
     /// revision, like `read`.
     func trialWrite(reading name: String?) -> String {
-        Self.json(
-            Transaction(
-                compare: [compare("", "LESS", 0)],
-                success: [.init(requestPut: .init(key: key("")))],
-                failure: [.init(requestRange: Keys(key: key(name ?? ""), keysOnly: true))]
-            )
+        transaction(
+            if: compare(key(""), "LESS", 0),
+            then: #"{"request_put":{\#(key(""))}}"#,
+            else: #"{"request_range":\#(read(name))}"#
         )
     }
 
     func range(since revision: UInt64) -> String {
-        var keys = allKeys
-        keys.minModRevision = String(revision + 1)
-        keys.sortOrder = "ASCEND"
-        keys.sortTarget = "MOD"
-        return Self.json(keys)
+        #"{\#(allKeys),"min_mod_revision":"\#(revision + 1)","sort_order":"ASCEND","sort_target":"MOD"}"#
     }
 
     func watch(from revision: UInt64) -> String {
-        var keys = allKeys
-        keys.startRevision = String(revision)
-        return Self.json(["create_request": keys])
+        #"{"create_request":{\#(allKeys),"start_revision":"\#(revision)"}}"#
     }
 
     /// A transaction with one independent compare-and-set for each change.
@@ -79,57 +42,54 @@ struct EtcdMessages {
     ///   and nothing is written.
     func transaction(_ changes: ArraySlice<RegistryChange>, newest: (key: String, revision: UInt64)?) -> String {
         let operations = changes.map { change in
-            Transaction.Operation(
-                requestTxn: Transaction(
-                    compare: [compare(change.key, "EQUAL", change.expected)],
-                    success: [.init(requestPut: .init(key: key(change.key), value: Data(change.value)))],
-                    failure: [.init(requestRange: Keys(key: key(change.key)))]
-                )
+            let key = key(change.key)
+            let own = transaction(
+                if: compare(key, "EQUAL", change.expected),
+                then: #"{"request_put":{\#(key),"value":"\#(Data(change.value).base64EncodedString())"}}"#,
+                else: #"{"request_range":{\#(key)}}"#
             )
+            return #"{"request_txn":\#(own)}"#
         }
-        let conditions = newest.map { [compare($0.key, "GREATER", $0.revision - 1)] } ?? []
-        return Self.json(Transaction(compare: conditions, success: operations))
+        let condition = newest.map { compare(key($0.key), "GREATER", $0.revision - 1) } ?? ""
+        return transaction(if: condition, then: operations.joined(separator: ","), else: "")
     }
 
-    private func key(_ name: String) -> Data { Data("\(prefix)/\(name)".utf8) }
+    static func addMember(peerURL: String) -> String { #"{"peerURLs":[\#(JSONText.quoted(peerURL))]}"# }
 
-    /// The range of all keys below the prefix. It ends at `PREFIX0`, because `0` follows `/` in ASCII.
-    private var allKeys: Keys { Keys(key: key(""), rangeEnd: Data("\(prefix)0".utf8)) }
+    static func removeMember(id: String) -> String { #"{"ID":\#(JSONText.quoted(id))}"# }
 
-    private func compare(_ name: String, _ result: String, _ revision: UInt64) -> Transaction.Comparison {
-        Transaction.Comparison(key: key(name), result: result, modRevision: String(revision))
+    /// Each argument is a list of objects, separated by commas.
+    private func transaction(if conditions: String, then success: String, else failure: String) -> String {
+        #"{"compare":[\#(conditions)],"success":[\#(success)],"failure":[\#(failure)]}"#
     }
 
-    /// Encodes a request. Property names become snake case, and the keys of a dictionary stay as they are.
-    static func json(_ request: some Encodable) -> String {
-        let encoder = JSONEncoder()
-        encoder.keyEncodingStrategy = .convertToSnakeCase
-        guard let json = try? encoder.encode(request) else { preconditionFailure("text and bytes always encode") }
-        return String(decoding: json, as: UTF8.self)
+    /// The field that names a key.
+    private func key(_ name: String) -> String { #""key":"\#(Self.base64("\(prefix)/\(name)"))""# }
+
+    /// The fields for all keys below the prefix. Their range ends at `PREFIX0`, because `0` follows `/` in ASCII.
+    private var allKeys: String { #"\#(key("")),"range_end":"\#(Self.base64(prefix + "0"))""# }
+
+    private func compare(_ key: String, _ result: String, _ revision: UInt64) -> String {
+        #"{\#(key),"target":"MOD","result":"\#(result)","mod_revision":"\#(revision)"}"#
     }
+
+    private static func base64(_ text: String) -> String { Data(text.utf8).base64EncodedString() }
 
     // MARK: Answers
 
-    func entries(_ answer: EtcdAnswer) -> [RegistryEntry] { answer.kvs?.compactMap(entry) ?? [] }
-
-    /// The outcome of each change, or nil if etcd lacks the last known write and so has been rolled back.
-    func outcomes(_ answer: EtcdAnswer) -> [RegistryOutcome]? {
-        guard answer.succeeded == true else { return nil }
-        return answer.responses?.map { response in
-            let own = response.responseTxn
-            if own?.succeeded == true { return .written(revision: answer.revision) }
-            return .conflict(own?.responses?.first?.responseRange.flatMap { entries($0).first })
+    func entries(_ pairs: [EtcdAnswer.Pair]) -> [RegistryEntry] {
+        pairs.map { pair in
+            let name = String(decoding: pair.key.dropFirst(prefix.utf8.count + 1), as: UTF8.self)
+            return RegistryEntry(key: name, value: pair.value, revision: pair.revision)
         }
     }
 
-    /// The entries in one message of a watch.
-    func watched(_ result: EtcdAnswer.Watched) -> [RegistryEntry] {
-        result.events?.compactMap { $0.kv.flatMap(entry) } ?? []
-    }
-
-    private func entry(_ pair: EtcdAnswer.Pair) -> RegistryEntry? {
-        guard let revision = pair.modRevision.flatMap({ UInt64($0) }) else { return nil }
-        let name = String(decoding: pair.key.dropFirst(prefix.utf8.count + 1), as: UTF8.self)
-        return RegistryEntry(key: name, value: Array(pair.value ?? Data()), revision: revision)
+    /// The outcome of each change, or nil if etcd lacks the last known write and so has been rolled back.
+    func outcomes(_ answer: EtcdAnswer) -> [RegistryOutcome]? {
+        guard answer.hasSucceeded else { return nil }
+        let revision = answer.revision
+        return answer.responses.map { own in
+            own.hasSucceeded ? .written(revision: revision) : .conflict(entries(own.responses.flatMap(\.pairs)).first)
+        }
     }
 }

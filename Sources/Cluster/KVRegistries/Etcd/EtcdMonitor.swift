@@ -45,9 +45,9 @@ package struct EtcdMonitor: Sendable {
         if let source = answering.first(where: { replies[$0]?.answer?.leader != nil }),
             let members = await ask([source], "/v3/cluster/member/list")[source]?.answer?.members
         {
-            voters = members.filter { $0.isLearner != true }
+            voters = members.filter { !$0.isLearner }
         }
-        let found = Set(replies.values.compactMap { $0.answer?.header?.memberId })
+        let found = Set(replies.values.compactMap { $0.answer?.memberID })
         let others = voters.filter { !found.contains($0.id) }.flatMap(\.endpoints).filter { replies[$0] == nil }
         replies.merge(await ask(others, Self.statusPath)) { first, _ in first }
         pools = pools.filter { replies[$0.key] != nil }
@@ -58,7 +58,7 @@ package struct EtcdMonitor: Sendable {
 
     private func member(_ voter: EtcdAnswer.Member, _ replies: Replies, isBalanced: Bool) -> Member {
         let id = UInt64(voter.id).map { String($0, radix: 16) } ?? voter.id
-        let endpoints = voter.endpoints + (voter.peerURLs ?? []).compactMap(EtcdAddress.endpoint(ofURL:))
+        let endpoints = voter.endpoints + voter.peerURLs.compactMap(EtcdAddress.endpoint(ofURL:))
         // Prefer an address that other hosts can use, because a member may advertise one that is valid only locally.
         let address = endpoints.first { !["localhost", "127.0.0.1", "::1", "0.0.0.0"].contains($0.host) }
         return Member(
@@ -71,7 +71,7 @@ package struct EtcdMonitor: Sendable {
     }
 
     private static func failure(of voter: EtcdAnswer.Member, _ replies: Replies) -> String? {
-        if let status = replies.values.compactMap(\.answer).first(where: { $0.header?.memberId == voter.id }) {
+        if let status = replies.values.compactMap(\.answer).first(where: { $0.memberID == voter.id }) {
             return status.leader == nil ? "it runs, but has no leader until it reaches most members" : nil
         }
         guard let reply = voter.endpoints.compactMap({ replies[$0] }).first else { return "it has never started" }

@@ -12,17 +12,19 @@ extension EtcdRegistry {
     /// Sends a request until a member answers it. The request may be executed more than once.
     ///
     /// - Parameter timeout: how long to wait for one member's response. It defaults to the registry's timeout.
+    /// - Parameter isBulk: whether the request or its answer may have many entries.
     /// - Returns: the answer, and whether another copy of the request may have been executed before.
     /// - Throws: an error with `isInDoubt` set if a member may have executed the request.
     func call(
         _ path: String,
         _ body: String,
-        timeout: Duration? = nil
+        timeout: Duration? = nil,
+        isBulk: Bool = false
     ) async throws(RegistryError) -> (answer: EtcdAnswer, wasRepeated: Bool) {
         var wasRepeated = false
         while true {
             do throws(RegistryError) {
-                let result = try await callMembers(path, body, timeout: timeout ?? self.timeout)
+                let result = try await callMembers(path, body, timeout: timeout ?? self.timeout, isBulk: isBulk)
                 return (result.answer, result.wasRepeated || wasRepeated)
             } catch {
                 guard error.isRetryable, let report = state.withLock(\.reportWait), !Task.isCancelled else {
@@ -39,13 +41,18 @@ extension EtcdRegistry {
     private func callMembers(
         _ path: String,
         _ body: String,
-        timeout: Duration
+        timeout: Duration,
+        isBulk: Bool
     ) async throws(RegistryError) -> (answer: EtcdAnswer, wasRepeated: Bool) {
         let (events, sink) = AsyncStream.makeStream(of: Event.self)
         // The call returns with the first response. Requests to slower members finish in the background, and return
         // their connections to the pool. A request that is still waiting for a connection is not sent.
         let (first, term, hedgeTime) = state.withLock { ($0.member, $0.term, $0.hedgeTime) }
-        let ticks = Task { while (try? await Task.sleep(for: hedgeTime)) != nil { sink.yield(.tick) } }
+        let workTime = isBulk ? Self.bulkTime : .zero
+        let ticks = Task {
+            if isBulk { try? await Task.sleep(for: workTime) }
+            while (try? await Task.sleep(for: hedgeTime)) != nil { sink.yield(.tick) }
+        }
         defer { ticks.cancel() }
         @Sendable func ask(_ member: Int, _ path: String, _ body: String) async -> EtcdCall.Reply {
             let post = HTTPPost(endpoint: endpoints[member], tls: tls, path: path, body: body, pool: pools[member]) {
@@ -72,11 +79,12 @@ extension EtcdRegistry {
                         sink.yield(.probed(member: member, term: term))
                     }
                 case .succeed(let member, let answer, let wasRepeated):
-                    state.withLock { state in
-                        state.member = member
+                    let listeners = state.withLock { state in
                         state.term = answer.term
-                        state.noteAnswer(after: .now - sentAt[member]!)
+                        state.noteAnswer(after: .now - sentAt[member]! - workTime)
+                        return exchange(&state.member, with: member) == member ? [] : Array(state.listeners.values)
                     }
+                    for listener in listeners { listener.yield() }
                     return (answer, wasRepeated)
                 case .fail(let error, let isAway):
                     if isAway { state.withLock { $0.needsFullRead = true } }

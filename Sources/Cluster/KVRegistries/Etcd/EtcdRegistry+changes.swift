@@ -4,7 +4,7 @@ internal import Synchronization
 
 extension EtcdRegistry {
     /// How often `supervise` checks that an open watch is still keeping up.
-    private var superviseTime: Duration { state.withLock { $0.hedgeTime } * 2.5 }
+    private var superviseTime: Duration { max(.milliseconds(500), state.withLock { $0.hedgeTime } * 2.5) }
 
     package func changes(since revision: UInt64) -> AsyncStream<RegistrySnapshot> {
         let (signals, signal) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
@@ -43,7 +43,8 @@ extension EtcdRegistry {
             let progress = WatchProgress(revision)
             await withTaskGroup(of: Void.self) { group in
                 group.addTask { await self.watch(member, progress) }
-                group.addTask { await self.supervise(member, progress) }
+                group.addTask { await self.supervise(progress) }
+                group.addTask { await self.waitForOtherMember(than: member) }
                 await group.next()
                 group.cancelAll()
             }
@@ -58,35 +59,44 @@ extension EtcdRegistry {
         let post = HTTPPost(endpoint: endpoints[member], tls: tls, path: "/v3/watch", body: body)
         var received: [UInt8] = []
         _ = try? await post.send(timeout: nil) { bytes in
-            received.append(contentsOf: bytes.readableBytesView)
             // Each line is a message.
-            while let end = received.firstIndex(of: UInt8(ascii: "\n")) {
-                guard let result = EtcdAnswer.decoding(received[..<end])?.result, result.canceled != true else {
-                    return false
-                }
-                received.removeSubrange(...end)
-                if result.events?.contains(where: { $0.type == "DELETE" }) == true {
+            var rest = Array(buffer: bytes)[...]
+            while let end = rest.firstIndex(of: UInt8(ascii: "\n")) {
+                let line = exchange(&received, with: []) + rest[..<end]
+                rest = rest[(end + 1)...]
+                guard let watched = EtcdAnswer.decoding(line)?.watched, !watched.isCancelled else { return false }
+                if watched.hasDeletion {
                     state.withLock { $0.needsFullRead = true }
                     return false
                 }
-                let entries = messages.watched(result)
+                let entries = messages.entries(watched.pairs)
                 guard let last = entries.last else { continue }
                 progress.revision.store(last.revision, ordering: .relaxed)
                 take(entries, completeAt: last.revision)
             }
+            received += rest
             return true
         }
     }
 
-    /// Returns when the watch should be restarted, because its connection may have died silently: another member has
-    /// become the first to respond, the watch has missed a write that another request has read, or the cache needs a
-    /// full read.
-    private func supervise(_ member: Int, _ progress: WatchProgress) async {
+    /// Returns when another member has become the first to respond, so that this one may have died silently.
+    private func waitForOtherMember(than member: Int) async {
+        let (signals, signal) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+        let listener = UInt64.random(in: .min ... .max)
+        state.withLock { $0.listeners[listener] = signal }
+        defer { state.withLock { $0.listeners[listener] = nil } }
+        signal.yield()
+        for await _ in signals where state.withLock({ $0.member != member }) { return }
+    }
+
+    /// Returns when the watch should be restarted, because its connection may have died silently: the watch has missed
+    /// a write that another request has read, or the cache needs a full read.
+    private func supervise(_ progress: WatchProgress) async {
         var due: UInt64 = 0
         while (try? await Task.sleep(for: superviseTime)) != nil {
             if progress.revision.load(ordering: .relaxed) < due { return }
             try? await check()
-            if state.withLock({ $0.member != member || $0.needsFullRead }) { return }
+            if state.withLock({ $0.needsFullRead }) { return }
             due = state.withLock { $0.table.revision }
         }
     }

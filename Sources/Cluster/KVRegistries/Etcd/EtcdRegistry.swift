@@ -35,7 +35,7 @@ package final class EtcdRegistry: Registry {
         /// The newest write that this process has seen.
         var newest: Write?
         var lastCheck: (at: ContinuousClock.Instant, failure: RegistryError?)?
-        /// The watchers to signal when the cache changes.
+        /// The watchers to signal when the cache or `member` changes.
         var listeners: [UInt64: AsyncStream<Void>.Continuation] = [:]
         var reportWait: (@Sendable (RegistryError) -> Void)?
 
@@ -46,7 +46,10 @@ package final class EtcdRegistry: Registry {
         }
     }
 
-    static let hedgeTimes = Duration.milliseconds(200)...Duration.seconds(1)
+    static let hedgeTimes = Duration.milliseconds(50)...Duration.seconds(1)
+
+    /// How much later than a small request one with many entries is hedged, because etcd needs time for them.
+    static let bulkTime = Duration.milliseconds(150)
 
     /// How long the result of `check` is cached.
     static let checkInterval = Duration.seconds(3)
@@ -96,7 +99,7 @@ package final class EtcdRegistry: Registry {
         let newest = state.withLock { $0.newest }
         do throws(RegistryError) {
             let answer = try await call("/v3/kv/txn", messages.trialWrite(reading: newest?.key)).answer
-            let found = answer.responses?.first?.responseRange.map(messages.entries) ?? []
+            let found = messages.entries(answer.responses.flatMap(\.pairs))
             try await catchUp(to: answer.revision, found: found.first, expected: newest)
             state.withLock { $0.lastCheck = (began, nil) }
         } catch {
@@ -111,7 +114,7 @@ package final class EtcdRegistry: Registry {
     func refresh() async throws(RegistryError) {
         let newest = state.withLock { $0.newest }
         let answer = try await read(messages.read(newest?.key))
-        try await catchUp(to: answer.revision, found: messages.entries(answer).first, expected: newest)
+        try await catchUp(to: answer.revision, found: messages.entries(answer.pairs).first, expected: newest)
     }
 
     /// Brings the cache up to date. It reads all entries if etcd lacks the write `expected`, and otherwise only the
@@ -124,16 +127,16 @@ package final class EtcdRegistry: Registry {
         }
         if needsFullRead || found?.revision ?? 0 < expected?.revision ?? 0 { return try await readAll() }
         if revision == completeAt { return }
-        let answer = try await read(messages.range(since: copied))
-        take(messages.entries(answer), completeAt: answer.revision)
+        let answer = try await read(messages.range(since: copied), isBulk: true)
+        take(messages.entries(answer.pairs), completeAt: answer.revision)
     }
 
     private func readAll() async throws(RegistryError) {
         // Read the known revisions before the request, because answers may arrive out of order.
         let known = state.withLock(\.revisions)
         // Use a longer timeout: etcd has just responded, and a busy one needs more time for thousands of entries.
-        let answer = try await read(messages.range(since: 0), timeout: timeout * 6)
-        let entries = messages.entries(answer)
+        let answer = try await read(messages.range(since: 0), timeout: timeout * 6, isBulk: true)
+        let entries = messages.entries(answer.pairs)
         let keptCount = entries.count { entry in known[entry.key].map { entry.revision >= $0 } ?? false }
         let isOutdated = keptCount < known.count
         state.withLock {
@@ -145,8 +148,14 @@ package final class EtcdRegistry: Registry {
         state.withLock { $0.needsFullRead = $0.isOutdated }
     }
 
-    private func read(_ range: String, timeout: Duration? = nil) async throws(RegistryError) -> EtcdAnswer {
-        do throws(RegistryError) { return try await call("/v3/kv/range", range, timeout: timeout).answer } catch {
+    private func read(
+        _ range: String,
+        timeout: Duration? = nil,
+        isBulk: Bool = false
+    ) async throws(RegistryError) -> EtcdAnswer {
+        do throws(RegistryError) {
+            return try await call("/v3/kv/range", range, timeout: timeout, isBulk: isBulk).answer
+        } catch {
             // A read changes nothing, so it is never in doubt.
             throw RegistryError(error.reason, error.message)
         }
@@ -188,7 +197,7 @@ package final class EtcdRegistry: Registry {
 
     private func write(_ changes: ArraySlice<RegistryChange>) async throws(RegistryError) -> [RegistryOutcome] {
         let body = messages.transaction(changes, newest: state.withLock(\.newest))
-        let (answer, wasRepeated) = try await call("/v3/kv/txn", body)
+        let (answer, wasRepeated) = try await call("/v3/kv/txn", body, isBulk: body.utf8.count > 16 << 10)
         guard var outcomes = messages.outcomes(answer), outcomes.count == changes.count else { throw wentBack }
         for (index, change) in changes.enumerated() where wasRepeated {
             // A conflict with the same value comes from an earlier copy of this request, so count it as written.
