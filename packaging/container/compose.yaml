@@ -25,6 +25,8 @@ services:
       - --data-dir=/data
       - --listen-client-urls=http://0.0.0.0:2379
       - --advertise-client-urls=http://etcd:2379
+      - --heartbeat-interval=50
+      - --election-timeout=500
       - --auto-compaction-retention=1h
     volumes: ["etcd:/data"]
     restart: unless-stopped

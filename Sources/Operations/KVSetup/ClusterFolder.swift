@@ -300,6 +300,8 @@ package final class ClusterFolder {
             ETCD_ADVERTISE_CLIENT_URLS=https://\(host.address.at(Inventory.Port.etcdClient))
             ETCD_LISTEN_CLIENT_URLS=https://\(host.address.listener(Inventory.Port.etcdClient))
             ETCD_PRE_VOTE=true
+            ETCD_HEARTBEAT_INTERVAL=50
+            ETCD_ELECTION_TIMEOUT=500
             ETCD_AUTO_COMPACTION_RETENTION=1h
             ETCD_CLIENT_CERT_AUTH=true
             ETCD_TRUSTED_CA_FILE=\(Self.installed)/etcd-ca.pem

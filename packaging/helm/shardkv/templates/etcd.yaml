@@ -67,6 +67,9 @@ spec:
             - --advertise-client-urls=http://{{ $host }}:2379
             - --initial-advertise-peer-urls=http://{{ $host }}:2380
             - --initial-cluster={{ range until 3 }}{{ if . }},{{ end }}{{ $name }}-{{ . }}=http://{{ include "shardkv.etcdHost" (list $ .) }}:2380{{ end }}
+            - --pre-vote
+            - --heartbeat-interval=50
+            - --election-timeout=500
             - --auto-compaction-retention=1h
           ports:
             - {name: client, containerPort: 2379}
