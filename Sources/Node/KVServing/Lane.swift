@@ -10,7 +10,8 @@ package import KVWire
 package struct Lane: Hashable, Sendable {
     /// In the order in which their connections are offered to the requests of other lanes.
     package enum Kind: Int, Sendable {
-        /// It has no requests of its own, and is open whenever the lane of the heartbeats is.
+        /// It is open whenever the lane of the heartbeats is. Its only own requests are Gathers: a shard's writes wait
+        /// for those, so they should wait neither for a TLS handshake nor behind the pages of copies.
         case spare
         case others, waits, pages, replication, heartbeats
     }
@@ -39,7 +40,8 @@ package struct Lane: Hashable, Sendable {
         switch method {
         case .appendEntries, .reportFlushes: self = .replication
         case .heartbeat, .getCommits: self = .heartbeats
-        case .gather, .getShardContents, .scan, .getTop: self.init(.pages, for: caller)
+        case .gather: self = .spare
+        case .getShardContents, .scan, .getTop: self.init(.pages, for: caller)
         default: self.init(method.mayWait ? .waits : .others, for: caller)
         }
     }

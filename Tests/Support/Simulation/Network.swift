@@ -49,7 +49,7 @@ package struct Network {
         }
     }
 
-    /// One direction of a connection. A node has up to four connections to another one.
+    /// One direction of a connection. A node has up to five connections to another one.
     private struct Lane: Hashable {
         var link: Link
         var isAnswer: Bool
@@ -60,7 +60,8 @@ package struct Network {
             switch packet.method {
             case .heartbeat: number = 1
             case .appendEntries: number = 2
-            case .gather, .getShardContents: number = 3
+            case .getShardContents: number = 3
+            case .gather: number = 4
             default: number = 0
             }
         }

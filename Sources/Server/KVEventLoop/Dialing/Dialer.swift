@@ -9,8 +9,8 @@ internal import Synchronization
 /// Sends requests to other nodes, on connections that live in the server's loops.
 ///
 /// A request from a loop's thread uses that loop's connections, and is written at the end of the loop's iteration. A
-/// request from any other thread goes through the first loop, and so does every heartbeat. The completion runs on the
-/// thread of that loop, and never inside `send`. After the server has stopped, no completion runs.
+/// request from any other thread goes through the first loop, and so does every heartbeat and Gather. The completion
+/// runs on the thread of that loop, and never inside `send`. After the server has stopped, no completion runs.
 package final class Dialer: Sendable {
     /// The request that authenticates a new connection, and a check of its response, which returns nil if it is valid.
     package typealias Introduction = (request: IntroduceRequest, fault: @Sendable (IntroduceResponse) -> RPCError?)

@@ -10,7 +10,8 @@ internal import Synchronization
 ///
 /// Each `Lane` has its own connection. If that does not open, the first loop sends the request on another one, and the
 /// other loops hand it to the first. So the first loop alone sends heartbeats, and keeps a spare connection beside
-/// theirs. It renews the spare every few seconds, which also shows whether new connections work.
+/// theirs, which also carries all Gathers. It renews the spare every few seconds, and so learns whether new connections
+/// work.
 final class LoopDialer {
     /// The epoll tokens of dialled connections have this bit, which no pointer has.
     static let tokenBit: UInt64 = 1 << 63
@@ -67,7 +68,7 @@ final class LoopDialer {
         }
         let method = request.method
         if method == .appendEntries, let connection = peer.replication { return connection.send(request) }
-        if method == .heartbeat, !isFirst { return shared.queue(request) }
+        if method == .heartbeat || method == .gather, !isFirst { return shared.queue(request) }
         let lane = Lane(of: method, for: request.caller)
         if let connection = peer.lanes[lane] { return connection.send(request) }
         open(lane, to: peer, for: request)

@@ -10,6 +10,11 @@ import Testing
         Lane(of: method, for: .unrestricted).detour(among: open, hasDialFailed: hasDialFailed) { !busy.contains($0) }
     }
 
+    @Test func aGatherHasAnOpenConnectionWithoutPages() {
+        let lane = Lane(of: .gather, for: .unrestricted)
+        #expect(lane.staysOpen && lane != Lane(of: .getShardContents, for: .unrestricted))
+    }
+
     @Test(arguments: [Method.set, .gather, .getPositions, .getShardContents, .watch, .getStatus])
     func everyRequestHasAWayWhileAConnectionIsOpen(method: Method) {
         #expect(detour(method, [.heartbeats, .replication, .spare], hasDialFailed: false) == .share(.spare))
