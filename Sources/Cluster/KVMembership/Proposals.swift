@@ -66,13 +66,15 @@ struct Proposals: Sendable {
         return change
     }
 
-    /// Records the registry's response to the batch in flight, and returns the outcome for each shard.
+    /// Records the registry's response to the batch in flight, and returns the outcome for each shard. The outcomes may
+    /// come in several slices, in their order.
     mutating func end(_ result: Result<[RegistryOutcome], RegistryError>, now: MonotonicTime) -> [(Int, Outcome)] {
-        let sent = exchange(&batch, with: [])
-        inFlight = []
+        let sent = Array(batch.prefix((try? result.get().count) ?? batch.count))
+        batch.removeFirst(sent.count)
+        for proposal in sent { inFlight.remove(proposal.shard) }
         switch result {
         case .success(let outcomes):
-            precondition(outcomes.count == sent.count, "the registry answers each change")
+            precondition(outcomes.count == sent.count, "the registry answers only the changes that it got")
             hasFailed = false
             return zip(sent, outcomes).map { proposal, outcome in
                 switch outcome {
@@ -109,6 +111,11 @@ struct Proposals: Sendable {
 
     /// The registry's key of a shard's view.
     static func key(of shard: Int) -> String { "shard/\(shard)" }
+
+    /// The shard whose view has this key, or nil for any other key.
+    static func shard(ofKey key: String) -> Int? {
+        key.utf8.starts(with: "shard/".utf8) ? Int(Substring(key.utf8.dropFirst(6))) : nil
+    }
 
     private mutating func stopDropping(_ shard: Int) {
         for node in dropped.removeValue(forKey: shard) ?? [] {

@@ -5,7 +5,7 @@
 
 import KVCluster
 package import KVCore
-import KVRegistry
+package import KVRegistry
 import KVSharding
 import KVWire
 
@@ -181,6 +181,11 @@ package struct ReplicationCoordinator: Sendable {
         let now = now
         guard matrix != before else { return }
         known.splits.follow(matrix, now: now)
+        // A host that falls silent may carry the member of etcd that this node uses. A read finds another one, before
+        // the failover needs it.
+        if !known.links.row.late.isEmpty || !known.links.row.down.isEmpty, known.registry.ask(now: now) {
+            emit(.readRegistry)
+        }
         for link in matrix.down.symmetricDifference(before.down) {
             let ends = [link.first, link.second].filter { $0 != known.node }
             queue.mark(
@@ -300,8 +305,8 @@ package struct ReplicationCoordinator: Sendable {
     private mutating func take(_ entry: RegistryEntry) {
         registryRevision = max(registryRevision, entry.revision)
         guard entry.revision > unreadableValues[entry.key]?.revision ?? 0 else { return }
-        let parts = entry.key.split(separator: "/", maxSplits: 1).map(String.init)
-        let shard = parts.count == 2 && parts[0] == "shard" ? Int(parts[1]).flatMap(existing) : nil
+        let shard = shard(ofKey: entry.key)
+        let parts = shard == nil ? entry.key.split(separator: "/", maxSplits: 1).map(String.init) : []
         do throws(RegistryValueError) {
             if let shard {
                 guard entry.revision > self[shard].revision else { return }
@@ -324,6 +329,15 @@ package struct ReplicationCoordinator: Sendable {
         } catch { unreadableValues[entry.key] = (entry.revision, error.description) }
         if let shard { queue.mark(shard) }
     }
+
+    /// Returns the entries that are views which this node lacks. A registered process may adopt any of them apart from
+    /// the others, as if a peer had passed them on. Before it has registered, the list is empty.
+    package func newViews(among entries: [RegistryEntry]) -> [RegistryEntry] {
+        guard known.roster.incarnation > 0 else { return [] }
+        return entries.filter { entry in shard(ofKey: entry.key).map { entry.revision > self[$0].revision } ?? false }
+    }
+
+    private func shard(ofKey key: String) -> Int? { Proposals.shard(ofKey: key).flatMap(existing) }
 
     private func existing(_ shard: Int) -> Int? { replicas.indices.contains(shard - 1) ? shard : nil }
 

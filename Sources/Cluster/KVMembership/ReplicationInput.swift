@@ -16,7 +16,8 @@ package enum ReplicationInput: Sendable {
     case level(isDurable: Bool)
     /// The cluster's format.
     case format(Int)
-    /// The registry's response to the view changes that the action `replace` proposed.
+    /// The registry's response to the view changes that the action `replace` proposed. Several inputs may each bring a
+    /// slice of the outcomes, in their order.
     case replaced(Result<[RegistryOutcome], RegistryError>)
     /// A timer tick, expected about every 50 ms. `memoryPercent` is how full the node's memory for records is.
     case tick(memoryPercent: Int)

@@ -82,6 +82,8 @@ package final class SimulatedProcess {
             pool: pool,
             serverVersion: "simulated",
             times: times,
+            // A history has few shards and records, so only tiny slices divide them.
+            slices: number % 2 == 0 ? SliceSizes(views: 1, pageBytes: 256) : SliceSizes(),
             ablations: Ablations(ablations),
             bucketCount: Self.bucketCount,
             log: data?.log,

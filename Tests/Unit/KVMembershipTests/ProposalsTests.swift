@@ -24,6 +24,15 @@ import Testing
         #expect(!proposals.dropsFromAnyShard("n3"))
     }
 
+    @Test mutating func aBatchStaysInFlightUntilTheLastSliceOfItsOutcomes() {
+        proposeDroppingN3(from: 1, 2, 3)
+        let first = proposals.end(.success([.conflict(nil), .conflict(nil)]), now: .zero).map(\.0)
+        #expect(first == [1, 2] && !proposals.isInFlight(2))
+        #expect(proposals.isBusy && proposals.isInFlight(3) && proposals.dropsFromAnyShard("n3"))
+        let last = proposals.end(.success([.conflict(nil)]), now: .zero).map(\.0)
+        #expect(last == [3] && !proposals.isBusy)
+    }
+
     @Test mutating func aLostAnswerLeavesTheProposalOpenThroughLaterFailures() {
         proposeDroppingN3(from: 1)
         fail(isInDoubt: false)

@@ -297,6 +297,23 @@ import Testing
         #expect(n3.record([1])?.value == [2] && n3.record([2])?.value == [2])
     }
 
+    @Test func aLargePageIsMergedInSlices() {
+        let replicas = Replicas(members: 2)
+        let (n2, n3) = (replicas.n2, replicas.n3)
+        let keys: [[UInt8]] = [[1], [2], [3]]
+        for key in keys { replicas.store(key, Array(repeating: 7, count: n3.node.context.slices.pageBytes)) }
+        replicas.publish([replicas.n1, n2], joining: [n3])
+        replicas.settleCommits()
+        n3.node.membership.copy(1, joined: replicas.view, from: "n2", id: 1)
+        while replicas.deliver(from: n3, to: [n2]) {}
+        for merged in 1...keys.count {
+            #expect(keys.count { n3.record($0) != nil } == merged)
+            replicas.pass(milliseconds: 0)
+        }
+        replicas.settle()
+        #expect(n3.node.replicas.withReplica(1) { $0.hasAllPages })
+    }
+
     @Test func afterALossCallsThatMayBeUnderWayAreTooOld() throws {
         let earlier = replicas.set([1], [1])
         n1.node.replicas.drop(1)

@@ -1,5 +1,6 @@
 import KVCluster
 import KVCore
+import KVRegistry
 import KVSharding
 import KVWire
 import Testing
@@ -45,6 +46,18 @@ import Testing
         server.world.publish(Server.map(1, owned: [1]))
         server.node.registryChanged(server.world.entries)
         #expect(view(of: server) == 16 * 86_400 + 15)
+    }
+
+    @Test func allSlicesOfAChangeOfManyViewsAreInForceWhenItReturns() throws {
+        let server = Server(shardCount: 2 * SliceSizes().views + 1)
+        let changes = try server.world.entries.filter { $0.key.hasPrefix("shard/") }.map { entry in
+            var view = try ShardView(json: entry.value)
+            view.number = 77
+            return RegistryChange(key: entry.key, expected: entry.revision, value: view.json)
+        }
+        server.world.write(changes)
+        server.node.registryChanged(server.world.entries)
+        #expect((1...server.node.shardCount).allSatisfy { server.node.members(of: $0).view == 77 })
     }
 
     /// Requests use 0 and 1 for "no view", and a version has 36 bits for the number.

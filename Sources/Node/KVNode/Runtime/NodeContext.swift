@@ -18,6 +18,7 @@ final class NodeContext: Sendable {
     let pool: MemoryPool
     let budget: MemoryBudget
     let times: ReplicationTimes
+    let slices: SliceSizes
     let ablations: Ablations
     /// The write-ahead log, or nil if the node keeps its records in memory only.
     let log: NodeLog?
@@ -33,6 +34,7 @@ final class NodeContext: Sendable {
         settings: ClusterSettings,
         pool: MemoryPool,
         times: ReplicationTimes,
+        slices: SliceSizes,
         ablations: Ablations,
         log: NodeLog?,
         environment: any NodeEnvironment,
@@ -43,6 +45,7 @@ final class NodeContext: Sendable {
         self.cluster = cluster
         self.settings = NodeSettings(settings)
         self.times = times
+        self.slices = slices
         self.ablations = ablations
         self.pool = pool
         budget = MemoryBudget(pool: pool)

@@ -184,6 +184,9 @@ struct ShardCopier: Sendable {
     }
 
     /// Merges a page into the replica, from the record at `first` on. For each key, the greater version wins.
+    ///
+    /// Many pages may arrive together, on the event loop for whose answers all commits wait. So that loop merges only
+    /// the first slice of each, and a timer's thread the others.
     /// - Parameter context: that of the page's arrival, from which its times to live count.
     private func merge(
         _ page: GetShardContentsResponse,
@@ -200,7 +203,11 @@ struct ShardCopier: Sendable {
         }
         // The decision about memory is dear when that is short, so it covers several records.
         var admittedBytes = 0
+        var mergedBytes = 0
         for (index, value) in zip(first..., page.values[first...]) {
+            guard mergedBytes < node.slices.pageBytes else {
+                return node.environment.after(milliseconds: 0) { merge(page, from: index, context, completion) }
+            }
             switch admittedBytes > 0 ? .now : admission() {
             case .now: if admittedBytes <= 0 { admittedBytes = node.pool.limitBytes / 512 }
             case .later:
@@ -210,7 +217,9 @@ struct ShardCopier: Sendable {
                 }
             case .never: return completion(.failure(lackOfMemory()))
             }
-            admittedBytes -= value.key.count + value.value.count + Self.recordOverheadBytes
+            let bytes = value.key.count + value.value.count + Self.recordOverheadBytes
+            admittedBytes -= bytes
+            mergedBytes += bytes
             guard let isStored = handle.change({ $0.put(value, in: $1, ignoresLimit: true, context) }) else {
                 return completion(.failure(.replicaEnded))
             }

@@ -119,7 +119,21 @@ final class MembershipDriver: Sendable {
         node.settings.take(entries)
         step(.level(isDurable: node.settings.durability == .durable))
         step(.format(node.settings.value.format))
+        adoptViews(among: entries)
         step(.registry(entries))
+    }
+
+    /// Adopts the entries that are new views, and returns when all are in force. It releases the coordinator's lock
+    /// after each slice, so that the event loops need not wait for another thread that adopts hundreds.
+    private func adoptViews(among entries: [RegistryEntry]) {
+        guard !entries.isEmpty else { return }
+        forEachSlice(of: coordinator.withLock { $0.newViews(among: entries) }) { step(.registry($0)) }
+    }
+
+    private func forEachSlice<Element>(of elements: [Element], _ body: ([Element]) -> Void) {
+        for start in stride(from: 0, to: elements.count, by: node.slices.views) {
+            body(Array(elements[start...].prefix(node.slices.views)))
+        }
     }
 
     /// Sends changes to the registry. The outcomes count only if they pass the gate (R19).
@@ -159,7 +173,7 @@ final class MembershipDriver: Sendable {
     func take(views: [HeartbeatResponse.ViewEntry]) {
         guard !views.isEmpty, read({ $0.isRegistered }) else { return }
         let shards = views.filter { $0.key.hasPrefix("shard/") }
-        if gate.admit(views: shards, isAnswer: false) { step(.registry(shards.map { RegistryEntry($0) })) }
+        if gate.admit(views: shards, isAnswer: false) { adoptViews(among: shards.map { RegistryEntry($0) }) }
     }
 
     func heartbeat(_ request: HeartbeatRequest) -> HeartbeatResponse {
@@ -254,7 +268,12 @@ final class MembershipDriver: Sendable {
             node.environment.send(request, to: other, timeoutMilliseconds: UInt32(node.times.isolation)) { result in
                 self.step(.positions(node: other, request, try? result.get()))
             }
-        case .replace(let changes): replace(changes) { self.step(.replaced($0)) }
+        case .replace(let changes):
+            replace(changes) { result in
+                guard case .success(let outcomes) = result else { return self.step(.replaced(result)) }
+                precondition(outcomes.count == changes.count, "the registry answers each change")
+                self.forEachSlice(of: outcomes) { self.step(.replaced(.success($0))) }
+            }
         case .readRegistry:
             let askedAt = node.environment.now
             node.environment.readRegistry {
