@@ -59,16 +59,20 @@ package struct CallContext {
     package var random: RandomSource
     /// Takes one retry from the retry budget. Returns false if the budget is exhausted.
     package var mayRetry: () -> Bool
+    /// Like `mayRetry`, for a read that is still waiting for another node. It leaves a reserve for retries.
+    package var mayHedge: () -> Bool
 
     package init(
         now: UInt64,
         route: Route,
         random: RandomSource = .greatest,
-        mayRetry: @escaping () -> Bool = { true }
+        mayRetry: @escaping () -> Bool = { true },
+        mayHedge: @escaping () -> Bool = { true }
     ) {
         self.now = now
         self.route = route
         self.random = random
         self.mayRetry = mayRetry
+        self.mayHedge = mayHedge
     }
 }

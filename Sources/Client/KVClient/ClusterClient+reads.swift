@@ -20,10 +20,7 @@ extension ClusterClient {
             _ = try route(of: request.key)
             let read = Read(request, isHedged: isHedged, timeoutMilliseconds, began: time.monotonicMicroseconds)
             let call = call(read)
-            call.start { outcome in
-                if case .success = outcome { self.observe(read) }
-                completion(outcome)
-            }
+            call.start(completion)
             return call.cancel
         } catch {
             completion(.failure(error))
@@ -57,7 +54,6 @@ extension ClusterClient {
             ) {
             case .answered(let response):
                 answered(sent)
-                observe(read)
                 return response
             case .late(let late): follow = late
             }
@@ -72,15 +68,7 @@ extension ClusterClient {
             route: route,
             follow: follow
         )
-        let response = try await end(of: call(read, opening))
-        observe(read)
-        return response
-    }
-
-    /// Records the latency of a successful hedged read, from which the hedging delay is estimated.
-    @inline(__always)
-    private func observe(_ read: Read) {
-        if read.isHedged { hedging.observe(time.monotonicMicroseconds - read.began) }
+        return try await end(of: call(read, opening))
     }
 
     /// The parameters from which a `ReadPlan` is built.
@@ -128,19 +116,24 @@ extension ClusterClient {
     }
 
     /// Chooses the replica that a read asks first. Nodes that were ejected for failing are skipped, unless one is due
-    /// for a probe.
+    /// for a probe. So are those that a hedged read has just overtaken.
     /// - Parameter now: the current time, in microseconds.
     private func firstNode(_ route: Route, now: UInt64) -> NodeState {
         let nodes = nodes.split(route.nodes, now: now)?.well ?? route.nodes
-        return nodes[balancer.first(of: nodes, route: route, now: now)]
+        let chosen = nodes[balancer.first(of: nodes, route: route, now: now)]
+        guard chosen.isAvoided(now: now) else { return chosen }
+        let others = nodes.filter { !$0.isAvoided(now: now) }
+        return others.isEmpty ? chosen : others[balancer.first(of: others, route: route, now: now)]
     }
 
-    /// Returns the route's nodes in the order in which to ask them. Nodes that were ejected for failing come last.
+    /// Returns the route's nodes in the order in which to ask them. Ejected and overtaken nodes come last.
     /// - Parameter first: the node to begin with. If it is nil or not part of the route, the balancer chooses.
     func order(_ route: Route, first: NodeState? = nil) -> [String] {
         let first = route.nodes.first { $0 === first } ?? firstNode(route, now: time.monotonicMicroseconds)
         let start = route.nodes.firstIndex { $0 === first }!
         let others = route.nodes[(start + 1)...] + route.nodes[..<start]
-        return ([first] + others.filter { !$0.isEjected } + others.filter(\.isEjected)).map(\.name)
+        let well = others.filter { !$0.isEjected && !$0.isOvertaken }
+        let rest = others.filter { other in !well.contains { $0 === other } }
+        return ([first] + well + rest).map(\.name)
     }
 }

@@ -37,7 +37,7 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
     ///   - seeds: the bootstrap servers to ask for the map, by the names that the sender knows.
     ///   - nodes: the table that tracks each node's health and latency.
     ///   - attemptMilliseconds: how long a call waits for one node before it tries to fail over.
-    ///   - hedgeMilliseconds: the longest that a hedged read waits before it asks a second replica.
+    ///   - hedgeMilliseconds: the shortest time that a hedged read waits before it asks a second replica.
     ///   - limitsRetries: pass false to disable the retry budget, in order to measure its effect.
     ///   - replicatesWrites: send each write to all members at once, and accept their receipts (S10).
     ///   - observer: receives events for metrics.
@@ -50,7 +50,7 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
         balancer: any Balancer = LeastCostBalancer(),
         nodes: NodeTable = NodeTable(),
         attemptMilliseconds: UInt64 = 250,
-        hedgeMilliseconds: UInt64 = 50,
+        hedgeMilliseconds: UInt64 = 20,
         random: RandomSource = .system,
         limitsRetries: Bool = true,
         replicatesWrites: Bool = false,
@@ -60,7 +60,7 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
         self.random = random
         self.observer = observer
         retryBudget = SharedRetryBudget(now: time.monotonicMicroseconds, isLimited: limitsRetries)
-        hedging = Hedging(longestMilliseconds: hedgeMilliseconds)
+        hedging = Hedging(leastMilliseconds: hedgeMilliseconds)
         routing = Mutex(Routing(map, epoch: epoch, nodes: nodes, random: random))
         mapFetch = MapFetch(seeds: seeds)
         calls = CallIDs(time: time, random: random)
@@ -116,15 +116,23 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
     /// Returns the inputs for a plan's next step.
     /// - Parameter now: the current time, in milliseconds.
     func context(_ route: Route, now: UInt64) -> CallContext {
-        CallContext(now: now, route: route, random: random, mayRetry: mayRetry)
+        CallContext(now: now, route: route, random: random, mayRetry: mayRetry, mayHedge: mayHedge)
     }
 
-    /// Takes one retry or hedged request from the retry budget. Returns false if the budget is exhausted.
+    /// Takes one retry from the retry budget. Returns false if the budget is exhausted.
     private func mayRetry() -> Bool {
         let now = time.monotonicMicroseconds
         let isAllowed = retryBudget.take(now: now)
         if let observer { observer.wantedToRetry(isAllowed: isAllowed, left: retryBudget.saved(now: now)) }
         return isAllowed
+    }
+
+    /// Takes one hedged request from the retry budget. Returns false if the rest is reserved for retries.
+    private func mayHedge() -> Bool {
+        let now = time.monotonicMicroseconds
+        guard retryBudget.takeForHedge(now: now) else { return false }
+        if let observer { observer.wantedToRetry(isAllowed: true, left: retryBudget.saved(now: now)) }
+        return true
     }
 
     /// Starts a call and awaits its result. Cancelling the task cancels the call.

@@ -1,30 +1,31 @@
 internal import Synchronization
 
-/// Estimates how long a hedged read waits before it asks a second replica: the 95th percentile of read latency, up to a
-/// configured maximum.
+/// Decides how long a hedged read waits before it asks a second replica: for a configured delay, or for twice the usual
+/// latency of reads if that is longer. Times are in microseconds.
+///
+/// The usual latency falls at once, but at most doubles with each round trip. So it follows the distance to the nodes,
+/// and ignores the reads that wait for a failover. Concurrent updates may overwrite each other, which does no harm.
 final class Hedging: Sendable {
-    private let longestMilliseconds: UInt64
-    private let quantile = Atomic<UInt64>(0)
+    private let leastDelay: UInt64
+    private let delay: Atomic<UInt64>
+    private let raisedAt = Atomic<UInt64>(0)
 
-    init(longestMilliseconds: UInt64) { self.longestMilliseconds = longestMilliseconds }
-
-    /// How long a read waits before it is hedged, at least a millisecond.
-    var delayMilliseconds: UInt64 {
-        let seen = quantile.load(ordering: .relaxed)
-        return seen == 0 ? longestMilliseconds : max(1, min((seen + 999) / 1000, longestMilliseconds))
+    init(leastMilliseconds: UInt64) {
+        leastDelay = min(max(1, leastMilliseconds), UInt64(UInt32.max)) * 1000
+        delay = Atomic(leastDelay)
     }
 
-    /// Records the latency of one read.
-    func observe(_ microseconds: UInt64) {
-        let seen = quantile.load(ordering: .relaxed)
-        quantile.store(Self.next(seen, microseconds), ordering: .relaxed)
-    }
+    var delayMilliseconds: UInt64 { (delay.load(ordering: .relaxed) + 999) / 1000 }
 
-    /// Updates a running estimate of the 95th percentile with one sample. Steps up are 19 times as large as steps down,
-    /// so the estimate settles where 1 sample in 20 is above it.
-    static func next(_ estimate: UInt64, _ value: UInt64) -> UInt64 {
-        if estimate == 0 { return max(1, value) }
-        let step = max(1, estimate / 512)
-        return value > estimate ? estimate + 19 * step : estimate - min(step, estimate - 1)
+    /// Records a request that was answered. A whole read would include its hedge's delay, and so raise the next.
+    func observe(began: UInt64, ended: UInt64) {
+        let current = delay.load(ordering: .relaxed)
+        let wanted = max(leastDelay, 2 * (ended - min(ended, began)))
+        if wanted < current {
+            delay.store(wanted, ordering: .relaxed)
+        } else if wanted > current, began >= raisedAt.load(ordering: .relaxed) {
+            delay.store(min(wanted, 2 * current), ordering: .relaxed)
+            raisedAt.store(ended, ordering: .relaxed)
+        }
     }
 }

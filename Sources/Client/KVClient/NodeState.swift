@@ -31,6 +31,9 @@ package final class NodeState: Sendable {
     private let signs = Atomic<UInt64>(0)
     /// The value of `signs` when the node was last found unresponsive.
     private let signsAtSilence = Atomic(UInt64.max)
+    /// The value of `signs` when a hedged read last overtook the node, and until when reads then avoid it.
+    private let signsAtOvertaking = Atomic(UInt64.max)
+    private let avoidedUntil = Atomic<UInt64>(0)
     /// The start of the node's current silence, in microseconds, and the value of `signs` at that time.
     private let silence = Mutex<(since: UInt64, signs: UInt64?)>((0, nil))
 
@@ -105,6 +108,20 @@ package final class NodeState: Sendable {
 
     /// Whether the node is ejected because it did not answer, and has sent nothing since.
     var isSilent: Bool { isEjected && signsAtSilence.load(ordering: .relaxed) == signCount }
+
+    /// Records that another replica has answered a read which this node got first, while this node sent nothing.
+    /// - Parameter until: when reads should try the node again if it stays silent, in microseconds.
+    func wasOvertaken(avoidingUntil until: UInt64) {
+        signsAtOvertaking.store(signCount, ordering: .relaxed)
+        avoidedUntil.store(until, ordering: .relaxed)
+    }
+
+    /// Whether a hedged read has overtaken the node, and the node has sent nothing since. That is too little for an
+    /// ejection, because a healthy node may stall briefly.
+    var isOvertaken: Bool { signsAtOvertaking.load(ordering: .relaxed) == signCount }
+
+    /// Whether reads should begin elsewhere, because the node has just been overtaken.
+    func isAvoided(now: UInt64) -> Bool { now < avoidedUntil.load(ordering: .relaxed) && isOvertaken }
 
     /// A counter that grows whenever responses arrive from the node.
     var signCount: UInt64 { signs.load(ordering: .relaxed) }

@@ -20,6 +20,8 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
     private var hasOthers = false
     /// The node to which each request was sent, indexed by the request's number.
     private var asked: [String] = []
+    /// When the last request was sent.
+    private var askedAt: UInt64 = 0
     /// When to ask an additional node if the outstanding requests are still unanswered.
     private var moreAt: UInt64 = 0
     /// Whether the next request is a retry, and so counts against the retry budget.
@@ -69,12 +71,15 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
             if isWaiting { return .wait(until: nil) }
             return addOthers() ? next(context) : .end(.failure(failure(.noAnswer)))
         }
-        if isWaiting || isRetry, !replacesSilentNodes(candidates[index].node, context.route), !context.mayRetry() {
-            guard isWaiting else { return .end(.failure(.unanswered(failures, isOutOfBudget: true))) }
-            moreAt = context.now + attemptMilliseconds
-            return .wait(until: moreAt)
+        if isWaiting || isRetry, !replacesSilentNodes(candidates[index].node, context.route) {
+            if !isWaiting, !context.mayRetry() { return .end(.failure(.unanswered(failures, isOutOfBudget: true))) }
+            if isWaiting, !context.mayHedge() {
+                // Another read may find the node silent meanwhile, which makes the hedge free.
+                moreAt = context.now + min(attemptMilliseconds, max(1, context.now - min(context.now, askedAt)))
+                return .wait(until: moreAt)
+            }
         }
-        return ask(index, now: context.now)
+        return ask(index, isAlone: !isWaiting, now: context.now)
     }
 
     package mutating func ended(
@@ -124,14 +129,16 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
     /// Whether `next` is the first responsive replica that this read asks. Such a request adds no load to the healthy
     /// replicas, so it is exempt from the retry budget.
     private func replacesSilentNodes(_ next: String, _ route: Route) -> Bool {
-        let well = route.nodes.filter { !$0.isSilent }.map(\.name)
+        let well = route.nodes.filter { !$0.isSilent && !$0.isOvertaken }.map(\.name)
         return well.contains(next) && !asked.contains(where: well.contains)
     }
 
-    private mutating func ask(_ index: Int, now: UInt64) -> CallStep<Request, Request.Response> {
+    /// - Parameter isAlone: whether no other request is in flight, so that this one may be hedged.
+    private mutating func ask(_ index: Int, isAlone: Bool, now: UInt64) -> CallStep<Request, Request.Response> {
         let left = candidates.count { !$0.isInFlight && $0.askAt == 0 }
         let lateAfter = Self.lateAfter(left: deadline - now, nodes: left, attemptMilliseconds: attemptMilliseconds)
-        moreAt = max(now, hold?.end ?? 0) + (asked.isEmpty ? min(lateAfter, hedgeMilliseconds ?? lateAfter) : lateAfter)
+        moreAt = max(now, hold?.end ?? 0) + (isAlone ? min(lateAfter, hedgeMilliseconds ?? lateAfter) : lateAfter)
+        askedAt = now
         candidates[index].isInFlight = true
         asked.append(candidates[index].node)
         return .ask(node: candidates[index].node, hold?.shorten(request, now: now) ?? request)

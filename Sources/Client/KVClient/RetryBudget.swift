@@ -36,6 +36,13 @@ package struct RetryBudget {
         return true
     }
 
+    /// Like `take`, but leaves half of the bucket. No call fails for want of a hedge, and the hedges of the reads that
+    /// wait for a failover must not use up the retries that it needs.
+    package mutating func takeForHedge(requests: UInt64, now: UInt64) -> Bool {
+        earn(requests: requests, now: now)
+        return balance > Self.maxSaved / 2 && take(requests: requests, now: now)
+    }
+
     package mutating func earn(requests: UInt64, now: UInt64) {
         let byShare = Double(requests - min(requests, windowRequests)) * Self.share
         let elapsed = now - min(now, windowBegin)

@@ -210,12 +210,12 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
         record(answer, to: request)
         let route = try? newestRoute()
         let now = client.time.monotonicMilliseconds
-        let (isRunning, hasOvertaken) = state.withLock { state in
-            guard case .running = state.phase, let route = route ?? state.route else { return (false, false) }
+        let (isRunning, earlier) = state.withLock { state -> (Bool, [SentRequest]) in
+            guard case .running = state.phase, let route = route ?? state.route else { return (false, []) }
             state.plan.ended(number, answer, client.context(route, now: now))
-            return (true, state.attempts[..<number].contains { $0.isInFlight })
+            return (true, state.attempts[..<number].compactMap { $0.isInFlight ? $0.request : nil })
         }
-        if hasOvertaken, request.method == .get, case .success = answer { client.observer?.hedgeWon() }
+        if !earlier.isEmpty, request.method == .get, case .success = answer { client.overtook(earlier) }
         if isRunning { advance() }
     }
 

@@ -38,6 +38,7 @@ extension ClusterClient {
     func answered(_ request: SentRequest) -> UInt64 {
         let now = time.monotonicMicroseconds
         if !request.isHeld { request.node.answered(began: request.at, now: now) }
+        if request.method == .get { hedging.observe(began: request.at, ended: now) }
         nodes.answered(request.node, now: now)
         if let observer, !request.isHeld {
             observer.answered(request.node.name, request.method, microseconds: now - min(now, request.at))
@@ -59,6 +60,13 @@ extension ClusterClient {
             nodes.failed(nodes.state(of: node.name), isSilence: isSilence, now: now)
         }
         if let view = error.view { learn(view) }
+    }
+
+    /// Records that a later request of the same read has been answered, while these are still in flight.
+    func overtook(_ requests: [SentRequest]) {
+        observer?.hedgeWon()
+        let until = time.monotonicMicroseconds + attemptMilliseconds * 1000
+        for request in requests where !request.hasSeenSign { request.node.wasOvertaken(avoidingUntil: until) }
     }
 
     /// Ejects the node of an unanswered request from reads if the node has sent nothing for `attemptMilliseconds`.

@@ -20,6 +20,11 @@ package final class SharedRetryBudget: Sendable {
         !isLimited || budget.withLock { $0.take(requests: requests.load(ordering: .relaxed), now: now) }
     }
 
+    /// Takes one hedged request from the budget. Returns false if the rest is reserved for retries.
+    package func takeForHedge(now: UInt64) -> Bool {
+        !isLimited || budget.withLock { $0.takeForHedge(requests: requests.load(ordering: .relaxed), now: now) }
+    }
+
     /// The number of retries that are currently available.
     package func saved(now: UInt64) -> Double {
         budget.withLock { budget in

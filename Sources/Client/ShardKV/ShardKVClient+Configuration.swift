@@ -41,10 +41,10 @@ extension ShardKVClient {
         /// How reads are spread over the replicas.
         public var balancing: Balancing = .leastCost
         /// Whether a read asks a second replica if the first is unusually slow. Each call can override it.
-        public var hedging: Bool = false
-        /// The longest that a hedged read waits before it asks a second replica. Below this limit, it waits for the
-        /// 95th percentile of read latency.
-        public var hedgeDelay: Duration = .milliseconds(50)
+        public var hedging: Bool = true
+        /// How long a hedged read waits before it asks a second replica. Where reads usually take over half as long, it
+        /// waits for twice their latency instead.
+        public var hedgeDelay: Duration = .milliseconds(20)
         /// Whether the client sends each write to all replicas at once, and returns on their receipts. That saves one
         /// of a write's four network hops. It costs more CPU, so it helps only where the replicas are far apart.
         public var replicatesWrites: Bool = false

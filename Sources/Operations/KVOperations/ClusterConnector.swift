@@ -115,6 +115,8 @@ package struct ClusterConnector: Sendable {
             var configuration = ShardKVClient.Configuration(shardMap: source ?? .local)
             configuration.tls = tls
             configuration.token = token
+            // A command's first read includes its handshake, and a hedge would only add another.
+            configuration.hedging = false
             // A request for one node is not retried, so with a long timeout it also waits longer for a connection.
             let timeout = Int64(min(timeouts.plain / 3, .seconds(5)) / .milliseconds(1))
             let defaults = configuration.connections

@@ -194,8 +194,45 @@ import Testing
         cluster.network.script("n1", .hang)
         let start = cluster.now
         #expect(try cluster.get(isHedged: true) == "v")
-        #expect(cluster.now == start + 50)
+        #expect(cluster.now == start + 20)
         #expect(cluster.network.cancelled == ["n1"])
+    }
+
+    @Test func aNodeThatAHedgeHasOvertakenIsAvoidedUntilItsNextSignOfLife() throws {
+        let cluster = try TestCluster(["n1", "n2"])
+        cluster.network.script("n1", .hang, .serve)
+        for _ in 0..<5 { _ = try cluster.get(isHedged: true) }
+        #expect(cluster.network.arrivals(at: "n1").count == 1)
+        cluster.client.nodes.state(of: "n1").report(load: 0)
+        _ = try cluster.get(isHedged: true)
+        #expect(cluster.network.arrivals(at: "n1").count == 2)
+    }
+
+    /// The reads wait for a commit at both replicas, so their hedges are wasted.
+    @Test func wastedHedgesLeaveHalfOfTheBudgetToRetries() throws {
+        let cluster = try TestCluster(["n1", "n2"])
+        for node in ["n1", "n2"] { cluster.network.script(node, .serveLate(200)) }
+        let reads = (0..<200).map { _ in cluster.startGet(isHedged: true) }
+        for read in reads { _ = try cluster.end(of: read) }
+        #expect((49...53).contains(cluster.client.retryBudget.saved(now: cluster.world.monotonicMicroseconds)))
+    }
+
+    /// More reads are on their way to n1 than the budget has hedges. The first hedges show that n1 is silent.
+    @Test func theHedgesOfASilentNodeNeedNoBudget() throws {
+        let cluster = try TestCluster(["n1", "n2"])
+        cluster.network.script("n1", .hang)
+        cluster.network.script("n2", .serveLate(1))
+        let start = cluster.now
+        let reads = (0..<200).map { _ in cluster.startGet(isHedged: true) }
+        for read in reads { _ = try cluster.end(of: read) }
+        #expect(cluster.now == start + 41)
+    }
+
+    @Test func readsOfDistantReplicasAreSoonHedgedNoMore() throws {
+        let cluster = try TestCluster(["n1", "n2"])
+        for node in ["n1", "n2"] { cluster.network.script(node, .serveLate(50)) }
+        for _ in 0..<100 { _ = try cluster.get(isHedged: true) }
+        #expect(cluster.network.arrivals.count == 102)
     }
 
     /// A thousand reads were on their way when their node was cut off.

@@ -14,6 +14,7 @@ import Testing
         var configuration = ShardKVClient.Configuration(shardMap: .json(Array(map.json().utf8)))
         configuration.timeout = .seconds(30)
         configuration.attemptTimeout = .seconds(10)
+        configuration.hedging = false
         return try ShardKVClient(configuration: configuration)
     }
 

@@ -53,6 +53,7 @@ import Testing
         var configuration = ShardKVClient.Configuration(shardMap: .json(Array(map.json().utf8)))
         configuration.timeout = .seconds(30)
         configuration.attemptTimeout = .seconds(10)
+        configuration.hedging = false
         configuration.balancing = .roundRobin
         configuration.metricsFactory = metrics
         return try ShardKVClient(configuration: configuration)

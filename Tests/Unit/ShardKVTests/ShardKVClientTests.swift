@@ -27,6 +27,7 @@ import Testing
         configuration.timeout = .seconds(30)
         // The machine may be busy: what is slow here is no trouble of a node.
         configuration.attemptTimeout = .seconds(10)
+        configuration.hedging = false
         configuration.balancing = balancing
         return try ShardKVClient(configuration: configuration)
     }

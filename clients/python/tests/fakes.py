@@ -93,8 +93,9 @@ Script = Callable[[Request], Awaitable[Answer]]
 
 
 def patient(**changes: Any) -> Options:
-    """Options under which a busy machine changes nothing: long timeouts, and an order of reads that ignores speed."""
+    """Options under which a busy machine changes nothing: long timeouts, and reads that ignore speed."""
     defaults: dict[str, Any] = {"timeout": 30, "attempt_timeout": 15, "connect_timeout": 30, "balancing": "round-robin"}
+    defaults["hedge_after"] = None
     return Options(**defaults | changes)
 
 

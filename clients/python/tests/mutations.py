@@ -82,7 +82,7 @@ MUTATIONS = [
         "asked n2 set 1: 0 requests",
         "writes.py",
         "is_silent = last.is_silent",
-        "is_silent = False",
+        "return Wait()",
     ),
     Mutation(
         "no backoff",

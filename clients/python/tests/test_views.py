@@ -142,3 +142,22 @@ async def test_a_stranger_is_not_asked(cluster: FakeCluster) -> None:
             await client.get("key")
         assert caught.value.code is StatusCode.UNAVAILABLE and not caught.value.is_indeterminate
     assert not cluster["n1"].requests
+
+
+async def test_a_write_to_a_silent_primary_goes_through_a_member_without_a_budget(cluster: FakeCluster) -> None:
+    async with cluster, cluster.client(options=patient(attempt_timeout=0.05, retry_ratio=0, retry_floor=0)) as client:
+        await cluster.connect(client)
+        client._session.link().learn(cluster.serve("n1", "n2"))
+        cluster["n1"].script = always(None)
+        assert await client.set("key", "value")
+
+
+async def test_a_write_to_a_primary_that_is_known_to_be_silent_looks_for_a_view_at_once(cluster: FakeCluster) -> None:
+    async with cluster, cluster.client(options=patient(timeout=600, attempt_timeout=200)) as client:
+        await cluster.connect(client)
+        link = client._session.link()
+        link.learn(cluster.serve(*cluster.nodes))
+        cluster["n1"].script = always(None)
+        cluster.serve("n2", "n3")
+        link.cluster.health.failed("n1")
+        assert await asyncio.wait_for(client.set("key", "value"), 30)

@@ -42,7 +42,8 @@ package final class LibraryClient: StoreClient {
 
     package func get(_ key: [UInt8], timeoutMilliseconds: UInt64, _ done: @escaping (GetResponse?) -> Void) {
         let done = Done(call: done)
-        client.get(GetRequest(key: key, withMetadata: true), timeoutMilliseconds: timeoutMilliseconds) { result in
+        let request = GetRequest(key: key, withMetadata: true)
+        client.get(request, isHedged: true, timeoutMilliseconds: timeoutMilliseconds) { result in
             done.call(try? result.get())
         }
     }

@@ -17,7 +17,7 @@ from .connection import Answer, Waiter
 from .errors import ClientClosedError, ShardKVError
 from .frames import Method
 from .links import Link
-from .reads import RunningRead, first_wait, get_request
+from .reads import RunningRead, get_request
 from .replica_errors import AnyMessage
 from .retries import SharedRetries
 from .routing import Route
@@ -65,6 +65,10 @@ class Batch(ABC, Generic[AnyMessage]):
 
     def _succeeded(self, key: bytes, route: Route) -> None:
         """Called when a key succeeds at its first attempt."""
+
+    def _max_silence(self) -> float:
+        """For how many seconds a round waits while no answer comes."""
+        return self._cluster.options.attempt_timeout
 
     async def run(self) -> None:
         """Fills `responses` and `failures`. If it is cancelled, an IndeterminateWriteError may be the cause."""
@@ -121,7 +125,7 @@ class Batch(ABC, Generic[AnyMessage]):
 
     async def _wait_while_answers_come(self, waiter: Waiter, heard_at: float) -> float:
         """Returns the time since which nothing has come."""
-        max_wait = first_wait(self._cluster.options, min(self._deadline - heard_at, self._key_timeout), 3)
+        max_wait = min(self._max_silence(), (self._deadline - heard_at) / 3, self._key_timeout / 3)
         while waiter.due > 0 and monotonic() < self._deadline:
             before = waiter.due, waiter.pieces
             await self._link.wait(waiter, min(heard_at + max_wait, self._deadline))
@@ -188,6 +192,15 @@ class ReadBatch(Batch[kv_pb2.GetResponse]):
     def _rounds(self) -> Iterator[list[bytes]]:
         size = self._cluster.options.max_concurrent_keys
         return (self._keys[start : start + size] for start in range(0, len(self._keys), size))
+
+    async def _wait_while_answers_come(self, waiter: Waiter, heard_at: float) -> float:
+        ended = await super()._wait_while_answers_come(waiter, heard_at)
+        if waiter.due <= 0:
+            self._cluster.hedging.observe(heard_at, ended)
+        return ended
+
+    def _max_silence(self) -> float:
+        return min(super()._max_silence(), self._cluster.hedging.delay)
 
     def _first_node(self, route: Route, chosen: list[str]) -> str:
         for node in chosen:

@@ -13,6 +13,7 @@ from .credentials import Credentials
 from .errors import ShardKVError
 from .fallback import Fallback
 from .health import NodeHealth
+from .hedging import Hedging
 from .identity import ServerVerifier
 from .latencies import Latencies
 from .options import Options
@@ -35,6 +36,7 @@ class Cluster:
         self.identity = ServerVerifier()
         self.health = NodeHealth()
         self.latencies = Latencies()
+        self.hedging = Hedging(options.hedge_after)
         self.budget = RetryBudget(options.retry_ratio, options.retry_floor)
         self.spare_series: dict[int, list[CallSeries]] = {}
         """By shard: series without an open call, for locks."""

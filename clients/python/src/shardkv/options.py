@@ -28,8 +28,11 @@ class Options:
     hops between replicas in different zones; elsewhere it only costs CPU."""
     balancing: Literal["least-cost", "round-robin"] = "least-cost"
     """How reads are spread over a shard's replicas. "least-cost" takes the faster of two, if they differ clearly."""
-    hedge_after: float | None = None
-    """When a read also asks the next replica, if the first has not answered. None disables hedged reads."""
+    hedge_after: float | None = 0.02
+    """When a read also asks the next replica, if the first has not answered. None disables hedged reads.
+
+    Where reads usually take over half as long, the client waits for twice their latency instead.
+    """
     retry_ratio: float = 0.1
     """How many retries and hedges each request allows."""
     retry_floor: float = 10.0

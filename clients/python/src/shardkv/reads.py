@@ -10,7 +10,6 @@ from . import kv_pb2
 from .connection import Answer, Waiter
 from .frames import Method
 from .links import Link
-from .options import Options
 from .replica_errors import AnyMessage, ReplicaError, decoded
 from .retries import retry_wait
 from .routing import Route
@@ -26,11 +25,6 @@ def get_request(key: bytes) -> bytes:
     return _KEY_PREFIXES[len(key)] + key if len(key) < 128 else kv_pb2.GetRequest(key=key).SerializeToString()
 
 
-def first_wait(options: Options, timeout: float, members: int) -> float:
-    """How long a read waits for its first replica alone."""
-    return min(options.attempt_timeout, timeout / members, options.hedge_after or timeout)
-
-
 async def get(link: Link, key: bytes, request: bytes, began: float, timeout: float) -> kv_pb2.GetResponse:
     """Nearly every Get ends with its first attempt, so only the others pay for a RunningRead. Raises ShardKVError."""
     cluster, now = link.cluster, monotonic()
@@ -38,9 +32,10 @@ async def get(link: Link, key: bytes, request: bytes, began: float, timeout: flo
     timeout -= now - began
     nodes = cluster.read_order(route.members)
     cluster.budget.deposit()
+    max_wait = min(cluster.options.attempt_timeout, timeout / len(nodes), cluster.hedging.delay)
     answer = link.start(nodes[0], _GET, request, timeout, Waiter())
     try:
-        await link.wait(answer.waiter, now + first_wait(cluster.options, timeout, len(nodes)))
+        await link.wait(answer.waiter, now + max_wait)
     except BaseException:
         answer.cancel()
         raise
@@ -50,6 +45,7 @@ async def get(link: Link, key: bytes, request: bytes, began: float, timeout: flo
         try:
             response = decoded(kv_pb2.GetResponse, answer.outcome)
             cluster.health.answered(nodes[0])
+            cluster.hedging.observe(now, ended)
             return response
         except ReplicaError:
             pass  # the RunningRead meets it again
@@ -100,7 +96,7 @@ class RunningRead(RunningCall[AnyMessage]):
         self._followed = self._route
         self._add(nodes)
         max_wait = self._prepare(self._candidates[0], sent_at)
-        self._add_attempt(nodes[0], answer, sent_at + max_wait)
+        self._add_attempt(nodes[0], answer, sent_at, max_wait)
 
     def _step(self, now: float) -> Wait | None:
         self._follow()
@@ -129,7 +125,8 @@ class RunningRead(RunningCall[AnyMessage]):
             if not is_waiting:
                 self._is_budget_exhausted = True
                 raise self._failure(NO_ANSWER)
-            self._more_at = now + self._cluster.options.attempt_timeout
+            # Another read may find the node silent meanwhile, which makes the hedge free.
+            self._more_at = now + min(self._cluster.options.attempt_timeout, now - self._attempts[0].sent_at)
             return Wait(self._more_at)
         self._send(candidate.node, self._method, self._request, self._prepare(candidate, now))
         return None
@@ -138,18 +135,25 @@ class RunningRead(RunningCall[AnyMessage]):
         """Prepares a new attempt, and returns how long to wait for it before asking another node."""
         options = self._cluster.options
         left = sum(not other.is_in_flight and other.ask_at == 0 for other in self._candidates)
-        is_hedged = options.hedge_after and not self._attempts and not self._hold
-        self._hedge_at = now + options.hedge_after if is_hedged and options.hedge_after else math.inf
+        is_hedged = self._method is _GET and not self._in_flight
+        self._hedge_at = now + self._cluster.hedging.delay if is_hedged else math.inf
         candidate.is_in_flight = True
         return min(options.attempt_timeout, (self._deadline - now) / max(1, left))
 
     def _pay_for_retry(self, candidate: _Candidate) -> bool:
         """A read that has only been at silent nodes adds no load to the others."""
-        is_free = all(attempt.is_silent for attempt in self._attempts) and self._cluster.health.well([candidate.node])
-        return bool(is_free) or self.budget.withdraw()
+        is_avoided = self._cluster.health.is_avoided
+        is_free = all(attempt.is_silent or is_avoided(attempt.node) for attempt in self._attempts)
+        return (is_free and not is_avoided(candidate.node)) or self.budget.withdraw(is_hedge=bool(self._in_flight))
 
     def _answered(self, attempt: Attempt, payload: bytes) -> AnyMessage:
-        return decoded(self._response, payload)
+        response = decoded(self._response, payload)
+        if self._method is _GET:
+            self._cluster.hedging.observe(attempt.sent_at, monotonic())
+        for other in self._in_flight:
+            if other.sent_at < attempt.sent_at:
+                self._cluster.health.was_overtaken(other.node, other.sent_at)
+        return response
 
     def _failed(self, attempt: Attempt, error: ReplicaError) -> None:
         if error.ends_call:

@@ -47,14 +47,14 @@ class RetryBudget:
         if self._earned < self.MAX_EARNED:
             self._earned = min(self._earned + self._ratio, self.MAX_EARNED)
 
-    def withdraw(self) -> bool:
-        """Whether one more retry may be made."""
+    def withdraw(self, *, is_hedge: bool = False) -> bool:
+        """Whether one more retry may be made. Hedges leave half of the second bucket, as no call fails without one."""
         now = self._monotonic()
         self._floor = min(self._floor + (now - self._filled_at) * self._floor_per_second, self._floor_per_second)
         self._filled_at = now
         if self._earned >= 1:
             self._earned -= 1
-        elif self._floor >= 1:
+        elif self._floor >= 1 + (self._floor_per_second / 2 if is_hedge else 0):
             self._floor -= 1
         else:
             return False
@@ -69,9 +69,9 @@ class SharedRetries:
         self._keys = keys
         self._left = 0
 
-    def withdraw(self) -> bool:
+    def withdraw(self, *, is_hedge: bool = False) -> bool:
         """Whether one more key may retry."""
-        if not self._left and self._budget.withdraw():
+        if not self._left and self._budget.withdraw(is_hedge=is_hedge):
             self._left = self._keys
         if not self._left:
             return False

@@ -30,6 +30,7 @@ class Attempt:
 
     node: str
     answer: Answer
+    sent_at: float
     late_at: float
     """When a node that has not answered counts as silent."""
     view: int = NO_VIEW
@@ -142,7 +143,7 @@ class RunningCall(ABC, Generic[Response]):
         for attempt in self._attempts:
             if attempt.is_in_flight and not attempt.is_silent and self._has_fallen_silent(attempt, now):
                 attempt.is_silent = True
-                self._cluster.health.failed(attempt.node)
+                self._cluster.health.was_late(attempt.node, attempt.sent_at)
         if self._cluster.is_closed:
             raise self._failure(CLOSED)
         if now >= self._deadline:
@@ -164,13 +165,12 @@ class RunningCall(ABC, Generic[Response]):
 
     def _send(self, node: str, method: Method, payload: bytes, max_wait: float) -> Attempt:
         now = monotonic()
-        return self._add_attempt(
-            node, self._link.start(node, method, payload, self._deadline - now, self.waiter), now + max_wait
-        )
+        answer = self._link.start(node, method, payload, self._deadline - now, self.waiter)
+        return self._add_attempt(node, answer, now, max_wait)
 
-    def _add_attempt(self, node: str, answer: Answer, late_at: float) -> Attempt:
+    def _add_attempt(self, node: str, answer: Answer, sent_at: float, max_wait: float) -> Attempt:
         answer.waiter = self.waiter
-        self._attempts.append(Attempt(node, answer, late_at))
+        self._attempts.append(Attempt(node, answer, sent_at, sent_at + max_wait))
         return self._attempts[-1]
 
     def _look_for_view(self, is_needed: bool) -> None:

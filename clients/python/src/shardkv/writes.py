@@ -75,7 +75,7 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
     def adopt(self, answer: Answer, sent_at: float) -> None:
         """Continues after a first attempt at the route's primary."""
         node, incarnation = self._target()
-        self._note(self._add_attempt(node, answer, sent_at + self._max_wait), incarnation)
+        self._note(self._add_attempt(node, answer, sent_at, self._max_wait), incarnation)
 
     def advance(self) -> kv_pb2.WriteResponse | None:
         response = self._receipts.result() if self._receipts else None
@@ -98,14 +98,14 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         asked = [each for each in self._direct if each.node == node and each.incarnation in (0, incarnation)]
         if not asked:
             self._ask(node, incarnation)
-            is_suspect = self._cluster.fallback.is_unreachable(node) or not self._cluster.health.well([node])
+            is_suspect = self._cluster.fallback.is_unreachable(node) or self._cluster.health.is_avoided(node)
             is_unreachable = is_suspect and not self._direct[-1].answer.has_left
             self._detour_at = now if is_unreachable else math.inf
-            return Wait(self._detour_at)
+            return Wait(self._detour_at, looks_for_view=is_suspect and self._route.has_view)
         last = asked[-1]
         if last.is_in_flight:
             is_silent = last.is_silent
-            wait = Wait(looks_for_view=is_silent)
+            wait = Wait(looks_for_view=is_silent or self._cluster.health.is_avoided(node))
         elif now < self._retry_at or not self._pay_for_retry(now):
             is_silent = self._last_error is not None and self._last_error.is_silence
             wait = Wait(self._retry_at, looks_for_view=True)
@@ -115,7 +115,7 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         if is_silent:
             self._detour_at = min(self._detour_at, now + self._max_wait)
         if now >= self._detour_at:
-            self._detour(now, is_free=not last.answer.has_left)
+            self._detour(now, is_free=not last.answer.has_left or self._cluster.health.is_avoided(node))
         return Wait(min(wait.until, self._detour_at), wait.looks_for_view)
 
     def _target(self) -> tuple[str, int]:
@@ -137,7 +137,7 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         self._direct.append(attempt)
 
     def _detour(self, now: float, *, is_free: bool) -> None:
-        """Another member may reach the primary. That is a retry if the primary may have the call already."""
+        """Another member may reach the primary. That is a retry if the primary answers, and may have the call."""
         self._detour_at = now + self._max_wait
         busy = {attempt.node for attempt in self._in_flight}
         members = self._cluster.health.order(node for node in self._route.members[1:] if node not in busy)
