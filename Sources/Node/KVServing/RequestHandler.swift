@@ -96,6 +96,10 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// follow in this pass may have waited for up to `milliseconds`.
     func loopWasBusy(milliseconds: UInt64)
 
+    /// When the replicas of a shard last changed. Requests that waited before then may have waited for a failover,
+    /// which is no overload.
+    var lastViewChange: StopwatchTime { get }
+
     /// Called when the loop has handled all events of a pass, including responses from other nodes. Afterwards the loop
     /// writes the deferred responses and the requests to other nodes, and waits for new events.
     /// - Returns: the longest time that the loop may sleep before its next pass, in milliseconds.
@@ -182,6 +186,7 @@ extension RequestHandler {
     package func endPass(now: MonotonicTime) -> Int { .max }
     package func accepted(connection: UInt64, from host: String) {}
     package func loopWasBusy(milliseconds: UInt64) {}
+    package var lastViewChange: StopwatchTime { .zero }
     package func identified(connection: UInt64, names: [String]) {}
     package func isMember(connection: UInt64) -> Bool { false }
     package func isAnonymous(connection: UInt64) -> Bool { false }

@@ -57,7 +57,10 @@ struct RequestDispatcher: ~Copyable {
         var followsOtherWork = followsOtherWork
         sockets.scheduler.beginRound()
         while isFirst || now < end, sockets.scheduler.beginTurn(now: now, followsOtherWork: followsOtherWork) {
-            while let (connection, shedding) = sockets.scheduler.beginConnection(now: now) {
+            while let (connection, shedding) = sockets.scheduler.beginConnection(
+                now: now,
+                lastViewChange: handler.lastViewChange
+            ) {
                 let refusals = Overload.count.load(ordering: .relaxed)
                 connection.pointee.protocolState.shedding = shedding
                 serve(connection, now: now, handler: handler)

@@ -53,7 +53,7 @@ import Testing
         first.sent.complete(.failure(.connectionLost))
         replicas.publish([n3, n2])
         let second = try nextAttempt()
-        #expect(second.sent.node == "n3" && second.set == first.set)
+        #expect(second.sent.node == "n3" && second.set.call == first.set.call && second.set.view == replicas.view)
         second.sent.answer(MutationResponse())
         #expect(write.response != nil)
     }
@@ -80,14 +80,31 @@ import Testing
     @Test func aRequestLeavesASilentPrimaryWhenTheViewChanges() throws {
         let write = n2.submit(SetRequest(key: [1], value: [1]))
         let first = try nextAttempt()
-        replicas.pass(milliseconds: 1000)
         replicas.publish([n3, n2])
-        n2.node.forwarder.tick()
         let second = try nextAttempt()
-        #expect(second.sent.node == "n3" && second.set == first.set)
+        #expect(second.sent.node == "n3" && second.set.call == first.set.call)
         first.sent.complete(.failure(Overload.error))
         #expect(write.isWaiting)
         second.sent.answer(MutationResponse())
+        #expect(write.response != nil)
+    }
+
+    @Test func aNewViewEndsTheBackoff() throws {
+        _ = n2.submit(SetRequest(key: [1], value: [1]))
+        try nextAttempt().sent.complete(.failure(.refused))
+        let backoffs = n2.world.takeTimers()
+        replicas.publish([n3, n2])
+        #expect(try nextAttempt().sent.node == "n3")
+        for timer in backoffs { timer() }
+        #expect(backoffs.count == 1 && n2.world.takeSent().isEmpty)
+    }
+
+    @Test func aFormerPrimaryMayFinishAWriteThatCannotBeResent() throws {
+        let write = n2.submit(SetRequest(key: [1], value: [UInt8](repeating: 1, count: 3 << 20)))
+        let first = try nextAttempt()
+        replicas.publish([n3, n2, n1])
+        replicas.pass(milliseconds: 10)
+        first.sent.answer(MutationResponse())
         #expect(write.response != nil)
     }
 

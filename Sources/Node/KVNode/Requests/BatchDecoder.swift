@@ -55,6 +55,13 @@ final class BatchDecoder {
         return count
     }
 
+    /// Decodes a write again that has waited since its authorization. It invalidates the last batch.
+    @inline(never)
+    func decode(authorized request: NodeRequest) -> Command {
+        decoder.reset(firstPayloadBytes: request.payload.count)
+        return command(request, .allowed)
+    }
+
     @inline(__always)
     private func command(_ request: NodeRequest, _ verdict: AccessControl.Verdict) -> Command {
         if verdict == .denied { return .denied }

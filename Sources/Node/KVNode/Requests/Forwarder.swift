@@ -11,7 +11,8 @@ final class ConnectionLiveness: Sendable {
 }
 
 /// Forwards requests to their shard's primary, and retries them through a failover, as a client would. It never retries
-/// a request that a busy primary has refused.
+/// a request that a busy primary has refused. A new view of the shard ends a request's wait for the old primary, and
+/// its backoff.
 final class Forwarder: Sendable {
     /// Where a forwarded request came from, and where its response goes.
     struct Origin: Sendable {
@@ -23,7 +24,9 @@ final class Forwarder: Sendable {
         let connection: ConnectionLiveness?
         /// The size of the request, plus the expected size of its response if known.
         let bytes: Int
-        fileprivate(set) var attempts = 0
+        /// The view in which the last attempt was made, and the number of attempts in that view.
+        fileprivate var view = View.Number.none
+        fileprivate var attempts = 0
 
         init(
             caller: Caller,
@@ -46,11 +49,36 @@ final class Forwarder: Sendable {
 
     /// A request that has been sent, and has no answer yet.
     private struct Attempt {
-        let shard: Int
         let node: String
         /// From this time on, the attempt is given up if `node` is no longer the shard's primary.
         let overdueAt: MonotonicTime
         let fail: @Sendable (RPCError) -> Void
+    }
+
+    /// A request that waits before its next attempt.
+    private struct Backoff {
+        let end: @Sendable () -> Void
+    }
+
+    /// The forwarded requests of one shard, each under a number that grows.
+    private struct Pending {
+        var lastNumber = 0
+        var attempts: [Int: Attempt] = [:]
+        var backoffs: [Int: Backoff] = [:]
+
+        var isEmpty: Bool { attempts.isEmpty && backoffs.isEmpty }
+
+        mutating func add(_ attempt: Attempt) -> Int {
+            lastNumber += 1
+            attempts[lastNumber] = attempt
+            return lastNumber
+        }
+
+        mutating func add(_ backoff: Backoff) -> Int {
+            lastNumber += 1
+            backoffs[lastNumber] = backoff
+            return lastNumber
+        }
     }
 
     private let directory: ShardDirectory
@@ -65,7 +93,7 @@ final class Forwarder: Sendable {
     /// Keeps the callers of the requests in flight valid.
     private let callers: Callers
     private let series = Mutex<[Int: CallSeries]>([:])
-    private let attempts = Mutex<(lastNumber: Int, open: [Int: Attempt])>((0, [:]))
+    private let pending = Mutex<[Int: Pending]>([:])
 
     /// The estimated memory overhead of a forwarded request.
     private static let requestBytes = 1024
@@ -91,6 +119,7 @@ final class Forwarder: Sendable {
         self.callers = callers
         self.budget = budget
         self.ablations = ablations
+        directory.onViewChange { [weak self] in self?.viewChanged(of: $0) }
     }
 
     /// Whether there is memory to forward a request of `added` bytes. Small requests have twice the limit, so that
@@ -101,7 +130,8 @@ final class Forwarder: Sendable {
         return Caller.Usage.room(ownBytes: caller.usage.forwarded.load(ordering: .relaxed), freeBytes: free) > 0
     }
 
-    private func charge(_ bytes: Int, to caller: Caller) {
+    /// Counts memory towards the limit of `hasRoom`. A negative number gives it back.
+    func charge(_ bytes: Int, to caller: Caller) {
         budget.forwarded.add(bytes, ordering: .relaxed)
         caller.usage.forwarded.add(bytes, ordering: .relaxed)
     }
@@ -167,7 +197,6 @@ final class Forwarder: Sendable {
     func write<Request: MutationRequest>(_ request: Request, repeating repeated: CallID? = nil, for origin: Origin) {
         charge(origin.bytes + Self.requestBytes, to: origin.caller)
         var write = ForwardedWrite(request: request, hasAssignedID: request.callerID.isNone, isInDoubt: repeated != nil)
-        write.request.view = View.Number.unknown
         if write.hasAssignedID { write.request.call = repeated ?? beginCall(of: origin.shard) }
         if Request.method == .lock, let lock = request as? LockRequest {
             write.waitEnd = environment.now + UInt64(clamping: lock.waitMilliseconds)
@@ -182,6 +211,8 @@ final class Forwarder: Sendable {
             return fail(write, origin, RPCError(.unavailable, "the primary has not completed it, and \(rule)"))
         }
         var request = write.request
+        // A new primary that does not know this view yet holds the write until it does.
+        request.view = max(View.Number.unknown, directory.view(of: origin.shard)?.number ?? 0)
         if let waitEnd = write.waitEnd, var lock = request as? LockRequest {
             lock.waitMilliseconds = Int(waitEnd.milliseconds(since: environment.now))
             request = lock as? Request ?? request
@@ -256,47 +287,66 @@ final class Forwarder: Sendable {
         environment.now < origin.deadline && origin.connection?.hasEnded.load(ordering: .relaxed) != true
     }
 
-    /// Gives up the overdue attempts whose node has lost its place as the primary, so that they go on at the next one.
+    /// Gives up the attempts at former primaries that were not overdue yet when the view changed.
     func tick() {
+        let shards = pending.withLock { $0.compactMap { $0.value.attempts.isEmpty ? nil : $0.key } }
+        for shard in shards.sorted() { leaveFormerPrimaries(of: shard) }
+    }
+
+    /// Lets the shard's requests go on in its new view, as soon as the caller has released its locks.
+    private func viewChanged(of shard: Int) {
+        guard pending.withLock({ $0[shard]?.isEmpty == false }) else { return }
+        environment.after(milliseconds: 0) { [self] in
+            leaveFormerPrimaries(of: shard)
+            let backoffs = pending.withLock { exchange(&$0[shard, default: Pending()].backoffs, with: [:]) }
+            for (_, backoff) in backoffs.sorted(by: { $0.key < $1.key }) { backoff.end() }
+        }
+    }
+
+    /// Gives up the overdue attempts whose node has lost its place as the primary, so that they go on at the next one.
+    private func leaveFormerPrimaries(of shard: Int) {
         let now = environment.now
-        let overdue = attempts.withLock { $0.open.filter { $0.value.overdueAt <= now } }
-        for (number, attempt) in overdue.sorted(by: { $0.key < $1.key })
-        where directory.view(of: attempt.shard)?.members.first?.node != attempt.node && close(attempt: number) {
+        let primary = directory.view(of: shard)?.members.first?.node
+        let overdue = pending.withLock { pending in
+            pending[shard]?.attempts.filter { $0.value.overdueAt <= now && $0.value.node != primary } ?? [:]
+        }
+        for (number, attempt) in overdue.sorted(by: { $0.key < $1.key }) where close(attempt: number, of: shard) {
             attempt.fail(RPCError(.deadlineExceeded, "no answer in time", reason: .indeterminate))
         }
     }
 
     /// Returns whether the attempt was still open.
-    private func close(attempt number: Int) -> Bool { attempts.withLock { $0.open.removeValue(forKey: number) } != nil }
+    private func close(attempt number: Int, of shard: Int) -> Bool {
+        pending.withLock { $0[shard]?.attempts.removeValue(forKey: number) } != nil
+    }
 
-    /// Sends one attempt to the current primary, and waits until it times out, or `tick` gives it up. The primary drops
-    /// an attempt that has timed out, so the next one adds nothing to its queue.
+    /// Sends one attempt to the current primary, and waits until it times out, or the shard has another primary. The
+    /// primary drops an attempt that has timed out, so the next one adds nothing to its queue.
     private func send<Request: RequestMessage>(
         _ request: Request,
         hasNodeCall: Bool = false,
         _ origin: Origin,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>, Origin) -> Void
     ) {
+        let view = directory.view(of: origin.shard)
         var next = origin
-        next.attempts += 1
-        guard let view = directory.view(of: origin.shard), view.number > 0, let primary = view.members.first else {
+        next.view = view?.number ?? View.Number.none
+        next.attempts = next.view == origin.view ? origin.attempts + 1 : 1
+        guard let view, view.number > 0, let primary = view.members.first else {
             return completion(.failure(directory.notReady(origin.shard)), next)
         }
         let transfer = UInt64(origin.bytes / Self.bytesPerMillisecond)
         let allowed = times.silence + transfer
         let isBulk = Request.method == .getShardContents || !origin.mayBeResent && Request.method.writeRequest != nil
-        let overdueAt = environment.now + (isBulk ? max(times.bulk, allowed) : allowed)
+        // A bulk request is expensive or impossible to repeat, so a former primary gets the time to finish it.
+        let overdueAt = isBulk ? environment.now + max(times.bulk, allowed) : MonotonicTime.zero
         // A Lock waits in short stretches, so that it leaves the primary's queue soon after its caller has left.
-        let lostAt = Request.method == .lock ? overdueAt : environment.now + times.forwarding + transfer
+        let lostAt = environment.now + (Request.method == .lock ? allowed : times.forwarding + transfer)
         let end = isBulk ? origin.deadline : min(lostAt, origin.deadline)
-        let attempt = Attempt(shard: origin.shard, node: primary.node, overdueAt: overdueAt) { [next] in
+        let attempt = Attempt(node: primary.node, overdueAt: overdueAt) { [next] in
             completion(.failure($0), next)
         }
-        let number = attempts.withLock { attempts in
-            attempts.lastNumber += 1
-            attempts.open[attempts.lastNumber] = attempt
-            return attempts.lastNumber
-        }
+        let number = pending.withLock { $0[origin.shard, default: Pending()].add(attempt) }
         environment.forward(
             request,
             for: origin.caller,
@@ -304,12 +354,19 @@ final class Forwarder: Sendable {
             to: primary.node,
             timeoutMilliseconds: UInt32(clamping: max(1, end.milliseconds(since: environment.now)))
         ) { [self, next] in
-            if close(attempt: number) { completion($0, next) }
+            if close(attempt: number, of: next.shard) { completion($0, next) }
         }
     }
 
+    /// Runs `body` after an exponential backoff, or as soon as the shard has a newer view than the last attempt had.
     private func later(_ origin: Origin, _ body: @escaping @Sendable () -> Void) {
-        environment.after(milliseconds: min(times.heartbeat, 2 << UInt64(min(origin.attempts, 16))), body)
+        let shard = origin.shard
+        let number = pending.withLock { $0[shard, default: Pending()].add(Backoff(end: body)) }
+        let hasNewView = (directory.view(of: shard)?.number ?? View.Number.none) != origin.view
+        let wait = hasNewView ? 0 : min(times.heartbeat, 2 << UInt64(min(origin.attempts, 16)))
+        environment.after(milliseconds: wait) { [self] in
+            pending.withLock { $0[shard]?.backoffs.removeValue(forKey: number) }?.end()
+        }
     }
 
     private func giveUp(_ origin: Origin, after lastError: RPCError?) -> RPCError {

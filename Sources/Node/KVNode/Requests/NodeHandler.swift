@@ -24,6 +24,7 @@ package final class NodeHandler: RequestHandler {
 
     private let channel: ReplyChannel
     private let decoder: BatchDecoder
+    private let takeovers: TakeoverQueue
     private let locks: LockService
     private let runs: RunService
     /// Nil on a node without a disk.
@@ -54,7 +55,8 @@ package final class NodeHandler: RequestHandler {
         needsTokens = loop.needsTokens
         waiting = LazyWaitingRoom(loop)
         router = RequestRouter(loop, waiting: waiting)
-        gate = CommitGate(loop, router: router, channel: channel)
+        takeovers = TakeoverQueue(loop, router: router)
+        gate = CommitGate(loop, router: router, takeovers: takeovers, channel: channel)
         decoder = BatchDecoder(loop)
         commands = decoder.decoded
         decodedRequests = decoder.decodedRequests
@@ -171,6 +173,20 @@ package final class NodeHandler: RequestHandler {
         }
     }
 
+    /// Executes a write that has waited for its primary to take over.
+    private func resumeWrite(_ exchange: Exchange) {
+        let refusal = loop.withStores { () -> Refusal? in
+            switch decoder.decode(authorized: exchange.request.pointee) {
+            case .write(let mutation, let target): gate.execute(mutation, at: target.place, of: target.shard, exchange)
+            case .run: runs.run(exchange)
+            case .elsewhere(_, let shard): .notHosted(shard: shard)
+            case .refused(let found): found
+            case .get, .replicate, .appendEntries, .denied, .cold: preconditionFailure("only writes wait for takeovers")
+            }
+        }
+        if let refusal { router.refuse(refusal, exchange) }
+    }
+
     @inline(never)
     private func deny(_ exchange: Exchange) {
         let error = access.denial(of: exchange.request.pointee.method, on: exchange.request.pointee.connection)
@@ -208,9 +224,12 @@ package final class NodeHandler: RequestHandler {
 
     package func loopWasBusy(milliseconds: UInt64) { observer.loopWaitMilliseconds = milliseconds }
 
+    package var lastViewChange: StopwatchTime { node.directory.lastViewChange }
+
     package func endPass(now: MonotonicTime) -> Int {
         flushes?.advance(now: now)
         waiting.existing?.run(now: now)
+        if takeovers.hasReady { takeovers.runReady(now: now, resumeWrite) }
         gate.checkDeadlines(now: now)
         loop.visitDueShards { visit($0, now: now) }
         observer.loopWaitMilliseconds = 0
@@ -218,7 +237,7 @@ package final class NodeHandler: RequestHandler {
         if let log = node.context.log, log.records.isBusy, log.records.state == .healthy { log.flushSoon() }
         var dueAt = min(flushes?.request(now: now) ?? .max, sender?.send(now: now) ?? .max, gate.dueAt)
         if let room = waiting.existing { dueAt = min(dueAt, room.dueAt) }
-        if loop.hasDueShards { return 0 }
+        if loop.hasDueShards || takeovers.hasReady { return 0 }
         return dueAt == .max ? .max : Int(dueAt.milliseconds(since: now))
     }
 

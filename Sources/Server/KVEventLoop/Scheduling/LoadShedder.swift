@@ -11,6 +11,9 @@ import KVWire
 /// a request is refused when it has waited for a quarter of its timeout. The margin allows for the unmeasured time that
 /// it spent in the socket's buffer: a response after the timeout would be wasted work.
 ///
+/// A failover is no overload: requests queue up while the node waits for new views and adopts them. So only the wait
+/// since the last change of a view counts.
+///
 /// A refusal costs time too. Refusals get a fifth of the caller's time at most, so that an overload never leaves a node
 /// doing nothing else. Beyond that share, the callers are slowed down instead.
 struct LoadShedder {
@@ -34,10 +37,17 @@ struct LoadShedder {
     /// - Parameter waited: how long the turn's requests have waited, in milliseconds.
     /// - Parameter isForwarded: whether another node has admitted them. They are then refused only by their timeouts,
     ///   because a refusal would waste that node's work.
+    /// - Parameter lastViewChange: is evaluated only for requests that are late.
     @inline(__always)
-    mutating func shedding(waited: UInt64, isForwarded: Bool = false, now: LoopTime) -> Shedding {
+    mutating func shedding(
+        waited: UInt64,
+        isForwarded: Bool = false,
+        lastViewChange: @autoclosure () -> LoopTime = .zero,
+        now: LoopTime
+    ) -> Shedding {
         guard maxWaitMilliseconds > 0 else { return .none }
-        guard 2 * waited >= maxWaitMilliseconds else {
+        let counted = 2 * waited < maxWaitMilliseconds ? waited : min(waited, now.milliseconds(since: lastViewChange()))
+        guard 2 * counted >= maxWaitMilliseconds else {
             if now.milliseconds(since: lateAt) >= Self.intervalMilliseconds { lateSince = nil }
             return Shedding(timeouts: waited)
         }
@@ -46,7 +56,8 @@ struct LoadShedder {
         guard now.milliseconds(since: lateSince ?? now) >= Self.intervalMilliseconds, creditNanoseconds > 0 else {
             return Shedding(timeouts: waited)
         }
-        return Shedding(timeouts: waited * Self.timeoutFactor, allSimple: waited >= maxWaitMilliseconds && !isForwarded)
+        let allSimple = counted >= maxWaitMilliseconds && !isForwarded
+        return Shedding(timeouts: max(waited, counted * Self.timeoutFactor), allSimple: allSimple)
     }
 
     /// Records a turn of the caller.

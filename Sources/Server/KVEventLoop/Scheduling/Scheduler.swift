@@ -230,7 +230,10 @@ struct Scheduler: ~Copyable {
     /// Returns the next connection of the caller whose turn it is, and which of its requests to refuse. Returns nil if
     /// the turn is over.
     @inline(__always)
-    mutating func beginConnection(now: StopwatchTime) -> (Connection.Pointer, Shedding)? {
+    mutating func beginConnection(
+        now: StopwatchTime,
+        lastViewChange: @autoclosure () -> StopwatchTime = .zero
+    ) -> (Connection.Pointer, Shedding)? {
         guard mayGoOn, now < turnEnd, let caller, let connection = caller.state.pointee.waiters.next()?.connection
         else { return nil }
         current = connection
@@ -239,8 +242,13 @@ struct Scheduler: ~Copyable {
         connection.pointee.schedule.round = round
         let time = LoopTime(now)
         let waited = time.milliseconds(since: connection.pointee.schedule.waitingSince)
-        let isForwarded = connection.pointee.isOfNode
-        return (connection, caller.state.pointee.shedder.shedding(waited: waited, isForwarded: isForwarded, now: time))
+        let shedding = caller.state.pointee.shedder.shedding(
+            waited: waited,
+            isForwarded: connection.pointee.isOfNode,
+            lastViewChange: LoopTime(lastViewChange()),
+            now: time
+        )
+        return (connection, shedding)
     }
 
     /// Charges the connection that was served, and queues it again if it has asked for that.

@@ -49,6 +49,18 @@ import Testing
         #expect(shedder.shedding(waited: 99, now: now + 100) == Shedding(timeouts: 99), "none was late for a while")
     }
 
+    /// Views change during the first 300 ms, and the backlog is gone 140 ms later. A longer one is an overload.
+    @Test func onlyTheWaitSinceTheLastChangeOfAViewCounts() {
+        var shedder = LoadShedder(maxWaitMilliseconds: 100)
+        for elapsed: UInt64 in 0...450 {
+            let change = Self.start + min(elapsed, 300)
+            let shedding = shedder.shedding(waited: 600, lastViewChange: change, now: Self.start + elapsed)
+            if elapsed <= 440 { #expect(shedding == Shedding(timeouts: 600)) }
+            if elapsed == 450 { #expect(shedding == Shedding(timeouts: 600, allSimple: true)) }
+            shedder.noteTurn(nanoseconds: 1_000_000, refusing: 0, isDrained: false)
+        }
+    }
+
     @Test func refusalsTakeAFifthOfTheTimeHoweverLongTheQueueIs() {
         var (shedder, refusals) = (overloaded(), 0)
         for turn: UInt64 in 101...10_100 {

@@ -19,6 +19,8 @@ final class CommitGate {
         /// Whether the request could have a call id, but has none. The gate then assigns one, so that it can retry the
         /// call at the next primary if the local replica is dropped during the wait (S5).
         var needsID = false
+        /// For a write, which waits for a primary that is taking over: the view that its caller has named.
+        var writeView: UInt64?
     }
 
     /// How often held answers are checked for expired deadlines, in milliseconds.
@@ -29,6 +31,7 @@ final class CommitGate {
     private let router: RequestRouter
     private let channel: ReplyChannel
     private let receipts: ReceiptQueue
+    private let takeovers: TakeoverQueue
     private let held = UnsafeMutablePointer<HeldAnswers>.allocate(capacity: 1)
     /// For each shard, the numbers of the watchers whose changes wait.
     @exclusivity(unchecked) private var watchers: [Int: [(number: Int, dependency: Dependency)]] = [:]
@@ -39,10 +42,11 @@ final class CommitGate {
     private let answers: any LateAnswers
     private let longestCall: UInt64
 
-    init(_ loop: LoopContext, router: RequestRouter, channel: ReplyChannel) {
+    init(_ loop: LoopContext, router: RequestRouter, takeovers: TakeoverQueue, channel: ReplyChannel) {
         self.loop = loop
         node = loop.node
         self.router = router
+        self.takeovers = takeovers
         self.channel = channel
         receipts = ReceiptQueue(loop, channel: channel)
         table = loop.table
@@ -78,7 +82,8 @@ final class CommitGate {
             held.pointee.bytes(of: shard, .write) + (write.hasAssignedID ? exchange.request.pointee.payload.count : 0)
         write.uncommittedBytes = held.pointee.loggedBytes
         let mayForward = write.view == View.Number.none || exchange.request.pointee.isRouted
-        return serve(Call(shard: shard, key: mutation.key, mayForward: mayForward), exchange) { replica, reply, notes in
+        let call = Call(shard: shard, key: mutation.key, mayForward: mayForward, writeView: write.view)
+        return serve(call, exchange) { replica, reply, notes in
             if write.hasAssignedID {
                 write.call = held.pointee.assignID(of: shard, .write, began: replica.newCallTime(now: exchange.now))
             }
@@ -118,6 +123,9 @@ final class CommitGate {
             if case .refuse(let refusal) = outcome, refusal.dependsOnRecords {
                 ofRefusal = replica.dependencyOnAllRecords
             }
+            if case .needsPrimary = outcome, let view = call.writeView {
+                mustWait = takeovers.expectsTakeover(of: &replica, view: view)
+            }
             guard case .reply(let dependency) = outcome else { return outcome }
             mustWait = replica.mustWait(for: dependency, notifying: loop.loopBit)
             if mustWait, call.needsID, let need = dependency.need {
@@ -136,6 +144,11 @@ final class CommitGate {
             return refuse(refusal, after: ofRefusal, of: call.shard, exchange)
         case .needsPrimary(let answerBytes):
             channel.output(of: exchange).truncate(to: start)
+            if mustWait, let view = call.writeView,
+                takeovers.add(exchange.request.pointee, view: view, of: call.shard, now: exchange.now)
+            {
+                return nil
+            }
             guard call.mayForward else { return .wrongView(shard: call.shard) }
             return router.forward(exchange.request.pointee, of: call.shard, answerBytes: answerBytes, now: exchange.now)
         }
@@ -264,6 +277,7 @@ final class CommitGate {
         observe: (HeldAnswers.Released) -> Void
     ) {
         receipts.visit(shard, now: now)
+        takeovers.visit(shard, now: now)
         if !watchers.isEmpty { releaseWatchers(of: shard, by: progress, wake) }
         guard held.pointee.isHolding(for: shard) else { return }
         held.pointee.release(shard, by: progress, now: now) { released, ending in
@@ -284,17 +298,19 @@ final class CommitGate {
         if watchers[shard]?.isEmpty == true { watchers[shard] = nil }
     }
 
-    /// Once in each `deadlineCheckPeriod`, schedules a visit to all shards that have held replies or waiting receipts.
+    /// Once in each `deadlineCheckPeriod`, schedules a visit to all shards for which replies, receipts or writes wait.
     @inline(__always)
     func checkDeadlines(now: MonotonicTime) {
         guard now >= dueAt else { return }
         deadlineCheckAt = now + Self.deadlineCheckPeriod
         for shard in 1...node.shardCount where held.pointee.isHolding(for: shard) { loop.look(at: shard) }
-        for shard in receipts.shards { loop.look(at: shard) }
+        for shard in receipts.shards + takeovers.shards { loop.look(at: shard) }
     }
 
     /// When `checkDeadlines` must be called next, or `.max` if nothing waits.
-    var dueAt: MonotonicTime { held.pointee.count > 0 || receipts.count > 0 ? deadlineCheckAt : .max }
+    var dueAt: MonotonicTime {
+        held.pointee.count > 0 || receipts.count > 0 || takeovers.count > 0 ? deadlineCheckAt : .max
+    }
 
     /// Frees buffers that are no longer needed.
     func trim() { held.pointee.trim() }

@@ -95,7 +95,7 @@ final class LocalReplicas: Sendable {
 
     /// Applies a new view and role to the shard. After this returns, no request uses the old ones.
     func publish(_ shard: Int, _ replicaState: ReplicaState) {
-        directory.set(replicaState, of: shard)
+        directory.set(replicaState, of: shard, now: node.environment.stopwatch)
         let context = node.replicaContext
         let store = withReplica(shard) { replica in
             if replica.store != nil { replica.adoptView(replicaState, context) }

@@ -1,10 +1,17 @@
+import KVCore
 import KVMembership
 import KVWire
 import Synchronization
 
 /// A node's routing table: the known replicas of every shard, including the shards that it does not host.
 final class ShardDirectory: Sendable {
+    private struct Observer {
+        let viewChanged: @Sendable (_ shard: Int) -> Void
+    }
+
     private let node: String
+    private let observer = Mutex<Observer?>(nil)
+    private let changedAt = Mutex(StopwatchTime.zero)
     private let replicaStates: Mutex<[ReplicaState?]>
 
     init(node: String, shardCount: Int) {
@@ -15,7 +22,22 @@ final class ShardDirectory: Sendable {
     /// Returns the shard's membership state, or nil if the node does not know it yet.
     func replicaState(of shard: Int) -> ReplicaState? { replicaStates.withLock { $0[shard - 1] } }
 
-    func set(_ replicaState: ReplicaState, of shard: Int) { replicaStates.withLock { $0[shard - 1] = replicaState } }
+    func set(_ replicaState: ReplicaState, of shard: Int, now: StopwatchTime) {
+        let old = replicaStates.withLock { exchange(&$0[shard - 1], with: replicaState) }
+        if old?.redirect.number == replicaState.redirect.number, old?.role.isPrimary == replicaState.role.isPrimary {
+            return
+        }
+        changedAt.withLock { $0 = now }
+        observer.withLock { $0 }?.viewChanged(shard)
+    }
+
+    /// When a shard last got a new view, or this node last began or ceased to act as a primary.
+    var lastViewChange: StopwatchTime { changedAt.withLock { $0 } }
+
+    /// Sets the function that hears of each such change. It is called under the coordinator's lock.
+    func onViewChange(_ body: @escaping @Sendable (_ shard: Int) -> Void) {
+        observer.withLock { $0 = Observer(viewChanged: body) }
+    }
 
     /// Returns the newest replica list that the node knows for the shard.
     func view(of shard: Int) -> View? { replicaStates.withLock { $0[shard - 1]?.redirect } }
