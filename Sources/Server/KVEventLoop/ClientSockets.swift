@@ -388,8 +388,7 @@ struct ClientSockets: ~Copyable {
         // While there is a backlog, the session keeps its output until the socket is writable again.
         if connection.pointee.output.isEmpty {
             connection.pointee.hasSessionWork = session.write(to: output, limit: configuration.outputLimitBytes)
-            if session.isOver { connection.pointee.dropSession() }
-            guard sendOutput(connection) else { return }
+            guard session.isOver ? sendLastOutput(connection) : sendOutput(connection) else { return }
         }
         if session.needsTimer {
             connection.pointee.nextStallCheck = clock.passStart
@@ -401,6 +400,21 @@ struct ClientSockets: ~Copyable {
             connection.pointee.deadline = .zero
         }
         rearm(connection)
+    }
+
+    /// Ends a session, and sends its last output in one packet with the end of TLS and of the stream. A Redis client
+    /// that saw the reply before the end would send its next command in between, and not know its outcome.
+    /// - Returns: false if the connection was closed.
+    @inline(never)
+    private mutating func sendLastOutput(_ connection: Connection.Pointer) -> Bool {
+        connection.pointee.dropSession()
+        Listener.cork(connection.pointee.socket)
+        guard sendOutput(connection) else { return false }
+        guard let tls = connection.pointee.tls, connection.pointee.output.isEmpty else { return true }
+        tls.session.close(to: workspace.output)
+        _ = sendHandshake(connection)
+        workspace.output.clear()
+        return true
     }
 
     @inline(__always)

@@ -94,6 +94,9 @@ struct Listener: Sendable {
         set(socket, Int32(IPPROTO_TCP), TCP_KEEPCNT, 4)
     }
 
+    /// Makes a connection keep its last, partly filled packet until `shutdown`.
+    static func cork(_ socket: Int32) { set(socket, Int32(IPPROTO_TCP), TCP_CORK, 1) }
+
     private static func set(_ socket: Int32, _ level: Int32, _ option: Int32, _ value: Int32) {
         var value = value
         setsockopt(socket, level, option, &value, socklen_t(MemoryLayout<Int32>.size))

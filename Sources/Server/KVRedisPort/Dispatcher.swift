@@ -16,6 +16,8 @@ final class Dispatcher {
 
     var heldBytes: Int { transaction.heldBytes }
     var isWatching: Bool { transaction.isWatching }
+    /// Whether the client has sent WATCH or MULTI, and will go on to EXEC on this connection.
+    var isInTransaction: Bool { transaction.isOpen || transaction.isWatching }
     var allowsFastPath: Bool { client.isKnown && !transaction.isOpen && !isSubscriber && !client.queue.isFirstRefused }
 
     /// Whether the client is subscribed in RESP2. That protocol cannot tell replies from published messages, so only a

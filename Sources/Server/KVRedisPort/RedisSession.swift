@@ -15,13 +15,16 @@ final class RedisSession: PortSession {
     /// send a whole pipeline before they read.
     private static var maxPipelineBytes: Int { 64 << 20 }
 
+    /// Clients send these before the command that they were asked for, and do not check the connection in between.
+    private static let preludes: [SessionCommand?] = [.auth, .hello, .select, .client, .readonly, .ping, .watch]
+
     private let client: Client
     private let pipeline: Pipeline
     private let dispatcher: Dispatcher
     private let configuration: ServerConfiguration
     /// Whether no more commands are accepted, because the client has half-closed or the server is shutting down.
     @exclusivity(unchecked) private var hasInputEnded = false
-    /// Whether the server is shutting down, so that the next command ends the input.
+    /// Whether the server is shutting down, so that the client's next operation ends the input.
     @exclusivity(unchecked) private var isDraining = false
     @exclusivity(unchecked) private var hasMoved = false
     @exclusivity(unchecked) private var receivedBytes = 0
@@ -86,8 +89,8 @@ final class RedisSession: PortSession {
         case .incomplete: break
         case .complete(let arguments, let length):
             stall = nil
-            if isDraining { hasInputEnded = true }
             let info = arguments.first.flatMap(CommandTable.find)
+            defer { if isDraining, !Self.preludes.contains(info?.session) { endInputOutsideTransaction() } }
             if let info, dispatcher.allowsFastPath,
                 pipeline.begin(
                     with: info,
@@ -175,7 +178,10 @@ final class RedisSession: PortSession {
     // MARK: Closing
 
     var hasOpenCalls: Bool { isBusy || canBeginCommand }
-    var isOver: Bool { client.isClosing || hasInputEnded && (!hasOpenCalls || client.calls.isCommandWaiting) }
+    var isOver: Bool {
+        client.isClosing || hasInputEnded && !hasOpenCalls
+            || (hasInputEnded || isDraining) && client.calls.isCommandWaiting
+    }
 
     func setServing(_ isServing: Bool) {}
 
@@ -183,8 +189,11 @@ final class RedisSession: PortSession {
     /// is then unknown. So such a connection is closed together with its next reply, or when the server exits.
     func beginDraining() {
         isDraining = true
-        if hasOpenCalls || !dispatcher.subscriptions.isEmpty { hasInputEnded = true }
+        if hasOpenCalls { endInputOutsideTransaction() }
+        if !dispatcher.subscriptions.isEmpty { hasInputEnded = true }
     }
+
+    private func endInputOutsideTransaction() { if !dispatcher.isInTransaction { hasInputEnded = true } }
 
     func finishAfterEndOfInput() -> Bool {
         hasInputEnded = true

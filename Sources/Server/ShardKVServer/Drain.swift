@@ -7,7 +7,9 @@ import Logging
 /// The graceful shutdown of a node, in two phases. It first hands its shards over to other nodes. Only then does it
 /// tell its clients to disconnect, so that they find every shard served elsewhere.
 struct Drain {
-    /// How long clients have to read their responses, after GOAWAY and after the last pending response.
+    /// How long clients have to read their responses, after GOAWAY and after the last pending response. It also
+    /// restarts whenever a connection closes: Redis clients hear of the drain only with their next reply, so those that
+    /// remain are then still in use.
     private static let gracePeriod = Duration.milliseconds(500)
     private static let pollInterval = Duration.milliseconds(10)
 
@@ -41,8 +43,10 @@ struct Drain {
         let deadline = ContinuousClock.now + timeout
         var graceEnd = ContinuousClock.now + Self.gracePeriod
         while server.connectionCount > 0, ContinuousClock.now < graceEnd {
+            let connectionCount = server.connectionCount
             try? await Task.sleep(for: Self.pollInterval)
-            if server.owesAnswers && ContinuousClock.now < deadline {
+            let isInUse = server.owesAnswers || server.connectionCount < connectionCount
+            if isInUse && ContinuousClock.now < deadline {
                 graceEnd = ContinuousClock.now + Self.gracePeriod
             }
         }

@@ -111,6 +111,13 @@ package struct TLSSession: ~Copyable {
         }
     }
 
+    /// Appends close_notify to `output`, if the handshake is complete. Nothing can be encrypted afterwards.
+    package mutating func close(to output: CipherBuffer) {
+        guard isEstablished else { return }
+        _ = try? exchanging(UnsafeRawBufferPointer(start: nil, count: 0), output) { SSL_shutdown($0.session) }
+        ERR_clear_error()
+    }
+
     private mutating func exchanging<Result>(
         _ input: UnsafeRawBufferPointer,
         _ output: CipherBuffer,

@@ -114,6 +114,9 @@ def test_a_drain_closes_an_idle_connection_with_its_next_reply(own: Cluster) -> 
         subscriber.ask("SUBSCRIBE news")
         stopping = pool.submit(own.stop, "n1")
         assert subscriber.read() == ""
-        assert idle.ask("INCR count") == [":1"]
-        assert idle.read() == ""
+        for command, reply in ("PING", "+PONG"), ("MULTI", "+OK"), ("INCR count", "+QUEUED"), ("EXEC", "[:1]"):
+            assert idle.ask(command) == [reply]
+        idle.socket.suppress_ragged_eofs = False  # TLS ends too
+        idle.socket.setblocking(False)
+        assert idle.socket.recv(1) == b""
         stopping.result()
