@@ -1231,7 +1231,7 @@ const ProtobufCMessageDescriptor kv__registry_entry__descriptor =
   (ProtobufCMessageInit) kv__registry_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__heartbeat_request__field_descriptors[8] =
+static const ProtobufCFieldDescriptor kv__heartbeat_request__field_descriptors[9] =
 {
   {
     "node",
@@ -1329,8 +1329,21 @@ static const ProtobufCFieldDescriptor kv__heartbeat_request__field_descriptors[8
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "accused",
+    9,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__HeartbeatRequest, n_accused),
+    offsetof(Kv__HeartbeatRequest, accused),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__heartbeat_request__field_indices_by_name[] = {
+  8,   /* field[8] = accused */
   7,   /* field[7] = frequent */
   2,   /* field[2] = incarnation */
   4,   /* field[4] = known_change */
@@ -1343,7 +1356,7 @@ static const unsigned kv__heartbeat_request__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__heartbeat_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 8 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor =
 {
@@ -1353,14 +1366,14 @@ const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor =
   "Kv__HeartbeatRequest",
   "kv",
   sizeof(Kv__HeartbeatRequest),
-  8,
+  9,
   kv__heartbeat_request__field_descriptors,
   kv__heartbeat_request__field_indices_by_name,
   1,  kv__heartbeat_request__number_ranges,
   (ProtobufCMessageInit) kv__heartbeat_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[18] =
+static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[22] =
 {
   {
     "process",
@@ -1578,14 +1591,64 @@ static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "fresh_ms",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatResponse, fresh_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "valid_ms",
+    21,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatResponse, valid_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "accused",
+    22,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__HeartbeatResponse, n_accused),
+    offsetof(Kv__HeartbeatResponse, accused),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unreached",
+    23,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatResponse, unreached),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
+  20,   /* field[20] = accused */
   16,   /* field[16] = calls_crowded */
   4,   /* field[4] = change */
   14,   /* field[14] = copying */
   13,   /* field[13] = disk_fails */
   8,   /* field[8] = down */
   12,   /* field[12] = flush_ms */
+  18,   /* field[18] = fresh_ms */
   17,   /* field[17] = full_databases */
   2,   /* field[2] = granted */
   6,   /* field[6] = has_room */
@@ -1596,6 +1659,8 @@ static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
   11,   /* field[11] = padding */
   0,   /* field[0] = process */
   10,   /* field[10] = slow */
+  21,   /* field[21] = unreached */
+  19,   /* field[19] = valid_ms */
   3,   /* field[3] = views */
   5,   /* field[5] = wall_ms */
 };
@@ -1603,7 +1668,7 @@ static const ProtobufCIntRange kv__heartbeat_response__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 9, 7 },
-  { 0, 18 }
+  { 0, 22 }
 };
 const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
 {
@@ -1613,7 +1678,7 @@ const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
   "Kv__HeartbeatResponse",
   "kv",
   sizeof(Kv__HeartbeatResponse),
-  18,
+  22,
   kv__heartbeat_response__field_descriptors,
   kv__heartbeat_response__field_indices_by_name,
   2,  kv__heartbeat_response__number_ranges,
@@ -1685,7 +1750,7 @@ const ProtobufCMessageDescriptor kv__store_request__descriptor =
   (ProtobufCMessageInit) kv__store_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__store_response__field_descriptors[1] =
+static const ProtobufCFieldDescriptor kv__store_response__field_descriptors[2] =
 {
   {
     "positions",
@@ -1699,14 +1764,27 @@ static const ProtobufCFieldDescriptor kv__store_response__field_descriptors[1] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "wait_ms",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__StoreResponse, wait_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__store_response__field_indices_by_name[] = {
   0,   /* field[0] = positions */
+  1,   /* field[1] = wait_ms */
 };
 static const ProtobufCIntRange kv__store_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 1 }
+  { 0, 2 }
 };
 const ProtobufCMessageDescriptor kv__store_response__descriptor =
 {
@@ -1716,7 +1794,7 @@ const ProtobufCMessageDescriptor kv__store_response__descriptor =
   "Kv__StoreResponse",
   "kv",
   sizeof(Kv__StoreResponse),
-  1,
+  2,
   kv__store_response__field_descriptors,
   kv__store_response__field_indices_by_name,
   1,  kv__store_response__number_ranges,

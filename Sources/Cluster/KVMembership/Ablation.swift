@@ -19,9 +19,31 @@ public enum Ablation: String, Sendable, CaseIterable {
     case registryLease = "registry-lease"
     /// R7: the winner of a recovery serves before the leases of absent members have expired.
     case winnerPause = "winner-pause"
-    /// R8: an unresponsive member is dropped before its read lease has expired.
+    /// P1: a grant comes without the views that its requester lacks.
+    case grantViews = "grant-views"
+    /// P1: a grantor remembers only its last grant, although an earlier one had longer terms.
+    case longestGrant = "longest-grant"
+    /// P2: a member has a lease although one grant is not even valid.
+    case validGrants = "valid-grants"
+    /// P2: a member has a lease although two grants are no longer fresh.
+    case freshGrants = "fresh-grants"
+    /// P3: a primary makes entries while a dropped replica has a fresh grant from it.
+    case primaryWait = "primary-wait"
+    /// P3: a follower takes entries while a dropped replica has a fresh grant from it.
+    case followerWait = "follower-wait"
+    /// P3: the next view ends that wait.
+    case lastingWait = "lasting-wait"
+    /// P3: a lone member waits only until its grants are no longer fresh.
+    case loneWait = "lone-wait"
+    /// P4: a replica keeps its lease while it proposes to leave.
+    case resignation
+    /// P5: a shard is recovered while a replica that has not answered may hold a lease.
+    case recoveryWait = "recovery-wait"
+    /// P6: one member's accusation suffices to drop another.
+    case agreement
+    /// R8: a member is dropped without fresh reports on the links, and at format 5 before its lease has expired.
     case wait
-    /// R8: a replica that is being dropped still receives grants.
+    /// R8: at format 5, a replica that is being dropped still receives grants.
     case regrant
     /// R8: a node ignores what other nodes report about the health of their connections.
     case rows

@@ -30,7 +30,7 @@ struct ClusterState: Sendable {
         roster = Roster(node: node, process: process)
         links = LinkMonitor(times: times, disabled: disabled, now: now)
         splits = Splits(node: node)
-        grants = Grants(times: times)
+        grants = Grants(disabled: disabled)
         registry = RegistryContact(times: times)
     }
 
@@ -41,6 +41,9 @@ struct ClusterState: Sendable {
 
     /// Whether disks keep their copies during a catch-up (R9), and recoveries leave cuts (R16).
     var hasDiskCopies: Bool { format >= ClusterSettings.diskCopyFormat }
+
+    /// Whether grants have two terms, and replicas are dropped without a wait (P1 to P6).
+    var hasQuickFailover: Bool { format >= ClusterSettings.quickFailoverFormat }
 
     /// Returns the number for a view that follows the one with `number`. It is never behind the clock.
     func viewNumber(after number: UInt64) -> UInt64 {

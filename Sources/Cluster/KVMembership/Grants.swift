@@ -2,55 +2,72 @@ import KVCluster
 import KVCore
 import KVSharding
 
-/// The grants that a node has given and received. A grant lets a process serve reads for one lease period, and a
-/// replica needs one from every other replica of its shard (rule R7 of docs/replication.md). A replica that lacks a
-/// grant forwards its reads.
+/// The grants that a node has given and received (rules R7 and P1 of docs/replication.md). A replica needs one from
+/// every other replica of its shard in order to serve reads. A grant is *fresh* for a short time, and *valid* for a
+/// longer one.
 struct Grants: Sendable {
-    private let times: ReplicationTimes
-    /// For each peer process, the expiry time of the last grant that this node gave it.
-    private var given: [UInt64: MonotonicTime] = [:]
-    /// For each peer, the expiry time of its last grant to this node, and the process that gave the grant.
-    private var received: [String: (until: MonotonicTime, process: UInt64)] = [:]
+    /// For how many milliseconds a grant is fresh, and valid.
+    struct Terms: Sendable, Equatable {
+        let fresh: UInt64
+        let valid: UInt64
+    }
 
-    init(times: ReplicationTimes) { self.times = times }
+    /// When a grant stops being fresh, and valid.
+    struct Ends: Sendable, Equatable {
+        var fresh = MonotonicTime.zero
+        var valid = MonotonicTime.zero
+    }
+
+    private let disabled: Ablations
+    /// For each peer process, the latest ends among all grants that this node has given it.
+    private var given: [UInt64: Ends] = [:]
+    /// For each peer, the ends of its last grant to this node, and the process that gave the grant.
+    private var received: [String: (ends: Ends, process: UInt64)] = [:]
+
+    init(disabled: Ablations = []) { self.disabled = disabled }
 
     // MARK: Giving
 
-    mutating func give(to process: UInt64, now: MonotonicTime) {
-        if given[process] == nil { given = given.filter { $0.value > now } }
-        precondition(given[process] ?? .zero <= now + times.lease, "no grant is shortened")
-        given[process] = now + times.lease
+    /// Records a grant. Shorter terms end no earlier grant, because the peer may never receive this one.
+    mutating func give(_ terms: Terms, to process: UInt64, now: MonotonicTime) {
+        if given[process] == nil { given = given.filter { $0.value.valid > now } }
+        let earlier = disabled.contains(.longestGrant) ? Ends() : ends(givenTo: process)
+        given[process] = Ends(
+            fresh: max(earlier.fresh, now + terms.fresh),
+            valid: max(earlier.valid, now + terms.valid)
+        )
     }
 
-    /// Whether the replica may still answer reads by a grant of this node.
-    func isValid(for replica: ShardView.Replica, at now: MonotonicTime) -> Bool {
-        now < given[replica.process] ?? .zero
-    }
+    func ends(givenTo process: UInt64) -> Ends { given[process] ?? Ends() }
 
     // MARK: Receiving
 
     /// Records a grant from a peer.
-    /// - Parameter requestedAt: when the grant was requested. Its period starts then, because the response may have
-    ///   been delayed.
-    mutating func receive(from node: String, process: UInt64, requestedAt: MonotonicTime, now: MonotonicTime) {
-        precondition(requestedAt <= now, "R7: no grant counts from a time that is still to come")
-        received[node] = (requestedAt + times.held, process)
+    /// - Parameter requestedAt: when the grant was requested. Its terms start then, because the response may have been
+    ///   delayed.
+    mutating func receive(_ terms: Terms, from node: String, process: UInt64, requestedAt: MonotonicTime) {
+        let ends = Ends(
+            fresh: requestedAt + ReplicationTimes.held(of: terms.fresh),
+            valid: requestedAt + ReplicationTimes.held(of: terms.valid)
+        )
+        received[node] = (ends, process)
     }
 
-    /// Whether this node holds an unexpired grant from any process of `node`.
-    func isGranted(by node: String, at now: MonotonicTime) -> Bool { now < received[node]?.until ?? .zero }
+    /// Whether this node holds a valid grant from any process of `node`.
+    func isGranted(by node: String, at now: MonotonicTime) -> Bool { now < received[node]?.ends.valid ?? .zero }
 
-    /// Returns when the first of these processes' grants expires, or `max` if there are none.
-    /// - Parameters:
-    ///   - grantors: the process of each other replica, by its node.
-    ///   - acceptsAnyProcess: also counts grants from another process of a replica's node. Only mutation tests set it:
-    ///     it is unsafe, because the replica's own process may still run and knows nothing of those grants.
-    func leaseEnd(from grantors: [String: UInt64], acceptsAnyProcess: Bool = false) -> MonotonicTime {
-        grantors.reduce(.max) { end, other in
-            guard let grant = received[other.key], grant.process == other.value || acceptsAnyProcess else {
-                return .zero
-            }
-            return min(end, grant.until)
+    /// Returns until when the grants of these processes are all valid, and all but one are fresh (P2). That is `max` if
+    /// there are none.
+    ///
+    /// A grant of another process of the same node does not count, because the replica's own process may still run, and
+    /// knows nothing of that grant.
+    /// - Parameter grantors: the process of each other replica, by its node.
+    func leaseEnd(from grantors: [String: UInt64]) -> MonotonicTime {
+        let grants = grantors.map { node, process in
+            received[node].flatMap { $0.process == process || disabled.contains(.twins) ? $0.ends : nil } ?? Ends()
         }
+        let valid = grants.map(\.valid).sorted().dropFirst(disabled.contains(.validGrants) ? 1 : 0)
+        let fresh = grants.map(\.fresh).sorted().dropFirst(disabled.contains(.freshGrants) ? 2 : 1)
+        return min(valid.first ?? .max, fresh.first ?? .max)
     }
 }

@@ -16,6 +16,12 @@ struct Leases: Sendable {
             self.grantors = Dictionary(uniqueKeysWithValues: grantors.map { ($0.node, $0.process) })
             self.needsRegistry = needsRegistry
         }
+
+        /// When the lease ends, by the grants that the node has now.
+        func end(_ known: ClusterState) -> MonotonicTime {
+            if !known.keeps(.lease), !grantors.isEmpty { return MonotonicTime.max.earlier(by: 1) }
+            return min(known.grants.leaseEnd(from: grantors), needsRegistry ? known.registry.leaseEnd : .max)
+        }
     }
 
     /// The state is the end that all shards of a lease have been given, or nil if some have not.
@@ -31,13 +37,11 @@ struct Leases: Sendable {
         if let terms { leases.setState(of: terms, to: nil) }
     }
 
-    /// Returns the leases that have a new end or new shards. A lease lasts until the first of its grants expires.
+    /// Returns the leases that have a new end or new shards.
     mutating func renew(_ known: ClusterState) -> [(shards: Set<Int>, end: MonotonicTime)] {
         var renewed: [(shards: Set<Int>, end: MonotonicTime)] = []
         leases.updateEach { terms, shards, published in
-            var end = known.grants.leaseEnd(from: terms.grantors, acceptsAnyProcess: !known.keeps(.twins))
-            if terms.needsRegistry { end = min(end, known.registry.leaseEnd) }
-            if !known.keeps(.lease), !terms.grantors.isEmpty { end = MonotonicTime.max.earlier(by: 1) }
+            let end = terms.end(known)
             if exchange(&published, with: end) != end { renewed.append((shards, end)) }
         }
         return renewed

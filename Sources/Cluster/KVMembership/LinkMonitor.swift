@@ -42,6 +42,8 @@ struct LinkMonitor: Sendable {
         var late: [String] = []
         /// The partners that answer much more slowly than the other nodes.
         var slow: [String] = []
+        /// The partners that refuse connections, or are silent and have left a request unanswered for half a lease.
+        var accused: [String] = []
     }
 
     /// The changes that a heartbeat response has revealed about a peer.
@@ -64,6 +66,10 @@ struct LinkMonitor: Sendable {
         var nextHeartbeatAt: MonotonicTime? = .zero
         /// When the last heartbeat was sent.
         var askedAt = MonotonicTime.zero
+        /// When the first heartbeat since the last answer was sent.
+        var unansweredSince: MonotonicTime?
+        /// Whether the next heartbeat is due at once, because of an accusation or a new process.
+        var isUrgent = false
         var isPartner = true
         /// Until when the peer wants frequent heartbeats.
         var frequentUntil = MonotonicTime.zero
@@ -79,6 +85,8 @@ struct LinkMonitor: Sendable {
         var condition = Condition()
         var capacity = Capacity()
         var row = Row()
+        /// Whether the peer gets no answers from this node.
+        var isUnreached = false
 
         /// When the peer's last heartbeat arrived.
         var requestReceivedAt = MonotonicTime.zero
@@ -94,6 +102,9 @@ struct LinkMonitor: Sendable {
         var slowUntil = MonotonicTime.zero
         /// When the link went down, or nil if it is up.
         var downSince: MonotonicTime?
+        /// Whether the last heartbeat's connection was refused, and no new process has been heard since it was sent.
+        var isRefused = false
+        var accusedSince: MonotonicTime?
         var isLost = false
         var quality = LinkQuality()
 
@@ -126,6 +137,8 @@ struct LinkMonitor: Sendable {
     /// This node's row and the combined matrix, as of the last `refresh`.
     private(set) var row = Row()
     private(set) var matrix = LinkMatrix()
+    /// The nodes that this one accuses, each with the others that have accused it since (P6).
+    private(set) var accusations: [String: Set<String>] = [:]
     /// The nodes that at least half of their partners, and at least two, report as slow. This node may be one of them.
     private(set) var slowNodes: Set<String> = []
 
@@ -229,6 +242,7 @@ struct LinkMonitor: Sendable {
             }
             if isAnswering(links[index]), !disabled.contains(.rows) { rows.append((name, links[index].row)) }
         }
+        refreshAccusations()
         rows.append((roster.node, row))
 
         var next = LinkMatrix()
@@ -250,7 +264,39 @@ struct LinkMonitor: Sendable {
         }
     }
 
+    private mutating func refreshAccusations() {
+        accusations = [:]
+        for index in links.indices {
+            guard isAccused(links[index]) else {
+                links[index].accusedSince = nil
+                continue
+            }
+            let name = links[index].node
+            if links[index].accusedSince == nil {
+                links[index].accusedSince = now
+                for other in links.indices where links[other].isPartner && other != index {
+                    links[other].isUrgent = true
+                }
+            }
+            let since = links[index].accusedSince ?? now
+            let others = links.filter { $0.contactAt >= since && isAnswering($0) && $0.row.accused.contains(name) }
+            row.accused.append(name)
+            accusations[name] = Set(others.map(\.node))
+        }
+    }
+
+    /// Silence alone does not suffice, because a healthy stall and a long round trip can add up to that.
+    private func isAccused(_ link: Link) -> Bool {
+        guard link.isCalled, link.isPartner else { return false }
+        if link.isRefused { return true }
+        guard let since = link.unansweredSince, isSilent(link), isDown(link) else { return false }
+        return clock.running(since: max(since, link.processSince)) >= times.silence || now < link.appendsFailUntil
+    }
+
     // MARK: This node's heartbeats
+
+    /// Whether a heartbeat should be sent without waiting for the next tick.
+    var hasUrgentHeartbeat: Bool { links.contains { $0.isUrgent && $0.isCalled && $0.nextHeartbeatAt != nil } }
 
     /// Sends heartbeats more often for a moment, so that a link which loses only some packets shows that sooner.
     mutating func probe() { probesUntil = now + times.silence }
@@ -269,12 +315,14 @@ struct LinkMonitor: Sendable {
         var due: [(node: String, HeartbeatRequest)] = []
         for index in links.indices {
             guard links[index].isCalled, let time = links[index].nextHeartbeatAt,
-                now >= time || links[index].isResting && isFrequent(links[index])
+                now >= time || links[index].isUrgent || links[index].isResting && isFrequent(links[index])
             else { continue }
             var link = links[index]
             defer { links[index] = link }
             link.nextHeartbeatAt = nil
             link.askedAt = now
+            link.unansweredSince = link.unansweredSince ?? now
+            link.isUrgent = false
             link.isResting = false
             link.rest = min(link.rest, now.milliseconds(since: link.contactAt + times.heartbeat))
             var request = HeartbeatRequest(
@@ -298,6 +346,7 @@ struct LinkMonitor: Sendable {
         let index = add(node)
         let isOutage = !hasPaused(since: sentAt) && links[index].contactAt > .zero
         links[index].quality.noteFailedHeartbeat(isRefused: isRefused, isOutage: isOutage, now: now)
+        links[index].isRefused = isRefused && sentAt >= links[index].processSince
         // A pause of this process that makes a request time out is no healthy one, so it counts against its links too.
         links[index].lateUntil = now + times.isolation
         // After a timeout the next heartbeat is due at once, because the peer may only have paused briefly.
@@ -323,7 +372,10 @@ struct LinkMonitor: Sendable {
         news.isReturn = sentAt > link.contactAt + link.rest + times.silence
         link.contactAt = max(link.contactAt, sentAt)
         link.knownChange = answer.change
-        link.row = Row(down: answer.down, late: answer.late, slow: answer.slow)
+        link.unansweredSince = nil
+        link.isRefused = false
+        link.isUnreached = answer.isUnreached
+        link.row = Row(down: answer.down, late: answer.late, slow: answer.slow, accused: answer.accused)
         link.capacity = Capacity(
             diskFails: answer.diskFails,
             isCopying: answer.isCopying,
@@ -333,7 +385,8 @@ struct LinkMonitor: Sendable {
 
         let hasLearned = news.isNewProcess || !answer.views.isEmpty
         let interval = now < probesUntil ? times.heartbeat / 4 : times.heartbeat
-        link.nextHeartbeatAt = answer.isGranted ? sentAt + interval : hasLearned ? now : now + times.heartbeat / 4
+        let isWelcome = answer.isGranted && !answer.isUnreached
+        link.nextHeartbeatAt = isWelcome ? sentAt + interval : hasLearned ? now : now + times.heartbeat / 4
         link.isResting = !isFrequent(link)
         link.rest = link.isResting ? times.rareHeartbeat - times.heartbeat : 0
         if link.isResting { link.nextHeartbeatAt = sentAt + times.rareHeartbeat }
@@ -359,6 +412,10 @@ struct LinkMonitor: Sendable {
         if request.isFrequent || isNew || links[index].downSince != nil {
             links[index].frequentUntil = now + times.silence
         }
+        if isNew || request.accused != links[index].row.accused { links[index].isUrgent = true }
+        for name in request.accused where !links[index].row.accused.contains(name) {
+            if let accused = indices[name] { links[accused].isUrgent = true }
+        }
         return isNew
     }
 
@@ -372,6 +429,7 @@ struct LinkMonitor: Sendable {
         link.knownChange = 0
         link.appendsFailUntil = .zero
         link.slowUntil = .zero
+        link.isRefused = false
         link.row = Row()
         link.quality.forgetFaults()
         return true
@@ -422,9 +480,11 @@ struct LinkMonitor: Sendable {
     /// Whether the peer's heartbeats arrive here, even if requests to the peer fail.
     func isHeard(_ node: String) -> Bool { self[node].map { now < $0.requestReceivedAt + times.lease } ?? false }
 
-    /// Whether the link is good enough to extend the peer's read lease. Unlike `isDown`, it allows a new process no
-    /// grace period.
-    func deservesGrant(_ node: String) -> Bool { self[node].map { !isSilent($0) && !isDown($0) } ?? false }
+    /// Whether this node's requests reach the peer. Unlike `isDown`, it allows a new process no grace period.
+    func isReached(_ node: String) -> Bool { self[node].map { !isSilent($0) && !isDown($0) } ?? false }
+
+    /// Whether the peer has reported the opposite of `isReached` about this node.
+    func isUnreached(by node: String) -> Bool { self[node]?.isUnreached ?? true }
 
     /// The interval between heartbeats and a stall at each end can add up to half a lease. So a link that has not been
     /// late is not silent while a heartbeat is in flight.

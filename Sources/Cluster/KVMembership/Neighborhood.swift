@@ -8,6 +8,8 @@ struct Neighborhood: Sendable {
     var nodesInViews: Set<String> = []
     /// The nodes that share a shard with this one: in the map, or as its current or former replicas.
     var partners: Set<String> = []
+    /// The partners in shards that take writes with a single member.
+    private(set) var dispensablePartners: Set<String> = []
     /// The shards that this node leads although the map prefers another primary.
     private(set) var borrowedShards: [Int] = []
 
@@ -20,6 +22,7 @@ struct Neighborhood: Sendable {
             nodesInViews.formUnion(listed)
             guard owners.contains(roster.node) || listed.contains(roster.node) else { continue }
             partners.formUnion(owners + listed)
+            if replica.view?.minMembers == 1 { dispensablePartners.formUnion(listed) }
             if replica.isFirstMember, owners.first != roster.node { borrowedShards.append(replica.shard) }
         }
         partners.remove(roster.node)

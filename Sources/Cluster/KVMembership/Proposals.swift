@@ -7,8 +7,8 @@ import KVSharding
 /// outcome is known.
 ///
 /// One batch is in flight at a time. A proposal whose response was lost stays *in doubt* until the shard's next view is
-/// known. Meanwhile this node does not extend the read leases of the replicas that the proposal drops (rule R7 of
-/// docs/replication.md).
+/// known. Meanwhile this node holds no lease if the proposal drops its own replica (rule P4 of docs/replication.md).
+/// At format 5 it also grants nothing to the other replicas that the proposal drops (R7).
 struct Proposals: Sendable {
     /// What has become of a proposal.
     enum Outcome {
@@ -53,7 +53,7 @@ struct Proposals: Sendable {
     /// Adds a proposal to the next batch.
     /// - Parameters:
     ///   - revision: the revision of the registry entry that the proposal replaces.
-    ///   - nodes: the nodes whose replicas the proposal drops.
+    ///   - nodes: the nodes that the proposal drops, and that must get no lease until its outcome is known.
     /// - Returns: the change to send.
     mutating func add(_ view: ShardView, of shard: Int, replacing revision: UInt64, dropping nodes: [String])
         -> RegistryChange

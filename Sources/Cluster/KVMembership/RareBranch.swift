@@ -13,6 +13,7 @@ package enum RareBranch: Int, Sendable, CaseIterable {
         savedWritesLost
 
     // Views.
+    case dropByAgreement, waitForDroppedLease, recoveryWaitsForLease
     case proposalInDoubt, waitForBetterGroup, spareCopyKept, failedDiskLeaves, diskOnProbationJoins
 
     // Recovery.

@@ -57,6 +57,8 @@ struct RecoveryPlan: Sendable {
     let leavesGap: Bool
     /// Whether a member that has not been heard may still answer reads, by a lease from the registry (R7).
     let leavesOutReader: Bool
+    /// Whether a process that has not been heard may still answer reads, by the grants of the members (P5).
+    let leavesOutGrantee: Bool
     /// The reported copies, by node.
     let copies: [String: CopyState]
     /// The newest view number found in any copy. It exceeds the registry's only if the registry has lost writes, as
@@ -75,7 +77,8 @@ struct RecoveryPlan: Sendable {
         // or later.
         let bestView = winner?.position.view ?? 0
         let former = view.former.filter { bestView < max($0.leftIn, 1) && known.keeps(.formerReplicas) }
-        let unseen = (view.replicas + former.map(\.replica)).filter { !roster.hasCopy($0) || reports[$0.node] == nil }
+        let isUnseen = { (replica: ShardView.Replica) in !roster.hasCopy(replica) || reports[replica.node] == nil }
+        let unseen = (view.replicas + former.map(\.replica)).filter(isUnseen)
         let notYetRestarted = view.members.filter { member in
             !roster.hasRestarted(member) && roster.hasCopy(member) && !writeOffs.nodes.contains(member.node)
         }
@@ -112,8 +115,11 @@ struct RecoveryPlan: Sendable {
         self.winner = winner
         copies = reports.mapValues(\.copy)
         leavesGap = !isLossless || !isDurable && unseen.contains { $0.hasDisk || !roster.hasExitedOrRestarted($0) }
-        leavesOutReader =
-            view.readsNeedRegistry && view.members.contains { unseen.contains($0) && !roster.hasExited($0.process) }
+        let mayRun = { (replica: ShardView.Replica) in isUnseen(replica) && !roster.hasExited(replica.process) }
+        leavesOutReader = view.readsNeedRegistry && view.members.contains(where: mayRun)
+        let hasHadGrantors = view.replicas.count + view.former.count > 1
+        leavesOutGrantee =
+            hasHadGrantors && view.members.contains(where: mayRun) || view.dropped.contains(where: mayRun)
         newestView = reports.values.map(\.copy.newest.view).max() ?? 0
     }
 

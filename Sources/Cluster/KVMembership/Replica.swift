@@ -120,6 +120,7 @@ struct Replica: Sendable {
     private(set) var joined: UInt64 = 0
     /// The last backoff before rejoining the shard, in milliseconds. It doubles if the replica is soon dropped again.
     private var rejoinPause: UInt64 = 0
+    private var leaseWait = LeaseWait()
 
     /// The recovery that this node runs while no member of the shard is reachable, or nil if there is none.
     var recovery: ShardRecovery?
@@ -183,6 +184,12 @@ struct Replica: Sendable {
         return known.now < end ? end : nil
     }
 
+    /// If this member still waits for the lease of a dropped replica, when that wait ends (P3).
+    func leaseWaitEnd(_ known: ClusterState) -> MonotonicTime? {
+        guard member != nil, let view, known.keeps(isFirstMember ? .primaryWait : .followerWait) else { return nil }
+        return leaseWait.end(in: view, known)
+    }
+
     var owesHandover: Bool { if case .handingOver? = member?.duty { true } else { false } }
 
     /// The node from which a joining replica is currently copying the shard.
@@ -196,6 +203,7 @@ struct Replica: Sendable {
     {
         precondition(next.number > view?.number ?? 0, "R2: views follow each other")
         let mine = next.replica(known.node).flatMap { $0.incarnation == known.roster.incarnation ? $0 : nil }
+        if joined > 0, let view { leaseWait.follow(from: view, to: next, known) }
         if joined > 0, mine?.joined != joined { end(known, rejoins: mine == nil) }
         if let mine, joined == 0 {
             joined = mine.joined

@@ -1,4 +1,5 @@
 package import KVCluster
+package import KVCore
 import KVSharding
 package import KVWire
 
@@ -6,8 +7,8 @@ package import KVWire
 package struct ReplicaRole: Hashable, Sendable {
     /// Whether the replica is in sync, which means that it has every acknowledged write.
     package var isMember: Bool
-    /// Whether the replica orders the shard's writes: it is the first member, and has collected the entries of all
-    /// other replicas.
+    /// Whether the replica orders the shard's writes: it is the first member, has collected the entries of all other
+    /// replicas, and waits for no lease.
     package var isPrimary: Bool
     /// Whether another member of the shard has no memory left.
     package var isFull: Bool
@@ -26,7 +27,7 @@ package struct ReplicaRole: Hashable, Sendable {
 ///
 /// Members are the shard's in-sync replicas, and entries are the writes in its replication log. Tags such as R17 name
 /// rules of docs/replication.md.
-package struct ReplicaState: Sendable, Hashable {
+package struct ReplicaState: Sendable, Equatable {
     package var role = ReplicaRole()
     /// The number of the shard's view (its current replica list), or 0 if this node has no replica.
     package var view: UInt64 = 0
@@ -43,6 +44,8 @@ package struct ReplicaState: Sendable, Hashable {
     package var isAfterGap = true
     /// Whether the view names this node as the primary, even if the takeover is not complete.
     package var isFirstMember = false
+    /// Until when the replica takes no entries, because a dropped replica may still hold a lease (P3).
+    package var leaseWaitEnd = MonotonicTime.zero
     /// Whether the node has no replica, but may get one: it has not read the shard map yet, the map assigns the shard
     /// to it, or it had a replica before it restarted. Such a node must not tell clients that the shard belongs
     /// elsewhere.
@@ -72,9 +75,11 @@ package struct ReplicaState: Sendable, Hashable {
             return
         }
         let others = replica.others(than: known.node).map(\.node)
+        leaseWaitEnd = replica.leaseWaitEnd(known) ?? .zero
+        let isHeldBack = isBeingDropped || leaseWaitEnd != .zero || replica.pauseEnd(known) != nil
         role = ReplicaRole(
             isMember: replica.member != nil,
-            isPrimary: replica.primary != nil && !isBeingDropped && replica.pauseEnd(known) == nil,
+            isPrimary: replica.primary != nil && !isHeldBack,
             isFull: shardView.members.contains { $0.node != known.node && !known.links.condition(of: $0.node).hasRoom },
             fullDatabases: shardView.members.reduce(0) { mask, member in
                 member.node == known.node ? mask : mask | known.links.condition(of: member.node).fullDatabases

@@ -124,6 +124,7 @@ package struct ReplicationCoordinator: Sendable {
         known.earliestWall = earliestWall ?? wall
         take(input)
         refreshLinks()
+        if known.links.hasUrgentHeartbeat { askForGrants() }
         while case let shards = queue.takeMarked(), !shards.isEmpty {
             for shard in shards { reconcile(shard) }
         }
@@ -176,7 +177,9 @@ package struct ReplicationCoordinator: Sendable {
 
     private mutating func refreshLinks() {
         let before = known.links.matrix
+        let accusations = known.links.accusations
         known.links.refresh(known.roster)
+        for (name, accusers) in known.links.accusations where accusers != accusations[name] { markShards(of: name) }
         let matrix = known.links.matrix
         let now = now
         guard matrix != before else { return }
@@ -406,13 +409,16 @@ package struct ReplicationCoordinator: Sendable {
         }
     }
 
-    // MARK: Heartbeats (R7)
+    // MARK: Heartbeats (R7, P1)
 
     private mutating func askForGrants() {
         guard known.roster.incarnation > 0 else { return }
         let roster = known.roster
         let wall = known.wall
-        for (name, request) in known.links.dueHeartbeats(roster, wall: wall) { emit(.askForGrant(node: name, request)) }
+        for (name, var request) in known.links.dueHeartbeats(roster, wall: wall) {
+            if known.hasQuickFailover { request.accused = known.links.row.accused }
+            emit(.askForGrant(node: name, request))
+        }
     }
 
     private mutating func take(_ answer: HeartbeatResponse, from name: String, sentAt: MonotonicTime) {
@@ -425,7 +431,10 @@ package struct ReplicationCoordinator: Sendable {
         }
         if answer.isGranted {
             let start = known.keeps(.sentAt) ? sentAt : now
-            known.grants.receive(from: name, process: answer.process, requestedAt: start, now: now)
+            precondition(start <= now, "R7: no grant counts from a time that is still to come")
+            let named = Grants.Terms(fresh: UInt64(answer.freshMilliseconds), valid: UInt64(answer.validMilliseconds))
+            let terms = named.valid > 0 ? named : termsOfFormat5
+            known.grants.receive(terms, from: name, process: answer.process, requestedAt: start)
             output.hasStaleLeases = true
         }
         askForGrants()
@@ -454,18 +463,40 @@ package struct ReplicationCoordinator: Sendable {
         response.down = row.down
         response.late = row.late
         response.slow = row.slow
-        // Grant only to a node that knows the newest views (R7). Otherwise send it the views that it lacks.
         let knownChange = request.knownProcess == roster.process ? request.knownChange : 0
-        guard request.knownProcess == roster.process, knownChange >= changeCount else {
+        if knownChange < changeCount, known.keeps(.grantViews) {
             response.views = replicas.compactMap { $0.change > knownChange ? $0.viewEntry : nil }
-            return response
         }
-        // Refuse the grant to a process that is about to be dropped, so that its lease runs out (R8).
-        response.isGranted =
-            !proposals.dropsFromAnyShard(request.node) && known.links.deservesGrant(request.node)
-            && !known.splits.leaveOut(request.node) && request.incarnation >= roster.incarnation(of: request.node)
-        if response.isGranted { known.grants.give(to: request.process, now: now) }
+        let terms = grantTerms(
+            for: request,
+            knowsViews: request.knownProcess == roster.process && response.views.isEmpty
+        )
+        if let terms { known.grants.give(terms, to: request.process, now: now) }
+        response.isGranted = terms != nil
+        guard known.hasQuickFailover else { return response }
+        response.freshMilliseconds = Int(terms?.fresh ?? 0)
+        response.validMilliseconds = Int(terms?.valid ?? 0)
+        response.accused = row.accused
+        response.isUnreached = !known.links.isReached(request.node)
         return response
+    }
+
+    private var termsOfFormat5: Grants.Terms { Grants.Terms(fresh: known.times.lease, valid: known.times.lease) }
+
+    /// The terms of the grant that a heartbeat gets, or nil if it gets none.
+    private func grantTerms(for request: HeartbeatRequest, knowsViews: Bool) -> Grants.Terms? {
+        let node = request.node
+        // A proposal of format 5 may still be open after the upgrade.
+        guard request.incarnation >= known.roster.incarnation(of: node), !proposals.dropsFromAnyShard(node) else {
+            return nil
+        }
+        guard known.hasQuickFailover else {
+            // The lease of a process that is about to be dropped must run out (R8).
+            return knowsViews && known.links.isReached(node) && !known.splits.leaveOut(node) ? termsOfFormat5 : nil
+        }
+        // A lone member waits for the end of the validity, which must be short if its writes depend on that (P3).
+        let validity = neighborhood.dispensablePartners.contains(node) ? known.times.lease : known.times.validity
+        return Grants.Terms(fresh: known.times.freshness, valid: validity)
     }
 
     private mutating func renewLeases() {
@@ -517,8 +548,8 @@ package struct ReplicationCoordinator: Sendable {
 
     /// Checks whether the view's no-op entry is committed, which the next view records (R10, R18).
     private mutating func noteCommit(_ shard: Int) {
-        guard let view = self[shard].view, view.awaitsCommit || view.isDurable, !self[shard].hasSeenCommit,
-            let commit = lookUpCopy(shard)?.commit
+        guard let view = self[shard].view, view.awaitsCommit || view.isDurable || !view.dropped.isEmpty,
+            !self[shard].hasSeenCommit, let commit = lookUpCopy(shard)?.commit
         else { return }
         if commit.view == view.number, commit.count > 0 { self[shard].hasSeenCommit = true }
     }
@@ -538,12 +569,20 @@ package struct ReplicationCoordinator: Sendable {
 
     private mutating func publish(_ shard: Int) {
         if let end = self[shard].pauseEnd(known) { queue.wait(shard, until: end) }
+        if let end = self[shard].leaseWaitEnd(known) {
+            RareBranch.waitForDroppedLease.reach()
+            queue.wait(shard, until: end)
+        }
         let replicaState = ReplicaState(self[shard], known, isBeingDropped: proposals.drops(known.node, from: shard))
         let terms = leaseTerms(of: shard)
         let isNew = replicaState != published[shard - 1]
         guard isNew || terms != leases.terms(of: shard) else { return }
-        // Revoke the lease first, because the new view may need grants from different replicas.
-        if leases.terms(of: shard) != nil { emit(.lease([shard], until: .zero)) }
+        // The lease changes first, because the new view may need other grants. It must not lapse meanwhile, or a read
+        // on another thread would wait for a commit.
+        if leases.terms(of: shard) != nil {
+            let isSameReplica = published[shard - 1]?.joined == replicaState.joined
+            emit(.lease([shard], until: isSameReplica ? terms?.end(known) ?? .zero : .zero))
+        }
         leases.assign(shard, to: terms)
         output.hasStaleLeases = true
         published[shard - 1] = replicaState
@@ -569,17 +608,21 @@ package struct ReplicationCoordinator: Sendable {
                 continue
             }
             rules.checkInvariants(of: next)
-            // Stop granting to the replicas that the proposal drops. The proposal may take effect even if the
-            // registry's response is lost, and those replicas must not hold a lease then (R8).
-            let dropped =
-                self[shard].view?.replicas.filter { !next.replicas.contains($0) && known.keeps(.regrant) } ?? []
-            let revision = self[shard].revision
-            changes.append(proposals.add(next, of: shard, replacing: revision, dropping: dropped.map(\.node)))
+            let unawaited = unawaitedNodes(droppedFrom: shard, by: next)
+            changes.append(proposals.add(next, of: shard, replacing: self[shard].revision, dropping: unawaited))
             publish(shard)
         }
         guard !changes.isEmpty else { return }
         proposedAt = now
         emit(.replace(changes))
+    }
+
+    /// The nodes that a proposal drops, and for whose leases nobody will wait. They must get none from now on, because
+    /// the proposal may take effect even if the registry's response is lost (R7, P4).
+    private func unawaitedNodes(droppedFrom shard: Int, by next: ShardView) -> [String] {
+        if next.membersWait { return next.resigned != nil && known.keeps(.resignation) ? [known.node] : [] }
+        return self[shard].view?.replicas.filter { !next.replicas.contains($0) && known.keeps(.regrant) }.map(\.node)
+            ?? []
     }
 
     /// Whether the pending changes should wait for others, which lasts one lease at most. They do if all of them only

@@ -1,10 +1,12 @@
 /// The timeouts of the replication protocol, in milliseconds of the monotonic clock. They derive from the lease period;
 /// see "Times" in docs/replication.md.
 package struct ReplicationTimes: Sendable {
-    /// How long a replica may serve reads after the other replicas have granted it a lease.
+    /// The lease period: how long a grant lasts at format 5.
     package let lease: UInt64
-    /// The part of a lease that its holder uses. The rest allows for clock drift.
-    package var held: UInt64 { lease * 94 / 100 }
+    /// How long a grant is fresh from format 6 on, which is how long writes wait after a drop.
+    package var freshness: UInt64 { 2 * heartbeat }
+    /// How long such a grant is valid, which is how long reads go on beside a silent replica.
+    package var validity: UInt64 { 3 * lease }
     /// The interval between heartbeats, which renew the lease.
     package var heartbeat: UInt64 { lease / 5 }
     /// The interval between heartbeats to a node that shares no shard with this one.
@@ -55,6 +57,9 @@ package struct ReplicationTimes: Sendable {
     /// The longest wait before rejoining for a node that ran out of memory while copying the shard.
     package var longestRejoin: UInt64 { 60 * lease }
 
+    /// The part of a grant's term that its holder uses. The rest allows for clock drift.
+    static func held(of term: UInt64) -> UInt64 { term * 94 / 100 }
+
     /// - Parameter lease: the lease period, at least 100 ms.
     package init(lease: UInt64 = 1000) {
         self.lease = lease
@@ -62,6 +67,7 @@ package struct ReplicationTimes: Sendable {
         precondition(silence >= 2 * heartbeat, "one lost heartbeat is no silence")
         precondition(rareHeartbeat + silence < isolation, "every node's clock is heard while its last answer counts")
         precondition(registryLease < winnerPause, "an absent member stops reading before a winner serves")
-        precondition(held < lease, "the holder stops before the grant is over")
+        precondition(heartbeat < Self.held(of: freshness), "a grant is renewed while it is fresh")
+        precondition(validity < winnerPause, "a winner's pause also outlasts all grants")
     }
 }

@@ -100,7 +100,7 @@ struct ShardRecovery: Sendable {
 
     /// Returns the copy to recover from, if this node should propose it to the registry now.
     func decision(_ known: ClusterState) -> RecoveryPlan.Winner? {
-        guard !waits(known), let winner = plan.winner else { return nil }
+        guard !waits(known), !waitsForLeases(known), let winner = plan.winner else { return nil }
         // All of the shard's nodes reach the same result. Let the winner propose first, to avoid compare-and-set
         // conflicts.
         let defers = winner.node != known.node && known.roster.owners(of: shard).contains(winner.node)
@@ -126,6 +126,16 @@ struct ShardRecovery: Sendable {
         guard let version = reports[known.node]?.copy.position.version else { return false }
         let copy = CopyState(position: CopyPosition(version: version))
         return CopyEvidence(view, reports: reports, known).loss(with: copy) == nil
+    }
+
+    /// Whether a process that has not answered may still hold a lease. The members have stopped granting by the time
+    /// that they fell silent or restarted, and a restarted one has forgotten its grants (P5).
+    private func waitsForLeases(_ known: ClusterState) -> Bool {
+        guard plan.leavesOutGrantee, !plan.leavesOutReader, known.keeps(.recoveryWait) else { return false }
+        let restarts = view.members.compactMap { known.roster.registrations[$0.node]?.learnedAt }
+        guard known.now < restarts.reduce(beganAt, max) + known.times.validity else { return false }
+        RareBranch.recoveryWaitsForLease.reach()
+        return true
     }
 
     private func waits(_ known: ClusterState) -> Bool {

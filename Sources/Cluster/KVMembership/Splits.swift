@@ -20,7 +20,7 @@ struct Splits: Sendable {
     }
 
     struct Split: Sendable {
-        /// The replicas outside this node's best-connected group. They get no grants.
+        /// The replicas outside this node's best-connected group. At format 5 they get no grants.
         let leftOut: Set<String>
         let choice: LinkMatrix.Choice
         /// Since when some of these replicas have been left out.

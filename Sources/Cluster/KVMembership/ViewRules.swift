@@ -5,7 +5,7 @@ import KVSharding
 /// Computes a shard's next view (its replica list) from this node's `ClusterState`.
 ///
 /// A view's members are its in-sync replicas, and the first one is the primary. A member serves reads only with a grant
-/// from every other replica, which lasts one lease period. A group is a set of members that can all reach each other.
+/// from every other replica. A group is a set of members that can all reach each other.
 ///
 /// Tags such as R8 and S7 name rules of docs/replication.md.
 struct ViewRules {
@@ -26,6 +26,9 @@ struct ViewRules {
     private var node: String { known.node }
     private var owners: [String] { roster.owners(of: replica.shard) }
 
+    /// Whether the next view may drop replicas that hold leases (P3).
+    private var membersWait: Bool { known.hasQuickFailover || replica.view?.membersWait == true }
+
     init(_ replica: Replica, _ known: ClusterState, isInDoubt: Bool = false) {
         self.known = known
         self.replica = replica
@@ -39,11 +42,17 @@ struct ViewRules {
         next.minMembers = minMembers(of: next)
         if next.members.count >= next.minMembers { next.lastWritable = next.number }
         next.durableCopies = next.members.isEmpty ? 0 : next.flushQuorum
+        next.membersWait = membersWait
+        next.resigned = nil
         if var view = replica.view, !view.members.isEmpty {
             if replica.hasSeenCommit { view.noteCommit() }
             next.durableCopies = durableCopies(after: view, in: next)
             next.former = former(after: view, in: next)
             let isRecovery = next.logStart != view.logStart
+            if membersWait, replica.joined > 0, next.replica(node)?.process != roster.process {
+                next.resigned = roster.process
+            }
+            next.dropped = membersWait && !isRecovery ? dropped(after: view, in: next) : []
             if replica.hasSeenCommit, view.isDurable, !isRecovery { next.lastCommitted = view.number }
             next.needsPause = view.needsPause || isRecovery && replica.recovery?.plan.leavesOutReader == true
             if isRecovery, known.hasDiskCopies, let plan = replica.recovery?.plan, !plan.leavesGap,
@@ -68,7 +77,7 @@ struct ViewRules {
             precondition(isComplete, "S9: only a complete replica makes itself a member")
         }
         for member in view.members where member.node != node && !next.members.contains(member) {
-            precondition(!mayRead(member), "R8: a member that has a grant is not dropped")
+            precondition(!mustOutwait(member), "R8: at format 5 a member that has a grant is not dropped")
         }
     }
 
@@ -186,7 +195,7 @@ struct ViewRules {
         // Join only with working links to all members, or they would drop this node again (R8).
         let isWelcome = next.members.allSatisfy {
             !roster.hasExitedOrRestarted($0) && links.isInContact($0.node)
-                && known.grants.isGranted(by: $0.node, at: known.now)
+                && known.grants.isGranted(by: $0.node, at: known.now) && !links.isUnreached(by: $0.node)
         }
         guard isWelcome, !next.members.isEmpty, links.matrix.connects(node, to: next.members.map(\.node)) else {
             return .wait
@@ -285,12 +294,18 @@ struct ViewRules {
         view.durableCopies == 0 && replica.hasSeenCommit || !known.disksThatBlock(view).isEmpty
     }
 
-    /// Drops the replicas whose processes have exited, and those that this member's group leaves out.
+    /// Drops the replicas whose processes have exited, those that all other members accuse, and those that this
+    /// member's group leaves out.
     /// - Returns: whether some of these replicas cannot be dropped yet, so that the caller must decide again later.
     private func dropFaultyReplicas(from next: inout ShardView) -> Bool {
         let isOver = { (other: ShardView.Replica) in other.node != node && roster.hasExitedOrRestarted(other) }
-        next.members.removeAll { isOver($0) && !mayRead($0) }
+        next.members.removeAll { isOver($0) && !mustOutwait($0) }
         next.joining.removeAll(where: isOver)
+        if let accused = replicaAccusedByAll(in: next) {
+            RareBranch.dropByAgreement.reach()
+            next.members.removeAll { $0 == accused }
+            next.joining.removeAll { $0 == accused }
+        }
         guard let split = known.splits[replica.shard] else { return next.members.contains(where: isOver) }
         let leftOut = split.leftOut
         let since = split.since
@@ -301,13 +316,24 @@ struct ViewRules {
         // Wait for fresh link reports from the remaining members, because older ones may show only a part of the fault.
         let spread = !known.keeps(.wait) ? 0 : split.choice.hasRival ? known.times.longestSpread : known.times.spread
         let isInformed = next.members.allSatisfy { member in
-            if leftOut.contains(member.node) { return !mayRead(member) }
+            if leftOut.contains(member.node) { return !mustOutwait(member) }
             return member.node == node || isOver(member) || links.hasAnswered(member.node, since: since + spread)
         }
         guard links.clock.running(since: since) >= spread, isInformed else { return true }
         next.members.removeAll { leftOut.contains($0.node) }
         next.joining.removeAll { leftOut.contains($0.node) }
         return next.members.contains(where: isOver)
+    }
+
+    /// The replica that all other members accuse, if they are at least two, and this node is the first of them (P6).
+    private func replicaAccusedByAll(in view: ShardView) -> ShardView.Replica? {
+        guard membersWait, !links.accusations.isEmpty else { return nil }
+        return view.replicas.first { suspect in
+            guard let accusers = links.accusations[suspect.node] else { return false }
+            let others = view.members.map(\.node).filter { $0 != suspect.node }
+            return others.count >= 2 && others[0] == node
+                && (accusers.isSuperset(of: others.dropFirst()) || !known.keeps(.agreement))
+        }
     }
 
     /// Whether the wait for a better group is over. Only time in which the registry answers counts; otherwise all waits
@@ -321,10 +347,11 @@ struct ViewRules {
         return known.now >= max(since, contact) + UInt64(leases) * known.times.lease
     }
 
-    /// Whether a member may still hold a read lease. Checking this node's own grant suffices: all replicas knew of this
-    /// node before it became a member (S9), so no lease is valid without a grant from this node.
-    private func mayRead(_ member: ShardView.Replica) -> Bool {
-        !roster.hasExited(member.process) && known.grants.isValid(for: member, at: known.now) && known.keeps(.wait)
+    /// Whether a member's lease must end before its drop, as at format 5. Checking this node's own grant suffices: all
+    /// replicas knew of this node before it became a member (S9), so no lease is valid without a grant from this node.
+    private func mustOutwait(_ member: ShardView.Replica) -> Bool {
+        guard !membersWait, !roster.hasExited(member.process), known.keeps(.wait) else { return false }
+        return known.now < known.grants.ends(givenTo: member.process).valid
     }
 
     private func isReplaced(in view: ShardView) -> Bool {
@@ -390,6 +417,16 @@ struct ViewRules {
         if next.recordsNewLoss { return min(view.durableCopies, 1) }
         if next.hasTooFewMembers { return view.durableCopies }
         return known.keeps(.raisedLevel) ? min(view.durableCopies, next.flushQuorum) : next.flushQuorum
+    }
+
+    /// Returns the processes that are outside the view `next`, and may still hold leases (P5). A node's earlier process
+    /// does not count once a later one has been a member, because entries have been replicated without it.
+    private func dropped(after view: ShardView, in next: ShardView) -> [ShardView.Replica] {
+        let candidates = view.dropped.filter { view.member($0.node) == nil } + view.members
+        return candidates.filter { old in
+            next.replica(old.node)?.process != old.process && old.process != roster.process
+                && !roster.hasExited(old.process)
+        }
     }
 
     /// Returns the replicas that are outside the view `next`, but keep their data: while they are holders (R18), and

@@ -97,6 +97,7 @@ extension SimulatedCluster {
                     case .success(let response) where Request.method == .heartbeat:
                         guard let asker, (response as? HeartbeatResponse)?.isGranted == true else { break }
                         checkers?.noteGrant(of: connected, to: asker)
+                    case .success where Request.method == .appendEntries: checkers?.checkLeases()
                     case .failure(let error) where isClientWrite: checkers?.note(error, to: request)
                     default: break
                     }

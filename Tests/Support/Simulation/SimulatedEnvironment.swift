@@ -95,7 +95,7 @@ final class SimulatedEnvironment: NodeEnvironment, ReplicaObserver, @unchecked S
                     self.cluster.checkers?.clocks.noteAnswer(of: node, to: self.process, after: self.cluster.now - sent)
                 }
                 completion(result)
-                if Request.method == .heartbeat { self.cluster.checkers?.noteGrant() }
+                if Request.method == .heartbeat { self.cluster.checkers?.checkLeases() }
                 self.cluster.living(self.process)?.planPasses()
             }
         }

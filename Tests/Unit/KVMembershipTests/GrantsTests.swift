@@ -4,25 +4,37 @@ import Testing
 
 @testable import KVMembership
 
-/// R7
+/// R7, P1, P2
 @Suite struct GrantsTests {
-    private var grants = Grants(times: ReplicationTimes())
+    private var grants = Grants()
     private let start = MonotonicTime.zero + 5000
+    private let terms = Grants.Terms(fresh: 400, valid: 3000)
+    private let termsOfFormat5 = Grants.Terms(fresh: 1000, valid: 1000)
+    private let others: [String: UInt64] = ["n2": 2, "n3": 3]
 
-    @Test mutating func aGrantHoldsForALeaseAndForOneProcess() {
-        grants.give(to: 2, now: start)
-        grants.give(to: 12, now: start + 500)
-        let valid = [999, 1000].map { grants.isValid(for: .first("n2"), at: start + $0) }
-        #expect(valid == [true, false] && !grants.isValid(for: .first("n3"), at: start))
+    @Test mutating func aGrantorRemembersTheLatestEndsOfEachProcess() {
+        grants.give(termsOfFormat5, to: 2, now: start)
+        grants.give(terms, to: 2, now: start + 200)
+        grants.give(terms, to: 12, now: start + 500)
+        #expect(grants.ends(givenTo: 2) == .init(fresh: start + 1000, valid: start + 3200))
+        #expect(grants.ends(givenTo: 3) == .init())
     }
 
-    @Test mutating func aLeaseEndsWithTheEarliestGrantOfTheReplicasOwnProcesses() {
-        let others: [String: UInt64] = ["n2": 2, "n3": 3]
-        grants.receive(from: "n2", process: 2, requestedAt: start, now: start + 300)
+    @Test mutating func atFormat5ALeaseEndsWithTheEarliestGrantOfTheReplicasOwnProcesses() {
+        grants.receive(termsOfFormat5, from: "n2", process: 2, requestedAt: start)
         #expect(grants.leaseEnd(from: others) == .zero && grants.leaseEnd(from: [:]) == .max)
-        grants.receive(from: "n3", process: 3, requestedAt: start + 100, now: start + 300)
+        grants.receive(termsOfFormat5, from: "n3", process: 3, requestedAt: start + 100)
         #expect(grants.leaseEnd(from: others) == start + 940)
-        grants.receive(from: "n3", process: 13, requestedAt: start + 200, now: start + 300)
+        grants.receive(termsOfFormat5, from: "n3", process: 13, requestedAt: start + 200)
         #expect(grants.leaseEnd(from: others) == .zero)
+    }
+
+    @Test mutating func allGrantsMustBeValidAndAllButOneFresh() {
+        grants.receive(terms, from: "n3", process: 3, requestedAt: start)
+        #expect(grants.leaseEnd(from: ["n3": 3]) == start + 2820)
+        for (elapsed, end) in [(0, 376), (1000, 1376), (2800, 2820)] as [(UInt64, UInt64)] {
+            grants.receive(terms, from: "n2", process: 2, requestedAt: start + elapsed)
+            #expect(grants.leaseEnd(from: others) == start + end)
+        }
     }
 }

@@ -11,7 +11,7 @@ import Testing
 
     private mutating func grant(from name: String) {
         let (process, now) = (known.roster.incarnation(of: name), known.now)
-        known.grants.receive(from: name, process: process, requestedAt: now, now: now)
+        known.grants.receive(.init(fresh: 1000, valid: 1000), from: name, process: process, requestedAt: now)
     }
 
     private mutating func renew() -> [Set<Int>: MonotonicTime] {

@@ -45,9 +45,34 @@ import Testing
         known.pass(300, heard: ["n2": []])
         _ = sendHeartbeats()
         known.pass(250, heard: ["n2": []])
-        #expect(known.links.row == .init() && known.links.deservesGrant("n3"))
+        #expect(known.links.row == .init() && known.links.isReached("n3"))
         known.pass(50, heard: ["n2": []])
         #expect(known.links.row == .init(down: ["n3"]))
+    }
+
+    /// P6: the link is down after 300 ms, which a stall of n3 and a long round trip could explain.
+    @Test mutating func anAccusationNeedsARequestThatHasWaitedForHalfALease() {
+        known.pass(200, heard: ["n2": []])
+        _ = sendHeartbeats()
+        known.pass(450, heard: ["n2": []])
+        #expect(known.links.row == .init(down: ["n3"]) && !known.links.hasUrgentHeartbeat)
+        known.pass(50, heard: ["n2": []])
+        #expect(known.links.accusations == ["n3": []] && sendHeartbeats() == ["n2"])
+        known.hear("n3")
+        known.links.refresh(known.roster)
+        #expect(known.links.accusations == [:])
+    }
+
+    /// P6: n3 may join as soon as it has started, so the refusals from before must not count against it.
+    @Test mutating func aNewProcessIsNotAccusedOfItsPredecessorsRefusals() {
+        let sentAt = known.now
+        _ = known.links.heartbeatFailed("n3", sentAt: sentAt, isRefused: true)
+        known.pass(50)
+        #expect(known.links.row.accused == ["n3"])
+        _ = known.links.heartbeatReceived(HeartbeatRequest(node: "n3", process: 13))
+        _ = known.links.heartbeatFailed("n3", sentAt: sentAt, isRefused: true)
+        known.pass(50)
+        #expect(known.links.row.accused == [])
     }
 
     /// The answer of n2 has waited for the end of n1's pause. That of n3 comes later.

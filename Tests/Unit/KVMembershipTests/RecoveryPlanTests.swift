@@ -53,6 +53,18 @@ import Testing
         #expect(outcome(plan(.make(5, all), ["n1": at(5, 7), "n2": at(0, 0, inconsistent: true)])) == "waits n3")
     }
 
+    /// P5: n3 was dropped just before the crash, and is no former replica, because the map no longer wants it.
+    @Test mutating func aDroppedProcessMayReadUntilItAnswersOrTheViewCommits() {
+        known.restart("n1", "n2")
+        var view = ShardView.make(6, ["n1", "n2"])
+        view.dropped = [.first("n3")]
+        let reports = ["n1": at(5, 7), "n2": at(5, 8)]
+        #expect(outcome(plan(view, reports)) == "n2" && plan(view, reports).leavesOutGrantee)
+        #expect(!plan(view, reports.merging(["n3": at(5, 7)]) { $1 }).leavesOutGrantee)
+        view.noteCommit()
+        #expect(!plan(view, reports).leavesOutGrantee)
+    }
+
     @Test mutating func aLoneMemberIsLeftOutOnlyByNodesThatCanCommit() {
         known.restart("n1", "n2")
         let (view, reports) = (

@@ -127,7 +127,8 @@ import Testing
         cluster.crash("n1")
         cluster.hungDisks = []
         cluster.start("n1")
-        cluster.run(milliseconds: 3000)
+        // That is longer than the wait for their leases (P5).
+        cluster.run(milliseconds: 4000)
         for name in ["n2", "n3"] { cluster.resume(name) }
         story.restart([])
         #expect(cluster.get("key", on: "n1") == (rule == nil ? "value" : "nothing"), story.log)

@@ -45,10 +45,11 @@ import Testing
         #expect(cluster.set("key", "value", on: "n2") == "done")
     }
 
-    /// R8: the change was written, though n1 never heard of it, and its next attempts fail for certain.
+    /// R8 at format 5: the change was written, though n1 never heard of it, and its next attempts fail for certain.
     @Test(arguments: [false, true]) func aReplicaThatMayHaveBeenDroppedGetsNoGrant(isRuleOff: Bool) throws {
         let (cluster, map) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) {
             $0.ablations = isRuleOff ? [.regrant] : []
+            $0.firstFormat = ClusterSettings.firstFormat
         }
         #expect(cluster.set("key", "old", on: "n1") == "done")
         cluster.run(milliseconds: 100)

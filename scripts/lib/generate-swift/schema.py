@@ -42,6 +42,7 @@ FIELD_NAMES = {
     "HeartbeatRequest.frequent": "isFrequent",
     "HeartbeatResponse.granted": "isGranted",
     "HeartbeatResponse.leaving": "isLeaving",
+    "HeartbeatResponse.unreached": "isUnreached",
     "PeerStatus.ended": "hasEnded",
     "PeerStatus.down": "isDown",
     "PeerStatus.heard": "isHeard",

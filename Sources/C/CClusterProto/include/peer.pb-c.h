@@ -124,7 +124,7 @@ struct  Kv__RegistryEntry
 
 
 /*
- * Asks for a grant: permission to serve reads for one lease period, counted from when this request was sent.
+ * Asks for a grant: permission to serve reads for some time, counted from when this request was sent.
  */
 struct  Kv__HeartbeatRequest
 {
@@ -149,10 +149,15 @@ struct  Kv__HeartbeatRequest
    * The sender needs this link measured at the pace of partners, so the recipient sends its heartbeats as often.
    */
   protobuf_c_boolean frequent;
+  /*
+   * From format 6 on: as in the sender's answers. If that is news, the recipient asks for the sender's row at once.
+   */
+  size_t n_accused;
+  char **accused;
 };
 #define KV__HEARTBEAT_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_request__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, {0,NULL}, 0 }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, {0,NULL}, 0, 0,NULL }
 
 
 struct  Kv__HeartbeatResponse
@@ -162,7 +167,8 @@ struct  Kv__HeartbeatResponse
   uint64_t incarnation;
   protobuf_c_boolean granted;
   /*
-   * The views that the sender of the request may lack, and the number of the last change among them.
+   * The views that the sender of the request may lack, and the number of the last change among them. It must adopt
+   * them before it uses the grant.
    */
   size_t n_views;
   Kv__RegistryEntry **views;
@@ -213,10 +219,24 @@ struct  Kv__HeartbeatResponse
    * Bit N is set if Redis database N has reached its memory limit at the node.
    */
   uint32_t full_databases;
+  /*
+   * From format 6 on: for how long the grant is fresh, and for how long it is valid. 0 means one lease period.
+   */
+  uint32_t fresh_ms;
+  uint32_t valid_ms;
+  /*
+   * From format 6 on: the partners that refuse this node's connections, or have stopped answering it.
+   */
+  size_t n_accused;
+  char **accused;
+  /*
+   * From format 6 on: the sender of the request has not answered this node lately, so it should join no shard yet.
+   */
+  protobuf_c_boolean unreached;
 };
 #define KV__HEARTBEAT_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_response__descriptor) \
-    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0, 0, 0, 0, 0, 0 }
+    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0 }
 
 
 /*
@@ -252,10 +272,15 @@ struct  Kv__StoreResponse
    * For each batch: the recipient's view, and how far it has applied and flushed the replication log.
    */
   ProtobufCBinaryData positions;
+  /*
+   * From format 6 on: the recipient takes some of the batches only after this time, because a dropped replica may still
+   * hold a lease.
+   */
+  uint32_t wait_ms;
 };
 #define KV__STORE_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__store_response__descriptor) \
-    , {0,NULL} }
+    , {0,NULL}, 0 }
 
 
 struct  Kv__ReportFlushesRequest__Flush

@@ -2357,7 +2357,7 @@ extension HeartbeatResponse {
     }
 }
 
-/// Asks for a grant: permission to serve reads for one lease period, counted from when this request was sent.
+/// Asks for a grant: permission to serve reads for some time, counted from when this request was sent.
 package struct HeartbeatRequest: GeneratedMessage, Hashable {
     package var node: String
     package var process: UInt64
@@ -2371,6 +2371,8 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
     package var padding: [UInt8]
     /// The sender needs this link measured at the pace of partners, so the recipient sends its heartbeats as often.
     package var isFrequent: Bool
+    /// From format 6 on: as in the sender's answers. If that is news, the recipient asks for the sender's row at once.
+    package var accused: [String]
 
     package init(
         node: String = "",
@@ -2380,7 +2382,8 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         knownChange: UInt64 = 0,
         wallMilliseconds: UInt64 = 0,
         padding: [UInt8] = [],
-        isFrequent: Bool = false
+        isFrequent: Bool = false,
+        accused: [String] = []
     ) {
         self.node = node
         self.process = process
@@ -2390,6 +2393,7 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         self.wallMilliseconds = wallMilliseconds
         self.padding = padding
         self.isFrequent = isFrequent
+        self.accused = accused
     }
 
     package init(_ message: Kv__HeartbeatRequest) {
@@ -2401,12 +2405,15 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         self.wallMilliseconds = message.wall_ms
         self.padding = [UInt8](message.padding.view)
         self.isFrequent = message.frequent != 0
+        self.accused = UnsafeBufferPointer(start: message.accused, count: message.n_accused).map { String(cString: $0!) }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 67
+        var count = 74
         count += self.node.utf8.count
         count += self.padding.count
+        count += 7 * self.accused.count
+        for element in self.accused { count += element.utf8.count }
         return count
     }
 
@@ -2430,6 +2437,8 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         message.wall_ms = self.wallMilliseconds
         message.padding = self.padding.viewed
         message.frequent = self.isFrequent ? 1 : 0
+        message.n_accused = self.accused.count
+        message.accused = arena.list(self.accused) { element, arena in arena.text(element) }
         return message
     }
 }
@@ -2438,7 +2447,8 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     package var process: UInt64
     package var incarnation: UInt64
     package var isGranted: Bool
-    /// The views that the sender of the request may lack, and the number of the last change among them.
+    /// The views that the sender of the request may lack, and the number of the last change among them. It must adopt
+    /// them before it uses the grant.
     package var views: [HeartbeatResponse.ViewEntry]
     package var change: UInt64
     package var wallMilliseconds: UInt64
@@ -2464,6 +2474,13 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     package var callsCrowded: Bool
     /// Bit N is set if Redis database N has reached its memory limit at the node.
     package var fullDatabases: Int
+    /// From format 6 on: for how long the grant is fresh, and for how long it is valid. 0 means one lease period.
+    package var freshMilliseconds: Int
+    package var validMilliseconds: Int
+    /// From format 6 on: the partners that refuse this node's connections, or have stopped answering it.
+    package var accused: [String]
+    /// From format 6 on: the sender of the request has not answered this node lately, so it should join no shard yet.
+    package var isUnreached: Bool
 
     package init(
         process: UInt64 = 0,
@@ -2483,7 +2500,11 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         isCopying: Bool = false,
         memoryPercent: Int = 0,
         callsCrowded: Bool = false,
-        fullDatabases: Int = 0
+        fullDatabases: Int = 0,
+        freshMilliseconds: Int = 0,
+        validMilliseconds: Int = 0,
+        accused: [String] = [],
+        isUnreached: Bool = false
     ) {
         self.process = process
         self.incarnation = incarnation
@@ -2503,6 +2524,10 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.memoryPercent = memoryPercent
         self.callsCrowded = callsCrowded
         self.fullDatabases = fullDatabases
+        self.freshMilliseconds = freshMilliseconds
+        self.validMilliseconds = validMilliseconds
+        self.accused = accused
+        self.isUnreached = isUnreached
     }
 
     package init(_ message: Kv__HeartbeatResponse) {
@@ -2524,10 +2549,14 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.memoryPercent = Int(clamping: message.memory_percent)
         self.callsCrowded = message.calls_crowded != 0
         self.fullDatabases = Int(clamping: message.full_databases)
+        self.freshMilliseconds = Int(clamping: message.fresh_ms)
+        self.validMilliseconds = Int(clamping: message.valid_ms)
+        self.accused = UnsafeBufferPointer(start: message.accused, count: message.n_accused).map { String(cString: $0!) }
+        self.isUnreached = message.unreached != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 114
+        var count = 138
         count += 7 * self.views.count
         for element in self.views { count += element.maxEncodedBytes }
         count += 7 * self.down.count
@@ -2537,6 +2566,8 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         count += 7 * self.slow.count
         for element in self.slow { count += element.utf8.count }
         count += self.padding.count
+        count += 7 * self.accused.count
+        for element in self.accused { count += element.utf8.count }
         return count
     }
 
@@ -2574,6 +2605,11 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         message.memory_percent = UInt32(clamping: self.memoryPercent)
         message.calls_crowded = self.callsCrowded ? 1 : 0
         message.full_databases = UInt32(clamping: self.fullDatabases)
+        message.fresh_ms = UInt32(clamping: self.freshMilliseconds)
+        message.valid_ms = UInt32(clamping: self.validMilliseconds)
+        message.n_accused = self.accused.count
+        message.accused = arena.list(self.accused) { element, arena in arena.text(element) }
+        message.unreached = self.isUnreached ? 1 : 0
         return message
     }
 }
@@ -2635,19 +2671,25 @@ package struct AppendEntriesRequest: GeneratedMessage, Hashable {
 package struct AppendEntriesResponse: GeneratedMessage, Hashable {
     /// For each batch: the recipient's view, and how far it has applied and flushed the replication log.
     package var positions: [UInt8]
+    /// From format 6 on: the recipient takes some of the batches only after this time, because a dropped replica may still
+    /// hold a lease.
+    package var waitMilliseconds: Int
 
     package init(
-        positions: [UInt8] = []
+        positions: [UInt8] = [],
+        waitMilliseconds: Int = 0
     ) {
         self.positions = positions
+        self.waitMilliseconds = waitMilliseconds
     }
 
     package init(_ message: Kv__StoreResponse) {
         self.positions = [UInt8](message.positions.view)
+        self.waitMilliseconds = Int(clamping: message.wait_ms)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 7
+        var count = 14
         count += self.positions.count
         return count
     }
@@ -2665,6 +2707,7 @@ package struct AppendEntriesResponse: GeneratedMessage, Hashable {
     package func cMessage(in arena: inout Arena) -> Kv__StoreResponse {
         var message = Self.blank
         message.positions = self.positions.viewed
+        message.wait_ms = UInt32(clamping: self.waitMilliseconds)
         return message
     }
 }

@@ -25,6 +25,8 @@ package struct ClusterSettings: Sendable, Hashable {
     package static let firstFormat = 5
     /// The format from which a disk keeps its copy during a catch-up, and notes its commits, and views list cuts.
     package static let diskCopyFormat = 6
+    /// The format from which grants have two terms, and members wait for a dropped replica's lease after its drop.
+    package static let quickFailoverFormat = 6
     /// The format from which every node knows the Redis port's feeds of all key events and of all databases, and can
     /// watch an absent key.
     package static let redisEventsFormat = 6

@@ -137,6 +137,13 @@ package struct ShardView: Sendable, Hashable {
     /// Whether a recovery has left out a member that may still answer reads, so that the winner must pause before it
     /// serves (R7). It is cleared after the next commit.
     package var needsPause = false
+    /// Whether replicas are dropped at once, so that the members must then wait for their leases (P3). Otherwise the
+    /// proposer has waited, as at format 5. Once it is set, it stays.
+    package var membersWait = false
+    /// The process that has proposed this view in order to leave, and has given up its lease before (P4).
+    package var resigned: UInt64?
+    /// The members that were dropped since the last known commit, and may still hold leases (P5).
+    package var dropped: [Replica] = []
 
     /// The number of the view in which the shard's replication log began: its first view, or that of its last recovery.
     package private(set) var logStart: UInt64
@@ -249,13 +256,14 @@ package struct ShardView: Sendable, Hashable {
     /// depend on the registry (R7).
     package var readsNeedRegistry: Bool { hasTooFewMembers && durableCopies > 0 }
 
-    /// Whether `noteCommit` would change the view.
+    /// Whether the commit of this view's no-op entry is worth a further view.
     package var awaitsCommit: Bool { durableCopies != flushQuorum || needsPause || former.contains(where: \.isHolder) }
 
     /// Records that this view's no-op entry is committed, so that its members' disks have all earlier entries (R18).
     package mutating func noteCommit() {
         durableCopies = flushQuorum
         needsPause = false
+        dropped = []
         for index in former.indices { former[index].minPosition = nil }
     }
 
@@ -279,6 +287,9 @@ extension ShardView: RegistryValue {
         durableCopies = try fields.take("copies")
         lastCommitted = try fields.takeIfPresent("lastCommitted") ?? 0
         needsPause = try fields.takeIfPresent("needsPause") ?? false
+        membersWait = try fields.takeIfPresent("membersWait") ?? false
+        resigned = try fields.takeIfPresent("resigned")
+        dropped = try fields.takeIfPresent("dropped") ?? []
         logStart = try fields.take("streamStart")
         if let position: UInt64 = try fields.takeIfPresent("restartedAt") {
             base = Version(rawValue: position)
@@ -303,6 +314,9 @@ extension ShardView: RegistryValue {
         fields.put("copies", durableCopies)
         fields.put("lastCommitted", lastCommitted > 0 ? lastCommitted : nil)
         fields.put("needsPause", needsPause ? true : nil)
+        fields.put("membersWait", membersWait ? true : nil)
+        fields.put("resigned", resigned)
+        fields.put("dropped", dropped.isEmpty ? nil : dropped)
         fields.put("streamStart", logStart)
         fields.put("restartedAt", hasEarlierLog ? base.rawValue : nil)
         fields.put("gaps", gaps.isEmpty ? nil : gaps)

@@ -15,6 +15,7 @@ extension Node {
         replicas.withReplica(shard) { replica in
             ObservedReplica(
                 view: replica.view,
+                last: replica.last,
                 replicated: replica.replicated,
                 commit: replica.commit,
                 flushed: replica.flushed,
@@ -32,6 +33,7 @@ extension Node {
 package struct ObservedReplica {
     /// The number of its view, or 0 if the node has no replica.
     package let view: UInt64
+    package let last: Version
     package let replicated: Version
     package let commit: Version
     /// The newest entry on the node's disk, if it is a member of a durable view.

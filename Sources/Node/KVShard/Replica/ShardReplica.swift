@@ -135,6 +135,8 @@ package struct ShardReplica: ~Copyable {
     /// Whether the view is durable, and lacks the members or the working disks for a commit.
     @inline(__always) package var isBlocked: Bool { blockedSince != nil }
     private var blockedSince: MonotonicTime?
+    /// Until when the replica takes no entries, because a dropped replica may still hold a lease (P3).
+    package private(set) var leaseWaitEnd = MonotonicTime.zero
     /// Whether a replica is still copying the shard, and so may lack stored values.
     private(set) var hasJoiningReplica = false
     /// The Redis messages that this replica has stored as the primary, or nil if it has none.
@@ -374,6 +376,7 @@ package struct ShardReplica: ~Copyable {
         role = next.role
         replicaState = next
         flushQuorum = next.flushQuorum
+        leaseWaitEnd = next.leaseWaitEnd
         hasJoiningReplica = !next.redirect.joining.isEmpty
         hasEnoughMembers = next.tooFewMembers == nil || !keeps(.minMembers)
         let wasBlocked = isBlocked
@@ -419,14 +422,15 @@ package struct ShardReplica: ~Copyable {
 
     // MARK: Entries
 
-    /// Applies a batch of entries in order, if it comes from the primary of this replica's view (S2). Returns
-    /// whether it does.
+    /// Applies a batch of entries in order, if it comes from the primary of this replica's view (S2), and after
+    /// `leaseWaitEnd`. Returns whether it does.
     package mutating func receive(
         _ batch: EntryBatch,
         _ entries: UnsafeRawBufferPointer,
         shift: ClockShift,
         _ context: ReplicaContext
     ) -> Bool {
+        if context.now < leaseWaitEnd { return false }
         guard store != nil, view > 0, !role.isPrimary, batch.view == view || !keeps(.oneView),
             batch.watermarks.replicated.view <= view
         else {

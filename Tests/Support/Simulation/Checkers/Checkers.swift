@@ -52,6 +52,8 @@ final class Checkers {
 
     func didAppend(_ entry: ObservedEntry, of shard: Int, by process: UInt64) {
         self[shard].didAppend(entry, by: process)
+        // The replica is still locked.
+        if entry.isNoOp { cluster.after(0) { [weak self] in self?[shard].checkLeases() } }
         locks.didAppend(entry, of: shard, by: process)
         lastAppended = (shard, LogTree.Call(client: entry.call.client, number: entry.call.number))
     }
@@ -68,7 +70,8 @@ final class Checkers {
         if let old { progress.note(view, of: shard, after: old) }
     }
 
-    func noteGrant() { for checker in shards { checker.checkLeases() } }
+    /// A process may have received a grant or an entry.
+    func checkLeases() { for checker in shards { checker.checkLeases() } }
 
     /// A process gives a grant, which may never arrive.
     func noteGrant(of giver: SimulatedProcess, to receiver: SimulatedProcess) {

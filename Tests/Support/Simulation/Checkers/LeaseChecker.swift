@@ -1,10 +1,13 @@
 internal import KVCluster
+internal import KVCore
 internal import KVNode
 internal import KVSharding
 
-/// Checks R7 for one shard, at every view and every grant: a process that a view has dropped holds no lease, and the
-/// view's author grants it none before it knows that view. A stale read would also need a write and a reader at the
-/// right moments.
+/// Checks the leases of one shard at every view, grant and AppendEntries request. A stale read would also need a write
+/// and a reader at the right moments.
+/// - A process that has left holds no lease once all members of a later view have an entry of that view (P1 to P5).
+/// - If it has resigned, or was dropped at format 5, it holds none once that view is written (P4, R7).
+/// - At format 5 the view's author grants it none before it knows that view.
 struct LeaseChecker {
     /// A view that was written, though its author may not know that.
     private struct Proposal {
@@ -12,25 +15,37 @@ struct LeaseChecker {
         let dropped: Set<UInt64>
     }
 
-    /// The processes that were members, and have not become members again.
-    private var dropped: Set<UInt64> = []
-    /// The last view of each process that has dropped members.
+    /// The processes that were members, and have not become members again. Each has the views since its drop, or nil if
+    /// nobody waits for its lease.
+    private var dropped: [UInt64: [ShardView]?] = [:]
+    /// The last view of format 5 by which each process has dropped members.
     private var proposals: [UInt64: Proposal] = [:]
 
-    mutating func note(_ view: ShardView, after old: ShardView, by author: UInt64?) {
-        // A recovery waits for leases only after its view is written, and a shard without nodes takes no writes.
-        // A rebuild of the registry, which has no author, drops members only to make the shard recover.
-        if view.logStart == old.logStart, !view.members.isEmpty, let author {
-            let leaving = Set(old.members.map(\.process)).subtracting(view.members.map(\.process))
-            dropped.formUnion(leaving)
-            if !leaving.isEmpty { proposals[author] = Proposal(replacedView: old.number, dropped: leaving) }
+    mutating func note(_ view: ShardView, after old: ShardView, by author: UInt64?, in cluster: SimulatedCluster) {
+        let leaving = Set(old.members.map(\.process)).subtracting(view.members.map(\.process))
+        // A shard without nodes takes no writes. A rebuild of the registry, which has no author, drops members only to
+        // make the shard recover.
+        if !view.members.isEmpty, let author {
+            let isRecovery = view.logStart != old.logStart
+            // The only replica of a view needs no grant.
+            for process in leaving where !isRecovery || old.replicas.count > 1 {
+                let isAwaited = isRecovery || view.membersWait && process != author
+                dropped.updateValue(isAwaited ? [] : nil, forKey: process)
+            }
+            if !leaving.isEmpty, !isRecovery, !view.membersWait {
+                proposals[author] = Proposal(replacedView: old.number, dropped: leaving)
+            }
         }
-        dropped.subtract(view.members.map(\.process))
+        for member in view.members { dropped.removeValue(forKey: member.process) }
+        dropped = dropped.filter { cluster.living($0.key) != nil }.mapValues { $0.map { $0 + [view] } }
     }
 
     func violation(of shard: Int, in cluster: SimulatedCluster) -> String? {
-        let reader = dropped.filter { cluster.living($0)?.node.hasLease(shard) == true }.min()
-        return reader.flatMap(cluster.living).map { "has dropped \($0.name), which holds a lease" }
+        let readers = dropped.filter { process, views in
+            cluster.living(process)?.node.hasLease(shard) == true
+                && views?.contains { hasEntryAtAllMembers($0, of: shard, in: cluster) } ?? true
+        }
+        return readers.keys.min().flatMap(cluster.living).map { "has dropped \($0.name), which holds a lease" }
     }
 
     func violation(of shard: Int, byGrantOf giver: SimulatedProcess, to receiver: SimulatedProcess) -> String? {
@@ -38,5 +53,13 @@ struct LeaseChecker {
             giver.node.observedReplica(of: shard).view == proposal.replacedView
         else { return nil }
         return "has dropped \(receiver.name) at the proposal of \(giver.name), which still grants it a lease"
+    }
+
+    private func hasEntryAtAllMembers(_ view: ShardView, of shard: Int, in cluster: SimulatedCluster) -> Bool {
+        !view.members.isEmpty
+            && view.members.allSatisfy { member in
+                let last = cluster.living(member.process)?.node.observedReplica(of: shard).last ?? .none
+                return last > Version(view: view.number, count: 0)
+            }
     }
 }

@@ -101,7 +101,7 @@ final class ShardChecker {
             if mustRecover { verdict.count(.recovery) }
         }
         if let old = newestView {
-            leases.note(view, after: old, by: author)
+            leases.note(view, after: old, by: author, in: cluster)
             for member in view.members where old.joining.contains(member) { checkCopy(of: member) }
         }
         for member in view.members { lastStart = max(lastStart, cluster.starts[member.process] ?? 0) }

@@ -122,7 +122,8 @@ class GetRegistryCopyResponse(_message.Message):
     def __init__(self, entries: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., generation: _Optional[int] = ..., is_registered: bool = ..., disk: _Optional[int] = ..., finds_registry_sound: bool = ..., finds_registry_stale: bool = ...) -> None: ...
 
 class HeartbeatRequest(_message.Message):
-    __slots__ = ["frequent", "incarnation", "known_change", "known_process", "node", "padding", "process", "wall_ms"]
+    __slots__ = ["accused", "frequent", "incarnation", "known_change", "known_process", "node", "padding", "process", "wall_ms"]
+    ACCUSED_FIELD_NUMBER: _ClassVar[int]
     FREQUENT_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     KNOWN_CHANGE_FIELD_NUMBER: _ClassVar[int]
@@ -131,6 +132,7 @@ class HeartbeatRequest(_message.Message):
     PADDING_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
     WALL_MS_FIELD_NUMBER: _ClassVar[int]
+    accused: _containers.RepeatedScalarFieldContainer[str]
     frequent: bool
     incarnation: int
     known_change: int
@@ -139,16 +141,18 @@ class HeartbeatRequest(_message.Message):
     padding: bytes
     process: int
     wall_ms: int
-    def __init__(self, node: _Optional[str] = ..., process: _Optional[int] = ..., incarnation: _Optional[int] = ..., known_process: _Optional[int] = ..., known_change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., padding: _Optional[bytes] = ..., frequent: bool = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., process: _Optional[int] = ..., incarnation: _Optional[int] = ..., known_process: _Optional[int] = ..., known_change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., padding: _Optional[bytes] = ..., frequent: bool = ..., accused: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
-    __slots__ = ["calls_crowded", "change", "copying", "disk_fails", "down", "flush_ms", "full_databases", "granted", "has_room", "incarnation", "late", "leaving", "memory_percent", "padding", "process", "slow", "views", "wall_ms"]
+    __slots__ = ["accused", "calls_crowded", "change", "copying", "disk_fails", "down", "flush_ms", "fresh_ms", "full_databases", "granted", "has_room", "incarnation", "late", "leaving", "memory_percent", "padding", "process", "slow", "unreached", "valid_ms", "views", "wall_ms"]
+    ACCUSED_FIELD_NUMBER: _ClassVar[int]
     CALLS_CROWDED_FIELD_NUMBER: _ClassVar[int]
     CHANGE_FIELD_NUMBER: _ClassVar[int]
     COPYING_FIELD_NUMBER: _ClassVar[int]
     DISK_FAILS_FIELD_NUMBER: _ClassVar[int]
     DOWN_FIELD_NUMBER: _ClassVar[int]
     FLUSH_MS_FIELD_NUMBER: _ClassVar[int]
+    FRESH_MS_FIELD_NUMBER: _ClassVar[int]
     FULL_DATABASES_FIELD_NUMBER: _ClassVar[int]
     GRANTED_FIELD_NUMBER: _ClassVar[int]
     HAS_ROOM_FIELD_NUMBER: _ClassVar[int]
@@ -159,14 +163,18 @@ class HeartbeatResponse(_message.Message):
     PADDING_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
     SLOW_FIELD_NUMBER: _ClassVar[int]
+    UNREACHED_FIELD_NUMBER: _ClassVar[int]
+    VALID_MS_FIELD_NUMBER: _ClassVar[int]
     VIEWS_FIELD_NUMBER: _ClassVar[int]
     WALL_MS_FIELD_NUMBER: _ClassVar[int]
+    accused: _containers.RepeatedScalarFieldContainer[str]
     calls_crowded: bool
     change: int
     copying: bool
     disk_fails: bool
     down: _containers.RepeatedScalarFieldContainer[str]
     flush_ms: int
+    fresh_ms: int
     full_databases: int
     granted: bool
     has_room: bool
@@ -177,9 +185,11 @@ class HeartbeatResponse(_message.Message):
     padding: bytes
     process: int
     slow: _containers.RepeatedScalarFieldContainer[str]
+    unreached: bool
+    valid_ms: int
     views: _containers.RepeatedCompositeFieldContainer[RegistryEntry]
     wall_ms: int
-    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., leaving: bool = ..., down: _Optional[_Iterable[str]] = ..., late: _Optional[_Iterable[str]] = ..., slow: _Optional[_Iterable[str]] = ..., padding: _Optional[bytes] = ..., flush_ms: _Optional[int] = ..., disk_fails: bool = ..., copying: bool = ..., memory_percent: _Optional[int] = ..., calls_crowded: bool = ..., full_databases: _Optional[int] = ...) -> None: ...
+    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., leaving: bool = ..., down: _Optional[_Iterable[str]] = ..., late: _Optional[_Iterable[str]] = ..., slow: _Optional[_Iterable[str]] = ..., padding: _Optional[bytes] = ..., flush_ms: _Optional[int] = ..., disk_fails: bool = ..., copying: bool = ..., memory_percent: _Optional[int] = ..., calls_crowded: bool = ..., full_databases: _Optional[int] = ..., fresh_ms: _Optional[int] = ..., valid_ms: _Optional[int] = ..., accused: _Optional[_Iterable[str]] = ..., unreached: bool = ...) -> None: ...
 
 class IntroduceRequest(_message.Message):
     __slots__ = ["caller", "challenge", "cluster", "is_replication", "node", "process", "proof"]
@@ -287,7 +297,9 @@ class StoreRequest(_message.Message):
     def __init__(self, runs: _Optional[bytes] = ..., now_ms: _Optional[int] = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ...) -> None: ...
 
 class StoreResponse(_message.Message):
-    __slots__ = ["positions"]
+    __slots__ = ["positions", "wait_ms"]
     POSITIONS_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     positions: bytes
-    def __init__(self, positions: _Optional[bytes] = ...) -> None: ...
+    wait_ms: int
+    def __init__(self, positions: _Optional[bytes] = ..., wait_ms: _Optional[int] = ...) -> None: ...

@@ -35,7 +35,11 @@ final class ReplicationReceiver {
         var flush: UInt64 = 0
         EntryBatch.forEach(in: batches) { batch, entries in
             let position = loop.withReplica(Int(batch.shard)) { replica in
-                guard replica.receive(batch, entries, shift: shift, context) else { return FollowerPosition() }
+                guard replica.receive(batch, entries, shift: shift, context) else {
+                    let wait = replica.leaseWaitEnd.milliseconds(since: exchange.now)
+                    response.waitMilliseconds = max(response.waitMilliseconds, Int(wait))
+                    return FollowerPosition()
+                }
                 if replica.needsFlush { flush = max(flush, flushes?.follow(&replica) ?? 0) }
                 return FollowerPosition(view: batch.view, last: replica.last, flushed: replica.flushed)
             }

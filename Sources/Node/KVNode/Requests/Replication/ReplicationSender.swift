@@ -260,6 +260,11 @@ final class ReplicationSender: @unchecked Sendable {
             return
         }
         let now = node.environment.now
+        // The follower waits for the lease of a dropped replica, which is no failure (P3).
+        if case .success(let response) = result, response.waitMilliseconds > 0 {
+            links[link].retryAt = now + min(UInt64(response.waitMilliseconds), node.times.freshness)
+            return
+        }
         if now >= links[link].retryAt {
             if now > links[link].failedAt + node.times.lease {
                 links[link].pause = 0
