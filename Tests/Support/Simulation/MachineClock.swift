@@ -1,6 +1,6 @@
 /// How wrong the clocks of one simulated machine are.
 package struct MachineClock: Sendable, Hashable {
-    /// Milliseconds that its steady clock counts in 1,000 real ones: 980 to 1,020.
+    /// Milliseconds that its steady clock counts in 1,000 real ones: 970 to 1,030.
     package var pace: UInt64 = 1000
     /// How far the wall clock is ahead, in milliseconds.
     package var offset: Int64 = 0

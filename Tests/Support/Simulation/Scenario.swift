@@ -159,7 +159,7 @@ package struct Scenario: Sendable {
         }
         if random.chance(0.7) {
             for name in nodes + clients {
-                let pace = UInt64(random.number(980...1020))
+                let pace = UInt64(random.number(970...1030))
                 clocks[name] = MachineClock(pace: pace, offset: Int64(random.number(-20...20)))
             }
         }

@@ -33,6 +33,12 @@ extension SimulatedCluster {
         administerAtOnce { service, _ in _ = try await service.call(request) }
     }
 
+    /// Raises the format at once.
+    package func upgradeFormat() {
+        let request = ChangeSettingsRequest(change: SettingsChange(format: DataFormat.newest))
+        administerAtOnce { service, _ in _ = try await service.call(request) }
+    }
+
     /// Settings were written to the registry.
     func noteSettings(_ json: [UInt8], revision: UInt64) {
         guard let settings = try? ClusterSettings(json: json) else { return }

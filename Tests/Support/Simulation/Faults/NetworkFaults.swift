@@ -30,7 +30,11 @@ final class NetworkFaults {
 
     func cut(sending: Bool, receiving: Bool) {
         let node = schedule.target()
-        schedule.hold([.node(node)], mend: apply(.cut, to: links(of: node, sending, receiving)))
+        let links = links(of: node, sending, receiving)
+        var mends = [apply(.cut, to: links)]
+        // Behind a firewall that rejects packets, the node is dropped while it still has a lease (P6).
+        if receiving, schedule.random.chance(0.4) { mends.append(apply(.refusal, to: links.filter { $0.to == node })) }
+        schedule.hold([.node(node)]) { for mend in mends { mend() } }
         if schedule.random.chance(0.5) { cutFromRegistry(node) }
     }
 
