@@ -52,7 +52,7 @@ extension ProcessTests {
             var schedules: [String] = []
             for seed in [1, 1, 2] { schedules.append(try await chaos("--seed", "\(seed)", "--show-schedule").text) }
             #expect(schedules[0] == schedules[1] && schedules[0] != schedules[2])
-            #expect(schedules[0].contains(" ms: "), "\(schedules[0])")
+            for part in [" ms: ", " 97 %", " 103 %"] { #expect(schedules[0].contains(part), "\(schedules[0])") }
         }
 
         @Test func thirtyRunsHaveEveryFaultOfTheReferenceCluster() async throws {

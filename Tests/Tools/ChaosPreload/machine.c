@@ -1,4 +1,4 @@
-// The wall clock and the disk of a server under chaos. LD_PRELOAD loads it; Machine.swift of Tests/Tools/Chaos
+// The clocks and the disk of a server under chaos. LD_PRELOAD loads it; Machine.swift of Tests/Tools/Chaos
 // controls it.
 //
 // CHAOS_MACHINE names a directory with:
@@ -7,6 +7,8 @@
 //   journal/INODE.undo  a struct undo for each page of that file that changed since its last flush
 //   journal/INODE       a link that keeps the file after its removal
 //   journal/names       lines "INODE NAME": data/ at its last flush
+//
+// CHAOS_CLOCK_PERCENT is the rate of CLOCK_BOOTTIME, by which a server counts its leases and times to live.
 //
 // The journal outlives the process, so a kill loses nothing. For a power cut the runner applies it. The library
 // replaces the calls that Sources/Node/KVDiskLog/FileDisk.swift makes; a new call there needs a replacement here.
@@ -25,6 +27,7 @@
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/timerfd.h>
 #include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
@@ -48,6 +51,8 @@ struct undo {
 
 static const volatile struct settings *settings;
 static int (*real_clock)(clockid_t, struct timespec *);
+static int64_t clock_percent = 100;
+static _Atomic int boot_timer = -1; // Dispatch's one timer of CLOCK_BOOTTIME, on which Swift's tasks sleep
 static char data[PATH_MAX];
 static int journal = -1;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -61,6 +66,7 @@ static void require(bool condition, const char *action) {
 
 __attribute__((constructor)) static void set_up(void) {
     real_clock = REAL(clock_gettime);
+    if (getenv("CHAOS_CLOCK_PERCENT")) clock_percent = atoi(getenv("CHAOS_CLOCK_PERCENT"));
     const char *path = getenv("CHAOS_MACHINE");
     require(path && realpath(path, data) && strlen(data) + sizeof "/data" <= sizeof data, "find CHAOS_MACHINE");
     int machine = open(data, O_RDONLY | O_CLOEXEC);
@@ -73,12 +79,32 @@ __attribute__((constructor)) static void set_up(void) {
     close(machine);
 }
 
+// Rounds up, so that no timer ends early.
+static struct timespec scaled(struct timespec time, int64_t factor, int64_t divisor) {
+    __int128 nanoseconds = (((__int128)time.tv_sec * 1000000000 + time.tv_nsec) * factor + divisor - 1) / divisor;
+    return (struct timespec){.tv_sec = nanoseconds / 1000000000, .tv_nsec = nanoseconds % 1000000000};
+}
+
 int clock_gettime(clockid_t clock, struct timespec *time) {
     // Other libraries may start before this one.
     if (!settings) return (int)syscall(SYS_clock_gettime, clock, time);
     int result = real_clock(clock, time);
     if (result == 0 && clock == CLOCK_REALTIME) time->tv_sec += settings->clock_offset_seconds;
+    if (result == 0 && clock == CLOCK_BOOTTIME) *time = scaled(*time, clock_percent, 100);
     return result;
+}
+
+int timerfd_create(clockid_t clock, int flags) {
+    int timer = REAL(timerfd_create)(clock, flags);
+    if (clock == CLOCK_BOOTTIME) boot_timer = timer;
+    return timer;
+}
+
+// The kernel knows only the real clock.
+int timerfd_settime(int timer, int flags, const struct itimerspec *setting, struct itimerspec *old) {
+    struct itimerspec real = *setting;
+    if (timer == boot_timer) real.it_value = scaled(real.it_value, 100, clock_percent);
+    return (int)syscall(SYS_timerfd_settime, timer, flags, &real, old);
 }
 
 // Gives what follows the data directory in a file's path; NULL = it is elsewhere.

@@ -59,7 +59,12 @@ final class ChaosCluster: Sendable {
         let base = try Cluster(options)
         self.base = base
         intruderToken = shape.isSecure ? try await Intruder.makeToken(setup.binary, in: directory) : nil
-        servers = try Dictionary(uniqueKeysWithValues: machines.map { ($0, try .init(node: $0, of: base, setup)) })
+        var servers: [String: ServerProcess] = [:]
+        for node in machines {
+            let percent = scenario.clockPercent(of: node)
+            servers[node] = try ServerProcess(node: node, of: base, clockPercent: percent, setup)
+        }
+        self.servers = servers
         views = ViewWatch(try openRegistry(base.etcd?.observerLocation ?? base.registry!), shape, recorder)
     }
 

@@ -3,8 +3,8 @@ internal import KVHistory
 internal import KVSharding
 internal import TestCluster
 
-/// The wall clock and the disk of a node. Tests/Tools/ChaosPreload/machine.c is the part in the server, and explains
-/// the files.
+/// The clocks and the disk of a node. Tests/Tools/ChaosPreload/machine.c is the part in the server, and explains the
+/// files.
 struct Machine {
     /// The raw value is the offset of the setting in `struct settings`.
     enum Setting: UInt64, CaseIterable {
@@ -25,12 +25,15 @@ struct Machine {
     private let journal: URL
     private let settings: URL
 
-    init(directory: URL, _ setup: Setup) throws {
+    /// - Parameter clockPercent: the rate of the monotonic clock; 100 is the right one.
+    init(directory: URL, clockPercent: Int, _ setup: Setup) throws {
         data = directory.appending(path: "data")
         journal = directory.appending(path: "journal")
         settings = directory.appending(path: "settings")
-        environment = ["LD_PRELOAD": setup.library, "CHAOS_MACHINE": directory.path]
-            .merging(setup.skipsFlushes ? ["CHAOS_NO_FLUSH": "1"] : [:]) { $1 }
+        var variables = ["LD_PRELOAD": setup.library, "CHAOS_MACHINE": directory.path]
+        variables["CHAOS_CLOCK_PERCENT"] = "\(clockPercent)"
+        if setup.skipsFlushes { variables["CHAOS_NO_FLUSH"] = "1" }
+        environment = variables
         try FileManager.default.createDirectory(at: journal, withIntermediateDirectories: true)
         try Data().write(to: journal.appending(path: "names"))
         try Data(count: 8 * Setting.allCases.count).write(to: settings)

@@ -20,11 +20,12 @@ final class ServerProcess: Sendable {
     private let cluster: Cluster
     private let state = Mutex(State())
 
-    init(node: String, of cluster: Cluster, _ setup: Setup) throws {
+    init(node: String, of cluster: Cluster, clockPercent: Int, _ setup: Setup) throws {
         self.node = node
         self.cluster = cluster
         redisPort = try freePorts(1)[0]
-        machine = try Machine(directory: URL(filePath: cluster.dataPath(node)).deletingLastPathComponent(), setup)
+        let directory = URL(filePath: cluster.dataPath(node)).deletingLastPathComponent()
+        machine = try Machine(directory: directory, clockPercent: clockPercent, setup)
     }
 
     var host: String { String(cluster.address(node).prefix { $0 != ":" }) }

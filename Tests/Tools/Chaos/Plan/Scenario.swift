@@ -54,8 +54,11 @@ struct Shape: CustomStringConvertible {
 
 /// The plan of a run. The seed decides all of it, except when the system runs each process.
 ///
-/// Every run stays within the tolerated faults: only one disk loses data, and only one node's clock is wrong.
+/// Every run stays within the tolerated faults: only one disk loses data, and only one node's wall clock is wrong.
 struct Scenario {
+    /// The rates of a monotonic clock that the promises allow: the slowest, the fastest, and the right one.
+    private static let clockPercents = [97, 103, 100]
+
     let seed: UInt64
     private(set) var shape: Shape
     private(set) var rounds: [Round] = []
@@ -103,13 +106,22 @@ struct Scenario {
         }
     }
 
+    /// The rate of a node's monotonic clock. One node has the slowest, and one the fastest. The others have any.
+    func clockPercent(of node: String) -> Int {
+        var random = SeededRandom.stream(3, of: seed)
+        let drawn = shape.nodes.map { _ in Self.clockPercents.randomElement(using: &random)! }
+        let percents = Array(Self.clockPercents.prefix(2)) + drawn
+        return shape.nodes.shuffled(using: &random).firstIndex(of: node).map { percents[$0] } ?? 100
+    }
+
     /// Everything that the seed decided, as text.
     var lines: [String] {
         let maps = (shape.series?.maps ?? []).enumerated().map { index, owners in
             "map \(index + 1): \(owners.map { $0.joined(separator: ",") }.joined(separator: " | "))"
         }
         let traits = "\(threads) threads\(replicatesWrites ? ", replicating clients" : "")"
-        return ["seed \(seed): \(shape), \(traits)"] + maps + rounds.flatMap(\.lines)
+        let clocks = shape.nodes.map { "\($0) \(clockPercent(of: $0)) %" }.joined(separator: ", ")
+        return ["seed \(seed): \(shape), \(traits)", "clock rates: \(clocks)"] + maps + rounds.flatMap(\.lines)
     }
 
     private func isCheckedAlone(_ kind: Fault.Kind) -> Bool {
