@@ -56,7 +56,7 @@ def parser() -> argparse.ArgumentParser:
     style = argparse.RawDescriptionHelpFormatter
     whole = argparse.ArgumentParser(prog="measure", description=__doc__, formatter_class=style)
     commands = whole.add_subparsers(dest="command", required=True, metavar="COMMAND")
-    everything = commands.add_parser("all", help="Measures all results in half an hour, and writes docs/results.")
+    everything = commands.add_parser("all", help="Measures all results in about an hour, and writes docs/results.")
     everything.add_argument("--quick", type=Path, metavar="DIR", help="only try each step, and write to this folder")
     for name in FIGURES:
         figure = importlib.import_module(f"figures.{name.replace('-', '_')}")
@@ -95,7 +95,8 @@ def measure(options: argparse.Namespace) -> None:
         raise MeasureError(f"--only {options.only.pattern} matches no part; --help lists them")
     is_published = options.save and options.save.resolve() == RESULTS
     if is_published:
-        refuse_debug_build()
+        if getattr(figure, "MEASURES_SHARDKV", True):
+            refuse_debug_build()
         if options.quick or (options.only.pattern and options.command in MEASURED):
             raise MeasureError("docs/results takes only whole measurements; name another folder after --save")
     if options.save:
@@ -130,7 +131,7 @@ def run_step(*arguments: object) -> bool:
 def measure_all(options: argparse.Namespace) -> None:
     """Everything is built and fetched first, so that a missing program is noticed at once."""
     if os.geteuid() != 0:
-        raise MeasureError("run this as root: `failovers` and `faults` create network namespaces")
+        raise MeasureError("run this as root: `failovers`, `pauses` and `faults` create network namespaces")
     install("ip:iproute2", "nft:nftables", "strace:strace")
     for provide in (etcd_program, valkey_server, redis_py_folder, shardkv):
         provide()

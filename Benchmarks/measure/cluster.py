@@ -28,7 +28,8 @@ class ReferenceCluster(harness.Cluster):
         departures: the harness's other arguments.
         """
         cores, self._load_cores = (server_core(), load_core()) if is_pinned else ([], [])
-        super().__init__(nodes, policy={"shards": shards}, **departures, program=shardkv(), cores=cores, start=False)
+        departures.setdefault("program", shardkv())
+        super().__init__(nodes, policy={"shards": shards}, **departures, cores=cores, start=False)
         with self.starting():
             for member in self.etcd.processes.values():
                 prefer(member.id)
@@ -45,11 +46,11 @@ class ReferenceCluster(harness.Cluster):
         for name in names or self.nodes:
             prefer(self.nodes[name].process.id)
 
-    def is_settled(self) -> bool:
+    def is_settled(self, status: Any = None) -> bool:
         """Each shard has its planned members, and the planned primary. A node that returns takes its primaries back."""
         return all(
             shard["members"][:1] == shard["wanted"][:1] and set(shard["members"]) == set(shard["wanted"])
-            for shard in self.status()["shards"]
+            for shard in (status or self.status())["shards"]
         )
 
     def settle(self) -> None:

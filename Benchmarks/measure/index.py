@@ -1,9 +1,10 @@
-"""Writes docs/results/README.md and the README's chart, from the figures on the detail pages."""
+"""Writes docs/results/README.md, the README's chart and the summary of the pauses, from the detail pages."""
 
 from __future__ import annotations
 
 import re
 
+import pause_summary
 from chart import Bar, panels
 from figures.workloads import DEFAULT, EQUAL, SLOW_MILLISECONDS
 from harness.results import RESULTS, link, read_section
@@ -27,6 +28,7 @@ These have [commands of their own](../testing.md).
 {long_runs}
 
 ## Other pages
+- [The pauses of ShardKV, etcd and Valkey side by side](pauses.md), for the loss of a leader and of a follower.
 - [Redis compatibility](redis.md): the tested libraries, random commands and third-party suites.
 - [A node returns to a nearly full cluster](turnover.md), after its sessions have been replaced.
 - [Instructions per request](instructions.md), which CI checks.
@@ -42,7 +44,7 @@ def evaluate(target: Target, text: str) -> list[str]:
     if not found:
         return ["–", limit, "not yet measured", "–", "–"]
     revision = found[-1].get("revision")
-    value = max(number(row[target.column], target.place) for row in found if row.get("revision") == revision)
+    value = max(number(row[target.column]) for row in found if row.get("revision") == revision)
     if not revision:
         named = re.search(r"shardkv [\d.]+(?:, |\+|; the checkout was at )([0-9a-f]{7,}(?:[-.]dirty)?)", text)
         revision = named[1] if named else "not recorded"
@@ -103,5 +105,6 @@ def chart() -> str:
 
 
 def write() -> None:
+    pause_summary.write()
     (RESULTS / "README.md").write_text(PAGE.format(measured=table(MEASURED), long_runs=table(LONG_RUNS)))
     (RESULTS / "comparison.svg").write_text(chart())

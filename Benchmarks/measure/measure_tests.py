@@ -8,15 +8,20 @@ import tempfile
 import unittest
 from pathlib import Path
 
+import pause_meter
+import pause_summary
 from cluster import BareCluster
 from figures.failovers import Period, summary
+from figures.strain import count_drops
 from harness import ROOT
 from harness.results import RESULTS, read_section, save_section
 from index import evaluate
 from processes import Process
 from programs import c_program, shardkv
+from report import markdown
 from samples import in_turns, ratios, spread
 from servers import Server, listed
+from tables import rows
 from targets import MEASURED, Target
 
 
@@ -136,6 +141,22 @@ class ResultTests(unittest.TestCase):
         observed = {"acknowledged": [[1, 2, 9, 11]], "lost": [2, 11], "tenures": [[1, 5], [2, 3], [4, 6], [6, 7]]}
         cells = summary(observed, [Period("kill", 0, 10)])
         self.assertEqual(list(cells.values()), [1, "3", "1", "4", "2", "7.0", "7.0"])
+
+    def test_pauses_are_summarized(self) -> None:
+        def calls(set_seconds: float) -> pause_meter.Calls:
+            times = [("Set", 0.001), ("Set", set_seconds), ("resting Get", 0.002), ("hot Get", 0.003)]
+            return [{"kind": kind, "seconds": seconds, "lag": 0, "problem": ""} for kind, seconds in times]
+
+        cells = pause_meter.summary([calls(1.2), calls(0.04), calls(3)])
+        self.assertEqual(list(cells.values()), [3, "1,200 [40–3,000]", "2 [2–2]", "3 [3–3]", "16.7", 0, "0"])
+        lines = [["event", "client", "Set"], ["---"] * 3, ["a", "x", cells["Set"]], ["b", "y", 5]]
+        table = pause_summary.table(rows("\n".join(map(markdown, lines)) + "\n"), "Set")
+        self.assertEqual(table.splitlines()[2:], ["| a | 1,200 | – |", "| b | – | 5 |"])
+
+    def test_a_drop_from_many_shards_counts_once(self) -> None:
+        both, one = {"n1", "n2"}, {"n1"}
+        history = [{"a": both, "b": both}, {"a": one}, {}, {"b": one}, {"a": both, "b": both}, {"b": {"n2"}}]
+        self.assertEqual(count_drops(history), 2)
 
 
 def run() -> None:

@@ -20,6 +20,6 @@ def rows(markdown: str, pattern: str = "") -> list[Row]:
     return found
 
 
-def number(cell: str, place: int = 0) -> float:
-    """One of the numbers in a cell such as "1,204.5 [980–1,310]"."""
-    return float(re.findall(r"\d+(?:,\d{3})*(?:\.\d+)?", cell)[place].replace(",", ""))
+def number(cell: str) -> float:
+    """The first number in a cell such as "1,204.5 [980–1,310]"."""
+    return float(re.findall(r"\d+(?:,\d{3})*(?:\.\d+)?", cell)[0].replace(",", ""))

@@ -13,13 +13,14 @@ class Target(NamedTuple):
     """A regular expression that selects table rows."""
     column: str
     limit: float
-    place: int = 0
-    """Which of the cell's numbers counts."""
 
 
 RATIO, CPU, MEDIAN = "ShardKV / Valkey", "CPU, ShardKV / it", "p50, ShardKV / it"
-LONGEST = 2
-"""The place of the longest latency, after p50 and p99."""
+KILL, SILENCE, STALL = "^a process is killed", "^a host (hangs|vanishes)", "^a host stalls"
+ETCD_LEADER = "^the host of etcd's leader"
+FAILURES = "|".join([KILL, SILENCE, ETCD_LEADER])
+ELSEWHERE = ".*(native|follower)"
+"""The clients of `pauses` that can read at a healthy node."""
 
 MEASURED = {
     "failovers": [
@@ -46,12 +47,24 @@ MEASURED = {
         Target("Its logged bytes, KiB", "", "logged, KiB", 24),
         Target("Memory of a sorted set of 100,000 UUIDs / Valkey's", "", RATIO, 1.5),
     ],
-    "faults": [
-        Target("Failed calls during faults, restarts and replacements", "", "failed", 0),
-        Target("Longest Set after a crash, ms", "^a node is killed", "Set", 500, LONGEST),
-        Target("Longest Get after a crash, ms", "^a node is killed", "Get", 100, LONGEST),
-        Target("Longest Set during a hang, ms", "^a node hangs", "Set", 1500, LONGEST),
-        Target("Longest Get during a hang, ms", "^a node hangs", "Get", 300, LONGEST),
+    "pauses": [
+        Target("Longest Set when a process is killed, ms", KILL, "Set", 600),
+        Target("Longest Set when a host hangs or vanishes, ms", SILENCE, "Set", 900),
+        Target("Longest Set when that host also leads etcd, ms", ETCD_LEADER, "Set", 1800),
+        Target("Longest Get of a resting key in these faults, ms", f"({FAILURES}){ELSEWHERE}", "resting Get", 150),
+        Target("Longest Set in stalls of 200 ms, ms", STALL, "Set", 300),
+        Target("Longest Get of a resting key in these stalls, ms", STALL + ELSEWHERE, "resting Get", 100),
+        Target("Longest Set in a clean restart, ms", "^a clean restart", "Set", 150),
+        Target("Longest Set when a node returns or is added, ms", "^(the server returns|a node is added)", "Set", 150),
+        Target("Longest Set in a checkpoint or a backup, ms", "^a (checkpoint|backup)", "Set", 100),
+        Target("Failed calls in all these events", "", "failed", 0),
+    ],
+    "pauses-etcd": [],
+    "pauses-valkey": [],
+    "faults": [Target("Failed calls during faults, restarts and replacements", "", "failed", 0)],
+    "strain": [
+        Target("Healthy nodes dropped, with a third of a core", "^measured", "nodes dropped", 0),
+        Target("Failed calls, with a third of a core", "^measured", "failed", 0),
     ],
     "data": [
         Target("Bytes for a key of 16 B with a value of 32 B", "", "ShardKV, bytes for a key", 95),

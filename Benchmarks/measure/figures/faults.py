@@ -5,9 +5,8 @@ own, which is a network namespace. A fault lasts 3 s, and the next one begins wh
 SIGTERM and a start at once. To replace a node, a new one joins, and `shardkv node remove` takes the old one out.
 
 The load is 1,000 Gets and 1,000 Sets a second on 100 keys, so many Sets of one key wait together for a failover.
-`shardkv stress` has the client's default timeout, and checks every answer. A call in doubt counts as failed. Latencies
-are ms: p50, p99, longest; the longest Set bounds the time in which a shard took no writes. Servers, etcd and load share
-this machine's cores.
+`shardkv stress` has the client's default timeout, and checks every answer. A call in doubt counts as failed. Servers,
+etcd and load share this machine's cores. [Another page](pauses.md) shows how long calls wait.
 """
 
 from __future__ import annotations
@@ -123,4 +122,5 @@ def measure(report: Report, options: Namespace, parts: dict[str, Fault]) -> None
                     cluster.settle()
                 stress.end()
             failures = ", ".join(f"{count} {code}" for code, count in stress.summary["failures"].items())
-            report.row({"fault": name, "times": len(victims), **stress.row(), "failures": failures or "–"})
+            cells = {"failed": stress.row()["failed"], "failures": failures or "–"}
+            report.row({"fault": name, "times": len(victims), **cells})

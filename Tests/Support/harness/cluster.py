@@ -91,6 +91,7 @@ class Cluster(Resources):
         policy: Mapping[str, object] | None = None,
         zones: Mapping[str, str] | None = None,
         etcd_members: int = 3,
+        etcd_options: Mapping[str, object] | None = None,
         disks: bool = True,
         secure: bool = True,
         admin: bool = True,
@@ -109,6 +110,7 @@ class Cluster(Resources):
         policy: more options of `shardkv init`.
         zones: of the nodes of a planned cluster.
         etcd_members: with 0 the registry is a directory.
+        etcd_options: more options of its members.
         secure: TLS and tokens.
         admin, grpc, redis: each node listens on such a port.
         options: more options of all servers, such as {"max_memory": "1GiB"}.
@@ -136,7 +138,8 @@ class Cluster(Resources):
             self._is_planned = shard_map is None
             self.etcd = self.credentials = None
             if etcd_members:
-                self.etcd = self.enter_context(Etcd(etcd_members, folder=self.folder, network=network))
+                etcd = Etcd(etcd_members, folder=self.folder, network=network, options=etcd_options)
+                self.etcd = self.enter_context(etcd)
             self._registry = self.etcd.url if self.etcd else self.folder / "registry"
             if secure:
                 self.credentials = Credentials(self.folder / "credentials", self.program)

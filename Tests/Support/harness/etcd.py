@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -17,8 +17,16 @@ class Etcd(Resources):
     """Members e1, e2, … on 127.0.0.1, or each on its own host of a network. It has a leader when this returns."""
 
     def __init__(
-        self, members: int = 3, *, folder: Path | None = None, network: Network | None = None, cores: Sequence[int] = ()
+        self,
+        members: int = 3,
+        *,
+        folder: Path | None = None,
+        network: Network | None = None,
+        cores: Sequence[int] = (),
+        options: Mapping[str, object] | None = None,
+        start: bool = True,
     ) -> None:
+        """options: more options of all members. With `start=False` none runs yet."""
         super().__init__()
         self.names = [f"e{number + 1}" for number in range(members)]
         self.addresses: dict[str, str] = {}
@@ -26,6 +34,8 @@ class Etcd(Resources):
         self.processes: dict[str, Process] = {}
         self.wrappers: dict[str, Sequence[object]] = {}
         """A command under which a member runs from its next start on."""
+        self.options = {name: dict(options or {}) for name in self.names}
+        """The options that a member adds or replaces from its next start on."""
         self._peers: dict[str, str] = {}
         self._network, self._cores = network, cores
         with self.starting():
@@ -34,8 +44,9 @@ class Etcd(Resources):
                 host = network.add_host(name) if network else "127.0.0.1"
                 self.addresses[name] = f"{host}:{2379 if network else free_port()}"
                 self._peers[name] = f"http://{host}:{2380 if network else free_port()}"
-            self.start(*self.names)
-            eventually("etcd has a leader", self.leader)
+            if start:
+                self.start(*self.names)
+                eventually("etcd has a leader", self.leader)
 
     @property
     def url(self) -> str:
@@ -49,7 +60,7 @@ class Etcd(Resources):
             options |= dict.fromkeys(["listen_client_urls", "advertise_client_urls"], f"http://{self.addresses[name]}")
             options |= dict.fromkeys(["listen_peer_urls", "initial_advertise_peer_urls"], self._peers[name])
             wrappers = [*(self._network.on(name) if self._network else []), *self.wrappers.get(name, [])]
-            command = [*wrappers, etcd_program(), *flags(options)]
+            command = [*wrappers, etcd_program(), *flags(options | self.options[name])]
             process = Process(*command, log=self._folder / f"{name}.log", cores=self._cores)
             self.processes[name] = self.enter_context(process)
 
