@@ -21,6 +21,8 @@ struct Load {
         let clients = try (0..<Self.clientCount).map { try cluster.makeClient($0, seconds: timeoutSeconds) }
         // The history must have all writes of a client or none, so locks and counters have clients of their own.
         let others = try (0..<2).map { try cluster.makeClient($0 + 2, seconds: timeoutSeconds) }
+        let prober = try cluster.makeClient(seconds: timeoutSeconds)
+        let replicas = try cluster.nodes.map { try prober.replica($0) }
         var seeds = SeededRandom.stream(UInt64(100 + round), of: scenario.seed)
         var contents = Contents(keyCount: scenario.keyCount)
         contents.valueBytesMax = scenario.valueBytesMax
@@ -45,6 +47,9 @@ struct Load {
                         await caller.call(pause: pause)
                     }
                 }
+                start { [probe = Probe(writer: store(index, "probe"), replicas: replicas)] _ in
+                    await probe.run(pause: 2 * pause)
+                }
             }
             for (index, client) in others.enumerated() {
                 start { [bank = Bank(store(index, "bank"))] in await bank.run(pause: pause, $0) }
@@ -56,7 +61,7 @@ struct Load {
             }
             start { [store = store(0, "scan")] _ in await observer.scanRepeatedly(writingTo: store) }
         }
-        for client in clients + others { await client.close() }
+        for client in clients + others + [prober] { await client.close() }
     }
 }
 
