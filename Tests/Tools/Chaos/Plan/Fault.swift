@@ -33,7 +33,7 @@ struct Fault: CustomStringConvertible {
         /// All nodes stall for up to a third of their time, in pauses under a quarter of a lease.
         case shortStalls = "short-stalls"
 
-        /// Packets between the nodes are dropped; wide: also those of etcd and of the clients.
+        /// Packets between the nodes are dropped; wide: also those of etcd and of the clients. See also `hidesEtcd`.
         case cutOff = "cut-off"
         case sendsNothing = "sends-nothing"
         case receivesNothing = "receives-nothing"
@@ -95,9 +95,14 @@ struct Fault: CustomStringConvertible {
     /// How long it lasts, or nil if it lasts as long as its round.
     var milliseconds: Int?
 
+    /// Half of the nodes that are cut off, but still have clients, lose etcd too. Such a node cannot learn that it was
+    /// dropped, so only the end of its lease prevents stale reads.
+    private var hidesEtcd: Bool { kind == .cutOff && !isWide && seed % 2 == 0 }
+
     var description: String {
         let target = suspects?.count == 2 ? "\(node)–\(other)" : node
-        return "\(kind.rawValue) \(target)\(isWide ? " wide" : "")\(milliseconds.map { " for \($0) ms" } ?? "")"
+        let form = isWide ? " wide" : hidesEtcd ? " without etcd" : ""
+        return "\(kind.rawValue) \(target)\(form)\(milliseconds.map { " for \($0) ms" } ?? "")"
     }
 
     /// The faulty node, or the ends of the broken link. It is empty if all nodes count as healthy, and nil if more than
@@ -135,6 +140,9 @@ struct Fault: CustomStringConvertible {
         }
         let (others, traffic) = isWide ? (everybody, [""]) : (peers, ofNodes)
         switch kind {
+        case .cutOff where hidesEtcd:
+            return between(others, traffic) + sent(from: [node], to: nodes, ["tcp dport \(Etcd.standardPort)"])
+                + sent(from: nodes, to: [node], ["tcp sport \(Etcd.standardPort)"])
         case .cutOff, .flapping: return between(others, traffic)
         case .sendsNothing: return sent(from: [node], to: others, traffic)
         case .receivesNothing: return sent(from: others, to: [node], traffic)
