@@ -33,6 +33,15 @@ import Testing
         #expect(write.response != nil)
     }
 
+    @Test func aWriteWaitsOnlyBrieflyForAViewThatNeverComes() {
+        var request = replicas.set([1], [1])
+        request.view = .max
+        let write = n2.submit(request)
+        replicas.pass(milliseconds: 400)
+        replicas.settle(survivors)
+        #expect(write.error?.reason == .wrongView && n2.node.budget.forwarded.load(ordering: .relaxed) == 0)
+    }
+
     @Test func aWriteIsRedirectedIfAnotherNodeTakesOver() {
         replicas.publish(survivors, isReady: false)
         let write = n2.submit(replicas.set([1], [1]))

@@ -8,14 +8,16 @@ import Synchronization
 /// as soon as it has. Refusing them would add their callers' backoff to each failover and handover.
 ///
 /// A waiting write has not been executed. Shortly before its timeout it is handled like any write at a replica that is
-/// not the primary, so that its caller learns that nothing was written.
+/// not the primary, so that its caller learns that nothing was written. Any caller can name a view that never comes, so
+/// a write waits for an unknown view only until the next heartbeat would have brought it.
 final class TakeoverQueue {
     private struct Entry {
         /// The request, without its payload.
         let request: NodeRequest
         let payload: [UInt8]
-        /// The view that the caller has named.
+        /// The view that the caller has named, and until when the write waits for it.
         let view: UInt64
+        let viewDeadline: MonotonicTime
         let deadline: MonotonicTime
         let connection: ConnectionLiveness
 
@@ -26,11 +28,16 @@ final class TakeoverQueue {
     private static let margin: UInt64 = 250
     /// How long the writes whose wait is over may run in one pass of the loop.
     private static let sliceNanoseconds: UInt64 = 2_000_000
+    /// The limits of waiting writes. The first bounds the time of a visit to a shard, and the second that of a pass.
+    private static let maxWaitersOfShard = 256
+    private static let maxWaiters = 4096
 
     private let loop: LoopContext
     private let router: RequestRouter
     private var waiting: [Int: [Entry]] = [:]
     private var ready: ArraySlice<Entry> = []
+    /// Whether the write that is being executed has waited here, and so gets no more time for the view that it names.
+    private var isResuming = false
     /// The number of writes that wait or are ready.
     @exclusivity(unchecked) private(set) var count = 0
 
@@ -46,26 +53,28 @@ final class TakeoverQueue {
     /// Whether a replica is about to act as the primary, as far as it or a caller that knows `view` can tell. If so,
     /// the loop is notified of the replica's next state.
     func expectsTakeover(of replica: inout ShardReplica, view: UInt64) -> Bool {
-        guard !replica.role.isPrimary, let state = replica.replicaState, state.isFirstMember || view > state.view else {
-            return false
-        }
+        guard !replica.role.isPrimary, let state = replica.replicaState,
+            state.isFirstMember || view > state.view && !isResuming
+        else { return false }
         replica.notifyOfProgress(loop.loopBit)
         return true
     }
 
-    /// Lets a write wait, after `expectsTakeover`. Returns false if it lacks the time, or the node the memory.
+    /// Lets a write wait, after `expectsTakeover`. Returns false if it lacks the time, or the node the room.
     @inline(never)
     func add(_ request: NodeRequest, view: UInt64, of shard: Int, now: MonotonicTime) -> Bool {
         let forwarder = loop.node.forwarder
         let deadline = request.deadline(now: now, longestCall: loop.node.times.longestCall)
         // A Lock has a queue of its own, which ends its wait when its caller cancels it.
-        guard request.method != .lock, now + Self.margin < deadline,
+        guard request.method != .lock, now + Self.margin < deadline, count < Self.maxWaiters,
+            waiting[shard]?.count ?? 0 < Self.maxWaitersOfShard,
             forwarder.hasRoom(for: request.payload.count, of: request.caller)
         else { return false }
         let entry = Entry(
             request: request.with(payload: UnsafeRawBufferPointer(start: nil, count: 0)),
             payload: Array(request.payload),
             view: view,
+            viewDeadline: now + loop.node.times.heartbeat,
             deadline: deadline,
             connection: router.liveness(of: request.connection)
         )
@@ -85,7 +94,10 @@ final class TakeoverQueue {
         guard let entries = waiting.removeValue(forKey: shard) else { return }
         loop.withReplica(shard) { replica in
             for entry in entries {
-                if now + Self.margin < entry.deadline, expectsTakeover(of: &replica, view: entry.view) {
+                let view = now < entry.viewDeadline ? entry.view : View.Number.none
+                if now + Self.margin < entry.deadline, !entry.connection.hasEnded.load(ordering: .relaxed),
+                    expectsTakeover(of: &replica, view: view)
+                {
                     waiting[shard, default: []].append(entry)
                 } else {
                     ready.append(entry)
@@ -99,6 +111,8 @@ final class TakeoverQueue {
     func runReady(now: MonotonicTime, _ execute: (Exchange) -> Void) {
         let environment = loop.node.environment
         let end = environment.stopwatch.later(byNanoseconds: Self.sliceNanoseconds)
+        isResuming = true
+        defer { isResuming = false }
         while environment.stopwatch < end, let entry = ready.popFirst() {
             count -= 1
             loop.node.forwarder.charge(-entry.bytes, to: entry.request.caller)
