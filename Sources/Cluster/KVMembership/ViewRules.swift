@@ -277,13 +277,23 @@ struct ViewRules {
             next.isDurable = known.isDurable || view.isDurable && !mayLowerLevel(of: view)
             if isLoweringLevel, view.durableCopies > 0 { isDue = true }
             if view.awaitsCommit {
-                if replica.hasSeenCommit { isDue = true } else if !view.hasTooFewMembers { waits = true }
+                if replica.hasSeenCommit, !postponesRelease(of: view) {
+                    isDue = true
+                } else if !view.hasTooFewMembers {
+                    waits = true
+                }
             } else if !view.former.isEmpty && isComplete(next) {
                 isDue = true
             }
             if minMembers(of: next) != view.minMembers { isDue = true }
         }
         return isDue || next != unchanged ? .change(next) : waits ? .wait : .stay
+    }
+
+    /// Whether the view that releases the former holders should wait (R18). Nobody waits for it, and it would compete
+    /// with the failovers of the other shards. If the node returns meanwhile, its view does the same.
+    private func postponesRelease(of view: ShardView) -> Bool {
+        view.former.contains(where: \.isHolder) && known.now < replica.learnedAt + known.times.silence
     }
 
     private var isLoweringLevel: Bool { replica.primary != nil && !known.isDurable }
