@@ -598,7 +598,7 @@ package struct ReplicationCoordinator: Sendable {
             for shard in queue.changing { queue.wait(shard) }
             return
         }
-        var changes: [RegistryChange] = []
+        var views: [(shard: Int, next: ShardView, hasNewPrimary: Bool)] = []
         for shard in queue.takeChanging() {
             // Decide again, because time has passed since the shard was queued.
             recoverIfNeeded(shard)
@@ -608,6 +608,11 @@ package struct ReplicationCoordinator: Sendable {
                 continue
             }
             rules.checkInvariants(of: next)
+            views.append((shard, next, next.primary != self[shard].view?.primary))
+        }
+        // A registry may write a batch in parts. Shards with a new primary go first, because they have more steps left.
+        var changes: [RegistryChange] = []
+        for (shard, next, _) in views.filter(\.hasNewPrimary) + views.filter({ !$0.hasNewPrimary }) {
             let unawaited = unawaitedNodes(droppedFrom: shard, by: next)
             changes.append(proposals.add(next, of: shard, replacing: self[shard].revision, dropping: unawaited))
             publish(shard)

@@ -214,13 +214,14 @@ package final class EtcdRegistry: Registry {
     }
 
     /// Returns the longest prefix of the changes, at least one, that fits into one transaction. It stays below etcd's
-    /// default limits of 128 operations and 1.5 MiB, and contains no key twice.
+    /// default limits of 128 operations and 1.5 MiB, and contains no key twice. It is smaller than those
+    /// allow, so that the nodes act on the first views of a failover while etcd writes the others.
     private static func transaction(of changes: ArraySlice<RegistryChange>) -> ArraySlice<RegistryChange> {
         var keys: Set<String> = []
         var bytes = 0
         return changes.prefix { change in
             bytes += 2 * change.key.utf8.count + change.value.count + 64
-            return (keys.isEmpty || keys.count < 100 && bytes < 1 << 20) && keys.insert(change.key).inserted
+            return (keys.isEmpty || keys.count < 48 && bytes < 1 << 20) && keys.insert(change.key).inserted
         }
     }
 
