@@ -17,7 +17,9 @@ import Testing
         #expect(await changes.next()?.entries.map(\.key) == ["a"])
 
         await server.stop(by: SIGTERM)
-        let error = await #expect(throws: RegistryError.self) { try await registry.replace([change("a", 1, "2")]) }
+        // A pooled connection may not have noticed the stop yet, so use an instance that has none.
+        let fresh = try server.registry()
+        let error = await #expect(throws: RegistryError.self) { try await fresh.replace([change("a", 1, "2")]) }
         // A refused connection is certain.
         #expect(error?.isRetryable == true && error?.isInDoubt == false)
         #expect(error?.message == "etcd does not answer (\(server.address): Connection refused)")
