@@ -25,9 +25,8 @@ package struct ReplicationCoordinator: Sendable {
         var questions: [String: [Int]] = [:]
         /// Whether a lease may have a new end, or new shards.
         var hasStaleLeases = false
-        /// The shards that dropped this node, and the shards that were recovered from its copies. They are collected so
-        /// that one event covers many shards.
-        var dropped: [Int] = []
+        /// The shards whose copies were evicted, and those that were recovered. They are collected so that one event
+        /// covers many shards.
         var evicted: [Int] = []
         var recovered: [RecordLoss?: [Int]] = [:]
     }
@@ -70,6 +69,8 @@ package struct ReplicationCoordinator: Sendable {
     private var published: [ReplicaState?]
     private var leases = Leases()
     private var copying: Set<Int> = []
+    /// The shards that have dropped this node since the last tick. Their views arrive in slices, but make one event.
+    private var unreportedDrops: [Int] = []
     private var lastCopyID: UInt64 = 0
     private var proposedAt = MonotonicTime.zero
     private var findEndedAt = MonotonicTime.zero
@@ -266,6 +267,8 @@ package struct ReplicationCoordinator: Sendable {
         let due = queue.tick(now: now)
         visitPrimaries()
         reportOverdueFailover()
+        let dropped = exchange(&unreportedDrops, with: [])
+        if !dropped.isEmpty { emit(.report(.wasDropped(shards: dropped.sorted()))) }
         findEnded(in: due + queue.changing)
         askForGrants()
     }
@@ -394,7 +397,7 @@ package struct ReplicationCoordinator: Sendable {
             emit(.report(.serving(shard: shard, view: view.number, members: view.members.map(\.node))))
         } else if old.joined > 0, new.joined == 0 {
             if known.wants(shard) {
-                output.dropped.append(shard)
+                unreportedDrops.append(shard)
             } else {
                 emit(.report(.left(shard: shard, view: view.number)))
             }
@@ -402,7 +405,6 @@ package struct ReplicationCoordinator: Sendable {
     }
 
     private mutating func reportTogether() {
-        if !output.dropped.isEmpty { emit(.report(.wasDropped(shards: output.dropped.sorted()))) }
         if !output.evicted.isEmpty { emit(.report(.evicted(shards: output.evicted.sorted()))) }
         for (loss, shards) in output.recovered.sorted(by: { $0.value[0] < $1.value[0] }) {
             emit(.report(loss.map { .lost(shards: shards.sorted(), $0) } ?? .recovered(shards: shards.sorted())))
