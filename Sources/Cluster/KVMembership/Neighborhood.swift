@@ -9,7 +9,7 @@ struct Neighborhood: Sendable {
     /// The nodes that share a shard with this one: in the map, or as its current or former replicas.
     var partners: Set<String> = []
     /// The partners in shards that take writes with a single member.
-    private(set) var dispensablePartners: Set<String> = []
+    private var dispensablePartners: Set<String> = []
     /// The shards that this node leads although the map prefers another primary.
     private(set) var borrowedShards: [Int] = []
 
@@ -22,9 +22,13 @@ struct Neighborhood: Sendable {
             nodesInViews.formUnion(listed)
             guard owners.contains(roster.node) || listed.contains(roster.node) else { continue }
             partners.formUnion(owners + listed)
-            if replica.view?.minMembers == 1 { dispensablePartners.formUnion(listed) }
+            let minMembers = replica.view?.minMembers ?? roster.map?.minMembers(of: replica.shard)
+            if minMembers == 1 { dispensablePartners.formUnion(owners + listed) }
             if replica.isFirstMember, owners.first != roster.node { borrowedShards.append(replica.shard) }
         }
         partners.remove(roster.node)
     }
+
+    /// Whether the node is a partner, and this node could write alone in none of the shards that they share.
+    func sharesOnlyQuorums(with node: String) -> Bool { partners.contains(node) && !dispensablePartners.contains(node) }
 }

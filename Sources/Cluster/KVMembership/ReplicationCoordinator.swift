@@ -497,7 +497,7 @@ package struct ReplicationCoordinator: Sendable {
             return knowsViews && known.links.isReached(node) && !known.splits.leaveOut(node) ? termsOfFormat5 : nil
         }
         // A lone member waits for the end of the validity, which must be short if its writes depend on that (P3).
-        let validity = neighborhood.dispensablePartners.contains(node) ? known.times.lease : known.times.validity
+        let validity = neighborhood.sharesOnlyQuorums(with: node) ? known.times.validity : known.times.lease
         return Grants.Terms(fresh: known.times.freshness, valid: validity)
     }
 

@@ -149,6 +149,14 @@ import Testing
         }
     }
 
+    /// P1: the first grants are given before any view says that one member suffices.
+    @Test func aNewShardOfTwoReplicasFailsOverWithinALease() throws {
+        let (cluster, _) = try makeCluster([["n1", "n2"]], ["n1", "n2"])
+        let failedAt = cluster.now
+        cluster.crash("n2")
+        #expect(cluster.set("key", "value", on: "n1") == "done" && cluster.now < failedAt + 1300)
+    }
+
     /// P2: the view cannot change.
     @Test func readsOutlastASilentNodeWithoutTheRegistry() throws {
         let story = try story()
