@@ -58,22 +58,27 @@ def test_top_names_a_hot_key_its_client_and_a_large_prefix(keys: int, one_in: in
             assert b"shop:" not in fetch(cluster.nodes["n1"].admin_url(path))
 
 
-def test_a_slow_request_names_the_disk_or_the_replica() -> None:
+def causes_of_slow_writes(cluster: Cluster, shop: Client) -> set[str]:
+    shop.set_many({f"shop:slow:{number}": b"" for number in range(50)})
+    slow = [row for row in top(cluster)["slow_requests"] if row["node"] == "n1"]
+    return {row["waited_for"] for row in slow if row["key"].startswith("shop:slow:") and row["token"] == "shop"}
+
+
+def test_a_slow_request_names_the_disk() -> None:
     with Cluster(start=False, **SMALL) as cluster:
         # A commit waits for all disks but one.
         for name in ("n2", "n3"):
             preload(cluster.nodes[name], Path(__file__).with_name("slow_flush.c"))
         shop = start_shop(cluster)
+        eventually("the slow disk of another node is named", lambda: "disk" in causes_of_slow_writes(cluster, shop))
 
-        def causes(prefix: str) -> set[str]:
-            shop.set_many({f"{prefix}{number}": b"" for number in range(50)})
-            slow = [row for row in top(cluster)["slow_requests"] if row["node"] == "n1"]
-            return {row["waited_for"] for row in slow if row["key"].startswith(prefix) and row["token"] == "shop"}
 
-        eventually("the slow disk of another node is named", lambda: "disk" in causes("shop:flushed:"))
+def test_a_slow_request_names_the_replica() -> None:
+    with Cluster(start=False, **SMALL) as cluster:
+        shop = start_shop(cluster)
         cluster.send(signal.SIGSTOP, "n2")
         threading.Timer(2, cluster.send, (signal.SIGCONT, "n2")).start()
-        assert "replica" in causes("shop:stalled:")
+        assert "replica" in causes_of_slow_writes(cluster, shop)
 
 
 def test_a_limited_token_stays_with_its_keys_and_leaves_a_trace() -> None:
