@@ -61,6 +61,8 @@ package final class Interpreter {
         var rest = commands
         var executed = 0
         var haveScriptsTakenLong = false
+        // The next script would find no worker, and a retry of the Run would kill the new one again.
+        var hasLostWorker = false
         var transactionCount = 0
         // The Run cannot end before this many commands have run.
         var nextEnd = 0
@@ -68,7 +70,7 @@ package final class Interpreter {
             if executed >= nextEnd {
                 if executed > 0,
                     executed >= Self.maxCommands || reply.output.count >= usualLimit || budget.isLow
-                        || keyspace.isFull || haveScriptsTakenLong || pages?.isFull == true
+                        || keyspace.isFull || haveScriptsTakenLong || hasLostWorker || pages?.isFull == true
                 {
                     break
                 }
@@ -86,6 +88,7 @@ package final class Interpreter {
                 guard !atomic, case .limit(let limit) = error, pages?.hasChanges != true,
                     limit.kind != .reply || executed == 0
                 else { throw error }
+                hasLostWorker = limit.kind == .scriptMemory || limit.kind == .scriptTime
                 onLimit(limit.kind)
                 reply.error("ERR \(limit.message)")
             }

@@ -201,6 +201,17 @@ def test_limit_fails_the_whole_script_and_its_transaction(alone: Cluster, script
         eventually("both are counted", lambda: alone.nodes["n1"].metric(metric) == before + 2)
 
 
+def test_script_that_kills_its_worker_runs_once_although_the_next_one_must_wait(alone: Cluster) -> None:
+    metric = 'redis_limit_errors_total{limit="script_memory"}'
+    with connect(alone) as client:
+        before = alone.nodes["n1"].metric(metric)
+        for _ in range(20):
+            batch = client.pipeline(transaction=False).eval("return ('a'):rep(2 ^ 30)", 0).eval("return 1", 0)
+            failed, last = batch.execute(raise_on_error=False)
+            assert "nothing was written" in str(failed) and last == 1
+        assert alone.nodes["n1"].metric(metric) == before + 20
+
+
 def test_script_has_only_the_permissions_of_its_token(cluster: Cluster, client: redis.Redis) -> None:
     assert cluster.credentials
     token = cluster.credentials.add_token("scripts", "read,write", "{db0}:mine:")
