@@ -218,9 +218,8 @@ package struct ReplicationCoordinator: Sendable {
             if error.code == .unavailable, process > 0, !known.roster.hasExited(process) { emit(.findEnded([process])) }
         case .ended(let processes):
             known.roster.noteEnded(processes)
-            queue.mark(
-                replicas.filter { $0.view?.replicas.contains { processes.contains($0.process) } == true }.map(\.shard)
-            )
+            // A shard may also wait for the lease of a process that its view no longer names.
+            markAll()
         case .copied(let shard, let id, let result): copyEnded(shard, id: id, result)
         case .gathered(let shard, let view, let name, let isDone):
             guard var takeover = self[shard].takeover, view >= takeover.since else { return }

@@ -38,6 +38,8 @@ import Testing
         story.ask(story.request("a", "1"), "n1")
         story.cluster.crash("n1")
         story.waitForMembers(["n2", "n3"])
+        // n3 takes no entries at all until it has noticed the exit too (P3).
+        story.cluster.run(milliseconds: 260)
         story.cluster.release { $0.isAppendEntries && $0.link.from == "n2" }
         story.cluster.run(milliseconds: 10)
         story.cluster.release()
