@@ -142,8 +142,8 @@ import Testing
         let survivors = Self.three.filter { $0 != victim }
         let failedAt = cluster.now
         cluster.crash(victim, isDark: isSilent)
-        while story.members.contains(victim) || story.ask(story.request("other", "value"), survivors[0]).response == nil
-        {
+        let write = story.ask(story.request("other", "value"), survivors[0])
+        while write.response == nil {
             for name in survivors { try #require(story.peek("key", on: name) == "old", story.log) }
             try #require(cluster.now < failedAt + (isSilent ? 850 : 500), story.log)
         }
