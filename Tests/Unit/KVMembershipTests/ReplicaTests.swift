@@ -88,6 +88,8 @@ import Testing
         replica.adopt(smaller, known)
         #expect(smaller.members.count == 2 && smaller.holders.map(\.replica.node) == all && proposal == nil)
         replica.hasSeenCommit = true
+        #expect(proposal == nil)
+        known.pass(500, heard: ["n2": [], "n3": []])
         #expect(proposal?.holders.map(\.replica.node) == ["n1", "n2"] && proposal?.durableCopies == 2)
     }
 
