@@ -661,7 +661,8 @@ package struct ReplicationCoordinator: Sendable {
 
     // MARK: Kept copies (R15, R16)
 
-    /// Backs up a kept copy that has records the shard lacks (R16), or erases one that is no longer needed (R15).
+    /// Backs up a kept copy that has records the shard lacks (R16), or erases one that is no longer needed (R15). A
+    /// node whose commit mark is from after a cut has joined since, and so has saved its writes already.
     private mutating func settleCopy(_ shard: Int) {
         let replica = self[shard]
         guard let outsider = replica.outsider, outsider.copy != .none, !outsider.isBusy else { return }
@@ -674,7 +675,7 @@ package struct ReplicationCoordinator: Sendable {
                 return quarantine(shard, view: view.number, erases: !view.hasEarlierLog)
             }
         } else if let cut = view.cut(behind: copy.lastOwnEntry, newest: newest), cut.view != outsider.savedCut,
-            known.keeps(.savedWrites)
+            copy.commitMark.view < cut.view, known.keeps(.savedWrites)
         {
             self[shard].outsider?.copy = .beingSaved(cut: cut.view, wereCommitted: copy.commitMark > cut.position)
             let incarnation = known.roster.incarnation

@@ -35,6 +35,14 @@ import Testing
         #expect(report.faults[.noNewConnections] != nil && report.checks[.progress] != nil)
     }
 
+    /// A node joins after a cut, evicts its copy, and restarts. It took the later commits that it had seen for a proof
+    /// that the entry on its disk was committed (R16).
+    @Test func commitsAfterACutReportNoLoss() {
+        let report = SimulatedHistory(Scenario(seed: 4_026_925_624)).run()
+        #expect(report.findings.isEmpty, "\(report.findings)")
+        #expect(report.faults[.littleMemory] != nil && report.faults[.powerCut] != nil)
+    }
+
     @Test func aSeedDecidesTheWholeHistory() {
         let history = SimulatedHistory(Scenario(seed: 2), isLogging: true)
         let isRepeated = history.run().events == history.run().events
