@@ -560,7 +560,10 @@ struct ClientSockets: ~Copyable {
         guard count > 0 else { return count }
         let arrived = UnsafeRawBufferPointer(rebasing: buffer[..<count])
         switch tls.greeting(arrived) {
-        case .secure: break
+        // Clients dial again while they wait. A busy node that answered the hellos which they have abandoned would have
+        // no time left for any other, and so would never catch up.
+        case .hello where Self.hasHungUp(socket): return 0
+        case .hello, .secure: break
         case .plain(isAccepted: false) where connection.pointee.session == nil: return refusePlain(connection)
         case .plain(let isAccepted):
             if !isAccepted { connection.pointee.session?.noteMissingTLS() }
@@ -593,6 +596,13 @@ struct ClientSockets: ~Copyable {
             end(connection, saying: workspace.output.bytes)
             return Self.wouldBlock
         }
+    }
+
+    /// Whether the client has closed or reset its end, and all that it has sent was read.
+    private static func hasHungUp(_ socket: Int32) -> Bool {
+        var next: UInt8 = 0
+        let count = recv(socket, &next, 1, Int32(MSG_PEEK))
+        return count == 0 || count < 0 && !isTemporary(errno)
     }
 
     /// Like `send`, but encrypts.

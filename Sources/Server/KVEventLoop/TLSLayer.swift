@@ -14,6 +14,8 @@ final class TLSLayer {
     private static let maxRecords = 128
     /// The most plaintext that is encrypted ahead of the socket. This bounds the memory of a client that does not read.
     private static let chunkBytes = 256 << 10
+    /// The first byte of a TLS record that carries handshake messages.
+    private static let handshakeRecord: UInt8 = 22
 
     @exclusivity(unchecked) var session: TLSSession
     /// Ciphertext that the socket has not taken.
@@ -25,6 +27,7 @@ final class TLSLayer {
     private var clients: ClientCertificates?
     private var certificateUse: ClientCertificates.Use?
 
+    private var hasGreeted = false
     private let acceptsPlain: Bool
     /// Whether this first byte from a client indicates plaintext.
     private let isPlainStart: (UInt8) -> Bool
@@ -55,14 +58,18 @@ final class TLSLayer {
     func noteCertificate() { certificateUse = session.clientCertificate.flatMap { clients?.note($0) } }
 
     enum Greeting {
-        /// The bytes are TLS, or an unknown protocol.
+        /// The bytes are the connection's first, and begin a TLS handshake.
+        case hello
+        /// The bytes continue TLS, or are an unknown protocol.
         case secure
         case plain(isAccepted: Bool)
     }
 
     /// Tells from a client's first bytes whether it speaks TLS.
     func greeting(_ arrived: UnsafeRawBufferPointer) -> Greeting {
-        if session.isEstablished || session.heldBytes > 0 || arrived.first.map(isPlainStart) != true { return .secure }
+        if session.isEstablished { return .secure }
+        if !exchange(&hasGreeted, with: true), arrived.first == Self.handshakeRecord { return .hello }
+        if session.heldBytes > 0 || arrived.first.map(isPlainStart) != true { return .secure }
         return .plain(isAccepted: acceptsPlain)
     }
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 from harness import Cluster, eventually
-from harness.floods import SET, Flood, Handshakes, command, field, request
+from harness.floods import SET, Flood, Handshakes, client_hello, command, field, request
 from servers import connect
 
 RELEASE = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0"
@@ -59,6 +59,24 @@ def test_locks_are_released_beside_an_overload(cluster: Cluster, heavy_token: st
         assert members() == [set(cluster.nodes)] * len(members())
     for client in clients:
         client.close()
+
+
+@pytest.mark.parametrize("port", ["port", "redis_port"])
+def test_an_abandoned_handshake_is_not_answered(cluster: Cluster, port: str) -> None:
+    """Answering them took all the time that a starved node had for handshakes, so that no client got in."""
+    node = cluster.nodes["n1"]
+
+    def first_answer(*, hangs_up: bool) -> bytes:
+        with socket.create_connection((node.host, getattr(node, port)), 60) as link:
+            # The hello and the end of the stream then arrive in one packet.
+            link.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, hangs_up)
+            link.sendall(client_hello(cluster, node.host))
+            if hangs_up:
+                link.shutdown(socket.SHUT_WR)
+            return link.recv(1)
+
+    assert first_answer(hangs_up=False) == b"\x16"
+    assert first_answer(hangs_up=True) == b""
 
 
 @contextlib.contextmanager

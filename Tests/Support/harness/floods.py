@@ -145,15 +145,21 @@ class Flood:
             self._selector.modify(connection, selectors.EVENT_READ | selectors.EVENT_WRITE * bool(link.unsent), link)
 
 
+def client_hello(cluster: Cluster, host: str) -> bytes:
+    """The first message of a TLS handshake."""
+    assert cluster.credentials
+    hello = ssl.MemoryBIO()
+    with contextlib.suppress(ssl.SSLWantReadError):
+        cluster.credentials.context().wrap_bio(ssl.MemoryBIO(), hello, server_hostname=host).do_handshake()
+    return hello.read()
+
+
 class Handshakes:
     """Connections to a port that all begin their TLS handshakes when the `with` begins, and never finish them."""
 
     def __init__(self, cluster: Cluster, node: str, port: int, count: int) -> None:
-        assert cluster.credentials
-        host, hello = cluster.nodes[node].host, ssl.MemoryBIO()
-        with contextlib.suppress(ssl.SSLWantReadError):
-            cluster.credentials.context().wrap_bio(ssl.MemoryBIO(), hello, server_hostname=host).do_handshake()
-        self._hello = hello.read()
+        host = cluster.nodes[node].host
+        self._hello = client_hello(cluster, host)
         self._sockets = [socket.create_connection((host, port), 60) for _ in range(count)]
 
     def __enter__(self) -> Handshakes:
