@@ -77,6 +77,7 @@ MEASURED = {
         Target("An idle node of nine, % of a core", "^9 ", "an idle node, % of a core", 1.2),
         Target("Transactions at etcd when a host dies and returns", "", "transactions at etcd", 60),
     ],
+    "disk-writes": [],
     "experiments": [Target("Failed calls in the experiments with `stress`", "", "failed", 0)],
 }
 """The steps of `measure all`, in their order."""
