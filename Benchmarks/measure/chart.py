@@ -56,7 +56,7 @@ class Bar(NamedTuple):
     caption: str
 
 
-def panels(title: str, groups: Mapping[str, list[Bar]], note: str) -> str:
+def panels(title: str, groups: Mapping[str, list[Bar]], notes: list[str]) -> str:
     """Groups of bars under headings. The bars of a group share one linear scale from zero, and ShardKV's are blue."""
     left, width, top = 225, 200, 30
     drawn = [f'<g font-size="14">{text(12, 22, "start", title)}</g>']
@@ -75,7 +75,10 @@ def panels(title: str, groups: Mapping[str, list[Bar]], note: str) -> str:
             drawn += [f'<rect x="{left}" y="{top}" width="{length:.1f}" height="15" fill="{colour}"/>']
             drawn += [text(left + length + 6, top + 12, "start", bar.caption)]
             top += 18
-    return document([*drawn, f'<g font-size="11">{text(12, top + 22, "start", note, "#555")}</g>'], top + 34)
+    for note in notes:
+        drawn += [f'<g font-size="11">{text(12, top + 22, "start", note, "#555")}</g>']
+        top += 15
+    return document(drawn, top + 19)
 
 
 def document(drawn: list[str], height: int) -> str:

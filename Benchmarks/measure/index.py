@@ -6,7 +6,7 @@ import re
 
 import pause_summary
 from chart import Bar, panels
-from figures.workloads import DEFAULT, EQUAL, SLOW_MILLISECONDS
+from figures.workloads import DEFAULT, EQUAL, OURS, SLOW_MILLISECONDS, WITHOUT_SLACK
 from harness.results import RESULTS, link, read_section
 from report import markdown
 from tables import number, rows
@@ -31,6 +31,7 @@ These have [commands of their own](../testing.md).
 - [The pauses of ShardKV, etcd and Valkey side by side](pauses.md), for the loss of a leader and of a follower.
 - [Redis compatibility](redis.md): the tested libraries, random commands and third-party suites.
 - [A node returns to a nearly full cluster](turnover.md), after its sessions have been replaced.
+- [The bytes that a host writes to its disk](capacity.md#disk-writes), at three rates of calls.
 - [Instructions per request](instructions.md), which CI checks.
 - [Generated stubs through faults, containers and the dashboard](tests.md).
 - [Older figures](2026-12.md), with their misses. They are no longer measured.
@@ -76,8 +77,10 @@ def loss_bars() -> list[Bar]:
 def workload_bars(load: str, columns: list[str], unit: str = "ms") -> list[Bar]:
     """A bar for each store under one load of `workloads`: the sum of some columns, which are in µs."""
     labels = {EQUAL: "Valkey, fsync always and WAIT 2", DEFAULT: "Valkey, default replication"}
-    bars = []
-    for row in rows(read_section("workloads"), f"^{load} "):
+    found, bars = rows(read_section("workloads"), f"^{load} "), []
+    if any(row["servers"] == WITHOUT_SLACK for row in found):
+        labels |= {OURS: "ShardKV, TTLs with a slack *", WITHOUT_SLACK: "ShardKV, exact TTLs as in Valkey"}
+    for row in found:
         value = sum(number(row[column] or "0") for column in columns)
         caption = f"{value / 1000:.2f} ms" if unit == "ms" else f"{value:,.0f} µs"
         bars.append(Bar(labels.get(row["servers"], row["servers"]), value, caption))
@@ -100,8 +103,12 @@ def chart() -> str:
         ),
     }
     title = "ShardKV, Valkey and etcd, each on three nodes with disks. Shorter bars are better."
-    note = "All on one machine. By default Valkey answers before a replica or a disk has the write; the others do not."
-    return panels(title, groups, note)
+    notes = [
+        "All on one machine. By default Valkey answers before a replica or a disk has the write; the others do not.",
+        "* Most calls read a session and renew its TTL, which is a write. With a slack of 10 %, a session of",
+        "30 minutes may live for 33. It is then renewed only every 3 minutes, and the other calls are plain reads.",
+    ]
+    return panels(title, groups, notes)
 
 
 def write() -> None:
