@@ -105,7 +105,7 @@ struct RecoverCommand: AsyncParsableCommand {
         report.steps = try await recovery.steps(without: loss)
         try confirm(report)
         try await recovery.apply(report.steps, without: loss) { report.applied.insert($0) }
-        try say("\(report.applied.listedShards) \(report.steps.count == 1 ? "goes" : "go") on without \(loss)\n")
+        try say(report.result(without: loss))
     }
 
     private func acknowledgeLosses(_ recovery: Recovery, _ report: inout RecoverOutput) async throws {

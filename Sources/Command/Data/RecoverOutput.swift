@@ -20,6 +20,20 @@ struct RecoverOutput {
         return shown.map { $0 + "\n" }.joined()
     }
 
+    /// Says which shards have resumed now that `loss` is given up, and which still wait for another copy.
+    func result(without loss: Recovery.Loss) -> String {
+        let waiting = steps.filter { $0.answer.outcome == .stillWaits }.map(\.shard)
+        let resumed = applied.subtracting(waiting)
+        var text = ""
+        if !resumed.isEmpty {
+            text += "\(resumed.listedShards) \(resumed.count == 1 ? "goes" : "go") on without \(loss)\n"
+        }
+        if !waiting.isEmpty {
+            text += "\(waiting.listedShards): given up \(loss), but still waiting; run shardkv recover again\n"
+        }
+        return text
+    }
+
     /// The report for `--json`:
     /// `{"shards": [{"shard": 1, "outcome": "older_copy", "message": "…", "applied": true}]}`.
     var document: some Encodable {

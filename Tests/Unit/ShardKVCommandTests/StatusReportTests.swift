@@ -92,6 +92,18 @@ import Testing
         #expect(text.hasPrefix("shard 256: EMPTY\nshard 1: 0 s old\nshards 2, 3: 1 s old\n"))
     }
 
+    @Test func recoverSaysWhichShardsStillWait() {
+        let outcomes: [Int: RecoveryOutcome] = [1: .olderCopy, 2: .stillWaits]
+        let steps = outcomes.map { Recovery.Step(shard: $0, answer: RecoverResponse(text: "", outcome: $1)) }
+        #expect(
+            RecoverOutput(steps: steps, applied: [1, 2]).result(without: .node("n2")) == """
+                shard 1 goes on without n2
+                shard 2: given up n2, but still waiting; run shardkv recover again
+
+                """
+        )
+    }
+
     @Test func numbersThatJavaScriptWouldRoundAreStrings() {
         let numbers = [ExactInteger(9_007_199_254_740_991), ExactInteger(9_007_199_254_740_993)]
         #expect(numbers.jsonText == #"[9007199254740991,"9007199254740993"]\#n"#)
