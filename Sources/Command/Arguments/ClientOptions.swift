@@ -38,7 +38,7 @@ struct ClientOptions: ParsableArguments {
     )
     var timeout: Duration?
 
-    @Option(help: "Send requests only to this node, without failover.")
+    @Option(help: "Send requests only to this node, without failover. A read then shows its copy, which may be stale.")
     var node: String?
 
     @OptionGroup(title: "Security") var security: ClientSecurityOptions

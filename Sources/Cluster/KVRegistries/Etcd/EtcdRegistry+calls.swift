@@ -144,7 +144,7 @@ extension EtcdRegistry {
     var wentBack: RegistryError {
         RegistryError(
             .wentBack,
-            "\(location) was restored from a backup, and has lost later writes; \(RegistryError.howToRepair)"
+            "\(location) has lost writes: it was emptied, or restored from a backup; \(RegistryError.howToRepair)"
         )
     }
 }
