@@ -55,7 +55,7 @@ struct RequestDispatcher: ~Copyable {
         // However long other nodes have taken, clients get one turn.
         var isFirst = true
         var followsOtherWork = followsOtherWork
-        sockets.scheduler.beginRound()
+        let end = max(end, sockets.scheduler.beginRound(now: now, polledAt: sockets.clock.polledAt))
         while isFirst || now < end, sockets.scheduler.beginTurn(now: now, followsOtherWork: followsOtherWork) {
             while let (connection, shedding) = sockets.scheduler.beginConnection(
                 now: now,
@@ -78,6 +78,7 @@ struct RequestDispatcher: ~Copyable {
             isFirst = false
             followsOtherWork = true
         }
+        sockets.scheduler.endRound(now: now)
         return now
     }
 

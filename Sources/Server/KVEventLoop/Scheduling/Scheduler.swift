@@ -95,7 +95,7 @@ private struct CallerQueue: Contender, Equatable {
 /// The loop alternates between other nodes' heartbeats and replication, which never wait here, and *rounds* of about
 /// 2 ms for everything else. In a round, callers take *turns*: the one that has used the least time goes next. A caller
 /// is a name of the access list, and all connections that have not authenticated count as one. Within a caller's turn
-/// its connections are served by the same rule.
+/// its connections are served by the same rule. A round is longer if the callers have waited for long (`MinimumRound`).
 ///
 /// A request is never interrupted, so a turn may overrun. Its caller then waits that much longer for the next.
 ///
@@ -117,6 +117,7 @@ struct Scheduler: ~Copyable {
     private var callers: [CallerID: CallerQueue] = [:]
     private var waiting = FairQueue<CallerQueue>()
     private var round: UInt64 = 0
+    private var minimum = MinimumRound()
 
     /// The caller whose turn it is, when that began, and how much of it has gone into refusals.
     private var caller: CallerQueue?
@@ -199,14 +200,28 @@ struct Scheduler: ~Copyable {
 
     // MARK: Turns
 
-    mutating func beginRound() { round += 1 }
+    /// - Parameter polledAt: when the loop last looked for new work.
+    /// - Returns: the time until which the round should go on, at least.
+    @inline(__always)
+    mutating func beginRound(now: StopwatchTime, polledAt: StopwatchTime) -> StopwatchTime {
+        round += 1
+        minimum.begin(now: now, polledAt: polledAt)
+        return minimum.end
+    }
+
+    mutating func endRound(now: StopwatchTime) { minimum.finish(now: now, leavesCallers: !isEmpty) }
 
     /// Begins the next caller's turn. Returns false if the round should end instead, so that the loop looks for new
     /// work first.
     /// - Parameter followsOtherWork: whether the loop has done anything since it last looked.
     @inline(__always)
     mutating func beginTurn(now: StopwatchTime, followsOtherWork: Bool) -> Bool {
-        guard let first = waiting.first, first.hasConnection(notServedIn: round) else { return false }
+        guard let first = waiting.first else { return false }
+        if !first.hasConnection(notServedIn: round) {
+            // A caller with short turns would otherwise end each round for those behind it.
+            guard now < minimum.end else { return false }
+            round += 1
+        }
         if followsOtherWork, now < first.state.pointee.yieldsUntil { return false }
         caller = waiting.next()
         turnStart = now
@@ -279,7 +294,8 @@ struct Scheduler: ~Copyable {
         let isDrained = state.pointee.waiters.isEmpty && !queue.isWindowFull
         state.pointee.share.due += used
         state.pointee.shedder.noteTurn(nanoseconds: used, refusing: refusingNanoseconds, isDrained: isDrained)
-        state.pointee.yieldsUntil = used > Self.roundNanoseconds ? now.later(byNanoseconds: used) : .zero
+        let hasOverrun = used > max(Self.roundNanoseconds, minimum.nanoseconds)
+        state.pointee.yieldsUntil = hasOverrun ? now.later(byNanoseconds: used) : .zero
         if !state.pointee.waiters.isEmpty { waiting.insert(queue) }
     }
 }

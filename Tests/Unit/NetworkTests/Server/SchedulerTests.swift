@@ -29,7 +29,7 @@ import Testing
     private func run(turns count: Int) -> [(connection: Connection.Pointer, isShedding: Bool)] {
         var turns: [(connection: Connection.Pointer, isShedding: Bool)] = []
         while turns.count < count {
-            scheduler.beginRound()
+            _ = scheduler.beginRound(now: now, polledAt: now)
             guard scheduler.beginTurn(now: now, followsOtherWork: false) else { break }
             while turns.count < count, let (connection, shedding) = scheduler.beginConnection(now: now) {
                 let get = RequestFrame(
@@ -82,10 +82,34 @@ import Testing
     @Test func aCallerLetsOtherWorkPassAfterALongTurn() {
         add(1, of: 10, microseconds: 100_000)
         _ = run(turns: 1)
-        scheduler.beginRound()
+        _ = scheduler.beginRound(now: now, polledAt: now)
         let atOnce = scheduler.beginTurn(now: now, followsOtherWork: true)
         let later = scheduler.beginTurn(now: now.later(byNanoseconds: 100_000_000), followsOtherWork: true)
         #expect(!atOnce && later)
+    }
+
+    /// A copy's short steps are always due first, and a handshake takes longer than a usual round.
+    @Test func handshakesGoOnWhileOtherNodesTakeMostOfEachPass() {
+        add(1, of: 10, microseconds: 50)
+        let handshakes = Set(add(100, of: nil, microseconds: 3000))
+        var steps = 0
+        for _ in 0..<20 {
+            let polledAt = now
+            now = now.later(byNanoseconds: 60_000_000)
+            let end = scheduler.beginRound(now: now, polledAt: polledAt)
+            while now < end, scheduler.beginTurn(now: now, followsOtherWork: true) {
+                while let (connection, _) = scheduler.beginConnection(now: now) {
+                    steps += handshakes.contains(connection) ? 1 : 0
+                    now = now.later(byNanoseconds: microseconds[connection]! * 1000)
+                    scheduler.endConnection(now: now, hasRefused: false)
+                    scheduler.request(turnFor: connection, now: LoopTime(now))
+                }
+                scheduler.endTurn(now: now)
+            }
+            scheduler.endRound(now: now)
+        }
+        // Each round has about 30 ms, of which the handshakes get half.
+        #expect((95...115).contains(steps))
     }
 
     @Test func closedConnectionsLeaveTheirQueues() {
