@@ -2,6 +2,9 @@ package import KVCore
 
 /// A set of digest buckets (see `BucketLayout`), stored as a bitmap.
 package struct BucketSet: Sendable, Hashable {
+    /// In a request for a copy, a bitmap without any bucket selects the tombstones, which no digest covers (format 6).
+    package static let tombstones = BucketSet(bits: [0])
+
     package private(set) var bits: [UInt8]
 
     package init(bits: [UInt8]) { self.bits = bits }

@@ -67,6 +67,9 @@ public final class ShardStore: Sendable {
 
     package func raisePurgeVersion(to version: Version) { purgeVersionWord.max(version.rawValue, ordering: .relaxed) }
 
+    /// Records that the store has been given all tombstones above this version.
+    package func lowerPurgeVersion(to version: Version) { purgeVersionWord.min(version.rawValue, ordering: .relaxed) }
+
     /// The store's counters. They are not an atomic snapshot, because the stripes are read one by one.
     package var statistics: ShardStatistics {
         var total = ShardStatistics()

@@ -23,7 +23,6 @@ package struct SimulatedHistory: Sendable {
         /// How often each promise was checked.
         package var checks: [Promise: Int] = [:]
         package var findings: [Finding] = []
-        package var knownFailures: [KnownFailure: Finding] = [:]
         /// How many segments the processes that run in the end have split.
         package var splits = 0
         /// How much of its limit the fullest node used when the faults began, if a population sets the limit.
@@ -121,7 +120,6 @@ package struct SimulatedHistory: Sendable {
         report.replicasAfter = settledAfter ?? 0
         (report.faults, report.isTolerated) = (checkers.ledger.counts, checkers.ledger.isTolerated)
         (report.checks, report.findings) = (checkers.verdict.checks, checkers.verdict.findings)
-        report.knownFailures = checkers.verdict.knownFailures
         report.splits = cluster.processes.values.reduce(0) { $0 + $1.node.pool.splitCount }
         report.memoryPercent = scenario.population?.limitBytes.map { 100 * usedBytes / $0 }
         report.recoveries = checkers.recoveries

@@ -11,7 +11,6 @@ struct Totals {
     private var shapes: [String: Int] = [:]
     private var checks: [Promise: (count: Int, histories: Int)] = [:]
     private var bad = 0
-    private var knownFailures: [KnownFailure: [UInt64]] = [:]
     private var memoryPercents: [Int] = []
     private var gaps: [String: UInt64] = [:]
     private(set) var story: [String] = []
@@ -26,7 +25,6 @@ struct Totals {
         counts["views", default: 0] += report.views
         counts["split segments", default: 0] += report.splits
         if let percent = report.memoryPercent { memoryPercents.append(percent) }
-        for cause in report.knownFailures.keys { knownFailures[cause, default: []].append(report.scenario.seed) }
         for (kind, count) in report.faults { faults[kind.rawValue, default: 0] += count }
         recoveries.merge(report.recoveries, uniquingKeysWith: +)
         gaps["no Get", default: 0] = max(gaps["no Get"] ?? 0, report.readGap)
@@ -64,11 +62,6 @@ struct Totals {
         lines.append("rare branches not reached: \(missed.isEmpty ? "none" : missed.joined(separator: ", "))")
         if let least = memoryPercents.min(), let most = memoryPercents.max() {
             lines.append("sessions filled \(least) to \(most) % of the memory in \(memoryPercents.count) histories")
-        }
-        for cause in KnownFailure.allCases {
-            let seeds = knownFailures[cause, default: []].sorted()
-            let examples = seeds.isEmpty ? "" : ", such as the seeds \(seeds.prefix(5))"
-            lines.append("known failure \(cause): \(seeds.count) histories\(examples)")
         }
         return lines + ["histories with violations: \(bad)"]
     }

@@ -40,6 +40,28 @@ import Testing
         #expect(response.changes.isEmpty && response.beginAgain == !isRuleOff)
     }
 
+    /// R9: a node keeps no tombstones when it loads its disk, so its catch-up must copy them again.
+    @Test(arguments: [5, 6]) func aWatchGoesOnAfterAllNodesHaveRestartedInTurn(format: Int) throws {
+        let story = try Story(["n1", "n2", "n3"]) {
+            $0.hasDisks = true
+            $0.firstFormat = format
+        }
+        let cluster = story.cluster
+        #expect(cluster.set("key", "value", on: "n1") == "done")
+        let cursor = try poll([], cluster).cursor
+        #expect(cluster.delete("key", on: "n1") == "done")
+        for number in 1...10 { #expect(cluster.set("other\(number)", "value", on: "n1") == "done") }
+        cluster.run(milliseconds: 500)
+        let before = cluster.copiedRecords
+        for name in ["n3", "n2", "n1"] {
+            story.restart([name])
+            cluster.run(milliseconds: 500)
+        }
+        let response = try poll(cursor, cluster)
+        #expect(!response.beginAgain && response.changes.map(\.deleted) == [true], story.log)
+        if format == 6 { #expect(cluster.copiedRecords - before == 3, "each node copies only the tombstone") }
+    }
+
     @Test func anExpiryIsReportedAtOnceByAReplicaWithAFastClock() throws {
         let story = try Story(["n1", "n2"]) { $0.clocks["n2"] = MachineClock(pace: 1020) }
         // The background sweep would find one of these values soon enough, but not all.

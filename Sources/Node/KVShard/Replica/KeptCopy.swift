@@ -16,6 +16,8 @@ package struct CatchUpPoint: Sendable {
     package var suspects: [[UInt8]: Version] = [:]
     /// Whether the copy has expiry times that came from the disk.
     package var hasDiskDeadlines: Bool
+    /// Whether the copy may lack tombstones up to `version`, beside those that its tombstone purge version covers.
+    package var mayLackTombstones = false
     /// An upper bound on the start times of all calls applied to the copy, in wall-clock milliseconds, or nil if it is
     /// unknown. If the shard is recovered from the copy, a call (a client's write) that began later cannot be a retry
     /// of one of them (S5).

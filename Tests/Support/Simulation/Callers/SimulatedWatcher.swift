@@ -81,12 +81,7 @@ final class SimulatedWatcher {
     private func checkRestart() {
         let lacksMemory = scenario.pauses[.littleMemory] != nil || scenario.population?.limitBytes != nil
         guard cluster.now < beganAt + 50_000, cluster.losses.isEmpty, !lacksMemory else { return }
-        let hasLoadedDisk = cluster.hasDisks && cluster.starts.values.contains { $0 >= beganAt }
-        cluster.checkers?.verdict.report(
-            .needlessRestart,
-            "\(node) tells a watcher to begin again",
-            cause: hasLoadedDisk ? .restartForgetsDeletes : nil
-        )
+        cluster.checkers?.verdict.report(.needlessRestart, "\(node) tells a watcher to begin again")
     }
 
     /// Only committed changes are reported. A value is a read between the begin of its Set and the report, and so is

@@ -60,8 +60,6 @@ final class Verdict {
     private let ledger: FaultLedger
     /// The first one of each symptom.
     private(set) var findings: [Finding] = []
-    /// The first finding of each known cause. These are not among the `findings`.
-    private(set) var knownFailures: [KnownFailure: Finding] = [:]
     private(set) var checks: [Promise: Int] = [:]
 
     init(_ cluster: SimulatedCluster, _ ledger: FaultLedger) { (self.cluster, self.ledger) = (cluster, ledger) }
@@ -70,11 +68,11 @@ final class Verdict {
 
     func has(_ symptom: Finding.Symptom) -> Bool { findings.contains { $0.symptom == symptom } }
 
-    func report(_ symptom: Finding.Symptom, _ text: String, cause: KnownFailure? = nil) {
-        if cause.map(knownFailures.keys.contains) ?? has(symptom) { return }
+    func report(_ symptom: Finding.Symptom, _ text: String) {
+        if has(symptom) { return }
         let finding = Finding(symptom: symptom, text: text, faults: Set(ledger.counts.keys))
-        cluster.log("\(cause == nil ? "VIOLATION" : "KNOWN FAILURE") of \(finding)")
-        if let cause { knownFailures[cause] = finding } else { findings.append(finding) }
+        cluster.log("VIOLATION of \(finding)")
+        findings.append(finding)
     }
 
     func report(_ symptom: Finding.Symptom, _ texts: [String]) {

@@ -81,8 +81,7 @@ final class ContentsAnswer: ShardPage {
                 // Count omitted records too: a key's absence must not be revealed before its deletion is committed.
                 dependency.include(record.version)
                 if let copy = request.copy {
-                    guard record.version > copy.since, buckets.map({ store.isInBuckets(record.key, $0) }) ?? true
-                    else { return false }
+                    guard record.version > copy.since, isChosen(record, by: buckets) else { return false }
                 } else if record.kind != .live || record.isExpired(at: now) {
                     return false
                 }
@@ -95,6 +94,11 @@ final class ContentsAnswer: ShardPage {
         guard isThere else { throw .stalePage(of: request.shard) }
         stepsLeft -= 1
         return part
+    }
+
+    private func isChosen(_ record: RecordView, by buckets: BucketSet?) -> Bool {
+        guard let buckets else { return true }
+        return buckets == .tombstones ? record.kind != .live : store.isInBuckets(record.key, buckets)
     }
 
     private var isStillThere: Bool {

@@ -15,6 +15,8 @@ import Synchronization
 ///    buckets whose digests differ.
 /// 3. Copy the buckets of the suspects. The member's record replaces a suspect, whatever its version.
 /// 4. Remove the suspects that the member lacks. The write-ahead log gets a tombstone for each.
+/// 5. Copy the member's older tombstones, unless the replica has them. A node keeps none when it loads its disk, but a
+///    watcher that is a few seconds behind needs them.
 ///
 /// The catch-up starts once the replica's no-op entry is replicated, the first entry of a view (replica list) that
 /// includes it. The source is a member of that view, so it already has the correct record for every suspect's key.
@@ -30,8 +32,6 @@ final class CatchUp: Sendable {
     /// The version of the newest tombstone that the member has removed. The replica may lack tombstones up to this
     /// version.
     private let purgeVersion = Mutex(Version.none)
-    /// Whether the digests were compared. The replica may then also lack tombstones up to its catch-up point.
-    private let hasComparedDigests = Atomic(false)
     /// Whether the expiry times from the disk may be late, so that the member's replace them.
     private let hasWrongDeadlines: Bool
 
@@ -62,10 +62,7 @@ final class CatchUp: Sendable {
                 copier.copy(ShardCopy(part: .records, view: view, buckets: buckets.bits), visit: settle, next)
             },
             { [self] in forEachSlice(of: suspects, discard, $0) },
-            { [self] next in
-                let least = hasComparedDigests.load(ordering: .relaxed) ? catchUpPoint.version : .none
-                next(copier.raisePurgeVersion(to: max(least, purgeVersion.withLock { $0 })))
-            },
+            { [self] in copyTombstones($0) },
         ]
         ShardCopier.run(steps[...]) { [self] result in
             copier.handle.replicas.reclamation.retire(suspects)
@@ -82,8 +79,6 @@ final class CatchUp: Sendable {
         RareBranch.digestsCompared.reach()
         if catchUpPoint.isExact { RareBranch.catchUpPointIsPurged.reach() }
         if hasWrongDeadlines { RareBranch.uncertainDeadlines.reach() }
-        // Digests cover only live records, so comparing them does not reveal missing tombstones.
-        hasComparedDigests.store(true, ordering: .relaxed)
         copier.copy(ShardCopy(part: .digests, view: view), visit: { self.compare($0) }) {
             [self] result in
             let buckets = buckets.withLock { $0 }
@@ -136,7 +131,7 @@ final class CatchUp: Sendable {
     /// Resolves the suspects in a page from the member. The page is already merged, so a suspect that is still stored
     /// is either correct, or has prevented the merge of the member's record and must be replaced by it.
     @Sendable private func settle(_ page: GetShardContentsResponse) {
-        purgeVersion.withLock { $0 = max($0, page.purgeVersion) }
+        notePurgeVersion(of: page)
         let context = node.replicaContext
         // These will be exact once the time is agreed, which the member's may never be.
         let provisional = copier.handle.replicas.deadlines.provisional(in: copier.handle.shard)
@@ -166,6 +161,33 @@ final class CatchUp: Sendable {
             guard remove(key, version, from: store, if: { _ in true }), replica.keeps(.suspects) else { return }
             replica.logRemoval(of: key, version)
         }
+    }
+
+    // MARK: Tombstones
+
+    /// Makes sure that the replica has every tombstone that the member has. Digests do not reveal the missing ones.
+    private func copyTombstones(_ completion: @escaping ShardCopier.Completion) {
+        guard let own = copier.handle.withStore({ $0.purgeVersion }) else { return completion(.failure(.replicaEnded)) }
+        let since = purgeVersion.withLock { $0 }
+        guard !catchUpPoint.isExact, own > since || catchUpPoint.mayLackTombstones else {
+            return completion(copier.raisePurgeVersion(to: since))
+        }
+        // A node of release 0.2.0 cannot choose the tombstones, so at format 5 the values of that time come too.
+        let buckets = node.settings.hasDiskCopies ? BucketSet.tombstones.bits : []
+        let part = ShardCopy(part: .records, view: view, since: since, buckets: buckets)
+        copier.copy(part, visit: notePurgeVersion) { [self] result in
+            guard case .success = result else { return completion(result) }
+            let version = purgeVersion.withLock { $0 }
+            let isAdopted: Void? = copier.handle.change { replica, store in
+                replica.raisePurgeVersion(to: version)
+                store.lowerPurgeVersion(to: version)
+            }
+            completion(isAdopted == nil ? .failure(.replicaEnded) : .success(()))
+        }
+    }
+
+    @Sendable private func notePurgeVersion(of page: GetShardContentsResponse) {
+        purgeVersion.withLock { $0 = max($0, page.purgeVersion) }
     }
 
     // MARK: Stores

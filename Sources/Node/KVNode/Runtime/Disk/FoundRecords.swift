@@ -61,10 +61,11 @@ package struct FoundRecords: Sendable {
         for (index, trace) in traces.enumerated() {
             let isDamaged = report.damagedShards.contains(index + 1)
             guard let position = isDamaged ? CopyPosition(isInconsistent: true) : trace.position else { continue }
-            let catchUpPoint = CatchUpPoint(
+            var catchUpPoint = CatchUpPoint(
                 version: position.isInconsistent ? trace.newest : position.version,
                 hasDiskDeadlines: trace.hasDeadlines
             )
+            catchUpPoint.mayLackTombstones = position.isInconsistent
             copies[index + 1] = KeptCopy(
                 store: loader.stores[index],
                 position: position,
