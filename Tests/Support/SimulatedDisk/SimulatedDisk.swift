@@ -41,6 +41,17 @@ package final class SimulatedDisk: Disk {
         state = Mutex(State(random: SeededRandom(seed: seed)))
     }
 
+    package convenience init(files: [String: [UInt8]]) {
+        self.init(seed: 1)
+        state.withLock { state in
+            for (name, bytes) in files {
+                let inode = state.create(name)
+                state.inodes[inode] = Inode(bytes: bytes)
+            }
+            state.names.flush()
+        }
+    }
+
     package func setFaults(_ change: (inout Faults) -> Void) { state.withLock { change(&$0.faults) } }
 
     /// The power is cut at the call after so many more; none has an effect from then on.
@@ -115,11 +126,11 @@ package final class SimulatedDisk: Disk {
     package var hasFlippedBits: Bool { state.withLock { $0.hasFlippedBits } }
 
     /// Another disk, with only what this one is sure to keep through a power cut.
-    package func flushedCopy() -> SimulatedDisk {
-        let copy = SimulatedDisk(seed: 1)
-        let files = state.withLock { state in state.names.flushed.mapValues { state.inodes[$0]!.flushed } }
-        for (name, bytes) in files { copy.replace(name, with: bytes) }
-        return copy
+    package func flushedCopy() -> SimulatedDisk { SimulatedDisk(files: flushedFiles) }
+
+    /// The contents that are sure to survive a power cut, by the names of their files.
+    package var flushedFiles: [String: [UInt8]] {
+        state.withLock { state in state.names.flushed.mapValues { state.inodes[$0]!.flushed } }
     }
 
     // MARK: Disk

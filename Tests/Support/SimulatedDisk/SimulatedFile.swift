@@ -21,9 +21,9 @@ final class SimulatedFile: DiskFile {
             {
                 throw DiskError("read \(name)", "input/output error")
             }
-            return Array(state.inodes[inode]!.bytes.dropFirst(position).prefix(buffer.count))
+            return state.inodes[inode]!.bytes.dropFirst(position).prefix(buffer.count)
         }
-        buffer.copyBytes(from: bytes)
+        bytes.withUnsafeBytes { buffer.copyMemory(from: $0) }
         return bytes.count
     }
 

@@ -1,5 +1,4 @@
 internal import KVCore
-internal import KVDiskLog
 internal import KVSharding
 internal import SimulatedDisk
 
@@ -9,6 +8,7 @@ final class DiskChecker {
     private unowned let cluster: SimulatedCluster
     private let ledger: FaultLedger
     private let verdict: Verdict
+    private var logs: [String: FlushedLog] = [:]
 
     init(_ cluster: SimulatedCluster, _ ledger: FaultLedger, _ verdict: Verdict) {
         (self.cluster, self.ledger, self.verdict) = (cluster, ledger, verdict)
@@ -22,7 +22,7 @@ final class DiskChecker {
         var holders = ledger.harmedDisks.sorted()
         for (name, disk) in cluster.disks.sorted(by: { $0.key < $1.key })
         where holders.count < ledger.promisedCopies && !holders.contains(name) {
-            if newestVersion(of: key, on: disk.flushedCopy()) >= version { holders.append(name) }
+            if log(of: name, on: disk).contains(key, atLeast: version) { holders.append(name) }
         }
         if holders.count >= ledger.promisedCopies { return }
         verdict.report(
@@ -31,16 +31,11 @@ final class DiskChecker {
         )
     }
 
-    private func newestVersion(of key: [UInt8], on disk: SimulatedDisk) -> Version {
-        guard let replay = try? LogReplay(disk: disk, identity: nil) else { return .none }
-        var newest = Version.none
-        while replay.loadNext({ entry in
-            switch entry {
-            case .record(let record) where record.key.elementsEqual(key): newest = max(newest, record.version)
-            case .renewal(let renewal) where renewal.key.elementsEqual(key): newest = max(newest, renewal.version)
-            default: break
-            }
-        }) {}
-        return newest
+    private func log(of node: String, on disk: SimulatedDisk) -> FlushedLog {
+        var log = logs.removeValue(forKey: node) ?? FlushedLog(of: disk)
+        log.update(from: disk)
+        assert(log == FlushedLog(of: disk), "reading the changed files finds what a whole replay finds")
+        logs[node] = log
+        return log
     }
 }
