@@ -1,5 +1,6 @@
 internal import KVHistory
 internal import KVRegistry
+import KVShard
 internal import KVSharding
 internal import KVStorage
 
@@ -12,6 +13,10 @@ extension Scenario {
         var logFileBytes = 16 << 10
         /// The size of a copy's pages, if the scenario `hasSmallPages`.
         var copyPageBytes = 1
+        /// How many bytes of the log's records share a checksum.
+        var logFrameBytes = 1 << 10
+        /// The slices of all nodes. If it is nil, every other process adopts views and merges pages in tiny ones.
+        var slices: SliceSizes?
     }
 
     /// Where the counters of a cluster stand when its history begins.
@@ -19,6 +24,8 @@ extension Scenario {
         /// The time since 1970, which the numbers of views follow. It is early in 2026 by default.
         var milliseconds: UInt64 = 1_767_226_600_000
         var registryRevision: UInt64 = 0
+        /// The number in the call ids of the callers that use no library.
+        var callNumber: UInt64 = 0
     }
 
     /// Many sessions that are written once, and later replaced by new ones, a batch at a time.
@@ -52,6 +59,27 @@ extension Scenario {
         }
         if random.chance(0.3) { thresholds.logFileBytes = random.number(4...12) << 10 }
         if random.chance(0.5) { thresholds.copyPageBytes = random.number(50...5000) }
+        if random.chance(0.3) { age.callNumber = [1 << 32, 1 << 63, .max - 100].randomElement(using: &random)! }
+        if random.chance(0.3) { thresholds.logFrameBytes = random.number(4...12) << 6 }
+    }
+
+    /// Call it after `drawSizes`. Each size is tiny or not by itself, so that a tiny one hides no other.
+    mutating func drawSlices() {
+        var random = SeededRandom.stream(71, of: seed)
+        guard shardCount <= 20, random.chance(0.6) else { return }
+        func draw(_ size: inout Int, _ tiny: ClosedRange<Int>) { if random.chance(0.5) { size = random.number(tiny) } }
+        // A population has more and larger records.
+        let scale = population == nil ? 1 : 4
+        var slices = SliceSizes()
+        draw(&slices.views, 1...2)
+        draw(&slices.pageBytes, 64...512)
+        draw(&slices.messageBytes, 512 * scale...2048 * scale)
+        draw(&slices.callPageBytes, 2000...8000)
+        draw(&slices.changeBytes, 100 * scale...2000 * scale)
+        draw(&slices.journalLookups, 1...4)
+        draw(&slices.maxScanNanoseconds, 400 * scale...1000 * scale)
+        if random.chance(0.3) { slices.viewEntries = UInt32(random.number(40...200)) }
+        thresholds.slices = slices
     }
 
     mutating func drawSizes() {

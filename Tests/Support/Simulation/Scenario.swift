@@ -169,6 +169,7 @@ package struct Scenario: Sendable {
         drawWork()
         drawAge()
         drawSizes()
+        drawSlices()
         drawFormat()
     }
 

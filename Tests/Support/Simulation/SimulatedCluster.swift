@@ -332,6 +332,7 @@ package final class SimulatedCluster: @unchecked Sendable {
                     node: name,
                     pool: pool,
                     fileBytes: thresholds.logFileBytes,
+                    frameBytes: thresholds.logFrameBytes,
                     bufferBytes: slowDisks[name]?.bufferBytes,
                     now: environment.now
                 )
@@ -355,6 +356,7 @@ package final class SimulatedCluster: @unchecked Sendable {
             quarantineFolder: quarantineFolder(name),
             loopCount: loopCount,
             times: times,
+            slices: thresholds.slices,
             ablations: ablations,
             settings: settings(durability),
             hasTokens: hasTokens,

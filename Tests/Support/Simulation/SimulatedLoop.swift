@@ -248,7 +248,8 @@ package final class SimulatedLoop: @unchecked Sendable {
 
     /// Does the loop's share of the background work, and runs the timers of its sessions.
     func maintain() {
-        _ = handler.maintain(now: environment.now)
+        // A sweep that is behind goes on at once. Time must pass all the same.
+        for _ in 1...100 { if handler.maintain(now: environment.now) > 0 { break } }
         for number in ports.filter(\.value.session.needsTimer).keys.sorted() {
             _ = ports[number]?.session.endStalledCalls(now: environment.now)
             serve(number)

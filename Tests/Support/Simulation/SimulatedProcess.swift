@@ -63,6 +63,7 @@ package final class SimulatedProcess {
         quarantineFolder: any QuarantineFolder,
         loopCount: Int,
         times: ReplicationTimes,
+        slices: SliceSizes?,
         ablations: Set<Ablation>,
         settings: ClusterSettings,
         hasTokens: Bool,
@@ -82,8 +83,7 @@ package final class SimulatedProcess {
             pool: pool,
             serverVersion: "simulated",
             times: times,
-            // A history has few shards and records, so only tiny slices divide them.
-            slices: number % 2 == 0 ? SliceSizes(views: 1, pageBytes: 256) : SliceSizes(),
+            slices: slices ?? Self.usualSlices(ofProcess: number),
             ablations: Ablations(ablations),
             bucketCount: Self.bucketCount,
             log: data?.log,
@@ -98,6 +98,15 @@ package final class SimulatedProcess {
         loops = (0..<loopCount).map { [node] index in
             SimulatedLoop(node, rules, environment, seed: environment.now.milliseconds << 2 &+ UInt64(index))
         }
+    }
+
+    /// A history has few shards and records, so only tiny slices divide them.
+    private static func usualSlices(ofProcess number: UInt64) -> SliceSizes {
+        var slices = SliceSizes()
+        guard number % 2 == 0 else { return slices }
+        slices.views = 1
+        slices.pageBytes = 256
+        return slices
     }
 
     /// That of the first event loop.

@@ -21,13 +21,14 @@ struct StoredData {
         node: String,
         pool: MemoryPool,
         fileBytes: Int,
+        frameBytes: Int,
         bufferBytes: Int?,
         now: MonotonicTime
     ) throws {
         var configuration = RecordLog.Configuration()
         // A history fills several. Each begins with the node's copy of the registry.
         configuration.segmentBytes = fileBytes + (2 + cluster.shardCount) * 768
-        configuration.frameBytes = 1 << 10
+        configuration.frameBytes = frameBytes
         if let bufferBytes { configuration.maxBufferedBytes = bufferBytes }
         let logReplay = try LogReplay(
             disk: disk,

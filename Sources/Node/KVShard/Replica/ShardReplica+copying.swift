@@ -16,7 +16,7 @@ extension ShardReplica {
 
     /// The number of pages in which the deduplication table should be copied.
     package var callPageCount: Int {
-        calls.partCount(partBytes: min(4 << 20, settings.cluster.maxResponseBytes / 4), in: store)
+        calls.partCount(partBytes: min(settings.slices.callPageBytes, settings.cluster.maxResponseBytes / 4), in: store)
     }
 
     /// One of `count` pages of the deduplication table, counted from 0.

@@ -97,7 +97,7 @@ extension ShardReplica {
     }
 
     /// Whether the primary has used a quarter of the versions of its view, and should ask for a new view number.
-    package var needsNewView: Bool { role.isPrimary && last.view == view && last.count > Version.maxCount / 4 }
+    package var needsNewView: Bool { role.isPrimary && last.view == view && last.count > settings.slices.viewEntries }
 
     /// Frees old call results, snapshots and buffers. It is called once every `Housekeeping.period`.
     package mutating func runHousekeeping(_ context: ReplicaContext) {

@@ -21,6 +21,7 @@ package final class ReplicaSettings: Sendable {
     let log: NodeLog?
     let ablations: Ablations
     let routing: KeyRouting
+    let slices: SliceSizes
     /// Seeds hash tables and the ids that the node gives to calls.
     let seed: UInt64
     let budget: MemoryBudget
@@ -45,6 +46,7 @@ package final class ReplicaSettings: Sendable {
         routing: KeyRouting,
         cluster: NodeSettings,
         clock: ClusterClock,
+        slices: SliceSizes = SliceSizes(),
         observer: (any ReplicaObserver)? = nil
     ) {
         self.observer = observer
@@ -54,6 +56,7 @@ package final class ReplicaSettings: Sendable {
         self.log = log
         self.ablations = ablations
         self.routing = routing
+        self.slices = slices
         self.seed = seed
         self.budget = budget
         self.cluster = cluster
@@ -65,7 +68,7 @@ package final class ReplicaSettings: Sendable {
     @inline(__always) package var maxEntryBytes: Int { cluster.maxResponseBytes - 512 }
 
     /// The size limit of a message between nodes. A message with a single entry may exceed it.
-    package var messageBytes: Int { min(256 << 10, maxEntryBytes) }
+    package var messageBytes: Int { min(slices.messageBytes, maxEntryBytes) }
 
     package var databases: DatabaseBudget { DatabaseBudget(pool: pool, settings: cluster) }
 

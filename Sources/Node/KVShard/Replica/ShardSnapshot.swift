@@ -93,7 +93,8 @@ package final class ShardSnapshot {
         readAt = now
         let maxBytes = min(maxBytes, Self.maxPageBytes)
         if let start = cursor, savedBytes < maxBytes {
-            cursor = store.scan(from: start, maxBytes: maxBytes - savedBytes, budget: Self.scanBudget) { record in
+            let budget = settings.slices.scanBudget(Self.scanBudget)
+            cursor = store.scan(from: start, maxBytes: maxBytes - savedBytes, budget: budget) { record in
                 guard shows(record, now: now) else { return false }
                 save(record, now: now)
                 return true

@@ -571,7 +571,8 @@ final class SimulatedCalls {
         let (begin, deadline) = (cluster.instant(), cluster.now + 3000)
         var (request, isInDoubt, attempts) = (request, false, UInt64(0))
         func name(began: UInt64) {
-            request.call = CallID(client: random.next() | 1, number: 0, firstOpen: 0, began: began)
+            let number = scenario.age.callNumber
+            request.call = CallID(client: random.next() | 1, number: number, firstOpen: number, began: began)
         }
         func end(_ end: End) {
             underWay -= 1

@@ -19,7 +19,7 @@ final class LoopMaintenance {
     private let node: Node
     private let gate: CommitGate
     private let trees: TreeSweeper
-    private var sweeper = Sweeper()
+    private var sweeper: Sweeper
     private var sweepDueAt = MonotonicTime.zero
     private var trimAt = MonotonicTime.zero
 
@@ -28,6 +28,7 @@ final class LoopMaintenance {
         self.loop = loop
         node = loop.node
         trees = TreeSweeper(loop)
+        sweeper = Sweeper(loop.node.context.slices)
     }
 
     /// Does one slice of work, and returns the milliseconds until the next one is due.

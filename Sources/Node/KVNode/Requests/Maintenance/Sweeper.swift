@@ -1,4 +1,5 @@
 import KVCore
+import KVShard
 import KVStorage
 
 /// Paces one thread's sweep, which repeatedly passes over the stores to remove expired records and old tombstones.
@@ -14,9 +15,9 @@ struct Sweeper {
     private var passStartedAt = MonotonicTime.zero
     /// Whether the last slice found many records to expire, remove or move.
     private var hasBacklog = false
-
     /// The estimated work of a slice, in nanoseconds. The estimate is low if the records are not in a cache.
-    private static let budget = 50_000
+    private let budget: Int
+
     /// How long a pass should take.
     private static let passMilliseconds = 2000
     /// Within a pass, pauses shorter than this are skipped.
@@ -26,6 +27,8 @@ struct Sweeper {
     private static let maxExpiryLag: UInt64 = 6000
     /// A slice with this many changes indicates a backlog. Then due records are removed without a lag.
     private static let manyChanges = 64
+
+    init(_ slices: SliceSizes = SliceSizes()) { budget = slices.scanBudget(50_000) }
 
     /// Runs one slice, and returns the milliseconds until the next one is due, or 0 to continue at once.
     /// - Parameters:
@@ -48,10 +51,10 @@ struct Sweeper {
         let lag = hasBacklog ? 0 : Self.maxExpiryLag
         defer { hasBacklog = changes >= Self.manyChanges }
         while shard <= shardCount {
-            if cost >= Self.budget {
+            if cost >= budget {
                 return changes >= Self.manyChanges ? 0 : pauseWithinPass(elapsed: elapsed)
             }
-            guard let result = slice(shard, lag, Self.budget - cost) else {
+            guard let result = slice(shard, lag, budget - cost) else {
                 shard += 1
                 continue
             }

@@ -228,7 +228,8 @@ final class CatchUp: Sendable {
         var next: ScanCursor?
         let done: Void? = copier.handle.withStore { store in
             var records: [(key: [UInt8], version: Version)] = []
-            next = source.scan(from: cursor, maxBytes: .max, budget: ShardCopier.sliceBudget) { record in
+            let budget = node.slices.scanBudget(ShardCopier.sliceBudget)
+            next = source.scan(from: cursor, maxBytes: .max, budget: budget) { record in
                 if isChosen(record) { records.append((Array(record.key), record.version)) }
                 return false
             }

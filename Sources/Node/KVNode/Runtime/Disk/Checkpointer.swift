@@ -257,7 +257,14 @@ final class Checkpointer: Sendable {
                     )
                 }
             }
-            return run.appender.appendSlice(of: store, run.shard, from: run.cursor, log, provisional: provisional) {
+            return run.appender.appendSlice(
+                of: store,
+                run.shard,
+                from: run.cursor,
+                log,
+                node.slices,
+                provisional: provisional
+            ) {
                 if $0.kind == .live { valueBytes += BulkLoader.leastBytes(of: $0.key.count + $0.value.count) }
                 return true
             }
@@ -301,11 +308,12 @@ extension LogAppender {
         _ shard: Int,
         from cursor: ScanCursor,
         _ log: NodeLog,
+        _ slices: SliceSizes,
         provisional: LoadedDeadlines.Provisional? = nil,
         where isChosen: (RecordView) -> Bool = { _ in true }
     ) -> ScanCursor? {
         if store.isRetired.load(ordering: .sequentiallyConsistent) { return nil }
-        return store.scan(from: cursor, maxBytes: Self.sliceBytes, budget: Self.sliceBudget) {
+        return store.scan(from: cursor, maxBytes: Self.sliceBytes, budget: slices.scanBudget(Self.sliceBudget)) {
             guard isChosen($0) else { return false }
             let deadline = provisional?.absoluteDeadline(of: $0) ?? log.clock.convert($0.expiresAt)
             append(

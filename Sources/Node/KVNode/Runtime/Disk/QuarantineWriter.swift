@@ -181,7 +181,14 @@ final class QuarantineWriter: Sendable {
         var cursor: ScanCursor? = .start
         while let position = cursor, failure == nil {
             cursor = replicas.withStores {
-                appender.appendSlice(of: copy.store, name.shard, from: position, log, where: changes.includes)
+                appender.appendSlice(
+                    of: copy.store,
+                    name.shard,
+                    from: position,
+                    log,
+                    node.slices,
+                    where: changes.includes
+                )
             }
             flush(beyond: cursor == nil ? 0 : Self.flushBytes)
         }

@@ -50,6 +50,7 @@ final class LocalReplicas: Sendable {
             routing: node.cluster.routing,
             cluster: node.settings,
             clock: node.clock,
+            slices: node.slices,
             observer: node.environment.replicaObserver
         )
         table = ShardTable(shardCount: node.shardCount, settings: settings)

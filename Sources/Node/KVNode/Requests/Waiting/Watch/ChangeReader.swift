@@ -46,16 +46,11 @@ struct ChangeReader {
         case unavailable
     }
 
-    /// A read stops once it has collected this many bytes of changes.
-    static let changeBytes = 256 << 10
-
-    /// The number of journal keys after which a read stops, to limit how long it holds the shard's lock.
-    private static let maxLookups = 512
-
     /// The estimated work of one slice of a pass, in nanoseconds.
     private static let passBudget = 100_000
 
     private let loop: LoopContext
+    private var slices: SliceSizes { loop.node.context.slices }
 
     init(_ loop: LoopContext) { self.loop = loop }
 
@@ -162,7 +157,7 @@ struct ChangeReader {
         var keysOfEntry: Set<[UInt8]> = []
         for entry in journal.entries(after: through) where entry.version <= replica.last {
             if entry.version > through {
-                found.hasMore = lookups >= Self.maxLookups || found.bytes >= Self.changeBytes
+                found.hasMore = lookups >= slices.journalLookups || found.bytes >= slices.changeBytes
                 if found.hasMore { break }
                 through = entry.version
                 keysOfEntry.removeAll(keepingCapacity: true)
@@ -192,7 +187,7 @@ struct ChangeReader {
         var found = start
         var through = start.next.since
         for entry in journal.entries(after: through) where entry.version <= replica.last {
-            found.hasMore = entry.version > through && found.bytes >= Self.changeBytes
+            found.hasMore = entry.version > through && found.bytes >= slices.changeBytes
             if found.hasMore { break }
             through = entry.version
             found.dependency.include(entry.version)
@@ -224,10 +219,11 @@ struct ChangeReader {
         let start = plan.found.next.pass.flatMap { $0.store == storeID ? $0.cursor : nil } ?? .start
         var found = plan.found
         var cursor = ScanCursor?.none
+        let budget = slices.scanBudget(Self.passBudget)
         // If the changes overflow a response, try again with a single record.
-        for maxBytes in [Self.changeBytes, 1] {
+        for maxBytes in [slices.changeBytes, 1] {
             found = plan.found
-            cursor = plan.store.scan(from: start, since: since, maxBytes: maxBytes, budget: Self.passBudget) { record in
+            cursor = plan.store.scan(from: start, since: since, maxBytes: maxBytes, budget: budget) { record in
                 guard record.version > since, interest.covers(record.key) else { return false }
                 // The table has no events. It can only show that none has happened before the journal began.
                 if interest.feed?.kind.hasKeyEvents == true {

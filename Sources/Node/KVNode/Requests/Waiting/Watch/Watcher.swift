@@ -216,8 +216,8 @@ final class Watcher: Waiter {
 
     /// Whether the watcher has enough changes for a response, or no room for more.
     private var isFull: Bool {
-        !hasRoom
-            || hasBegun && batches.reduce(0) { $0 + ($1.changes.isHeld ? 0 : $1.bytes) } >= ChangeReader.changeBytes
+        let readyBytes = batches.reduce(0) { $0 + ($1.changes.isHeld ? 0 : $1.bytes) }
+        return !hasRoom || hasBegun && readyBytes >= node.context.slices.changeBytes
     }
 
     private func nextTime(_ poll: Poll, isFull: Bool, now: MonotonicTime) -> MonotonicTime {

@@ -1,0 +1,29 @@
+import KVCore
+
+/// How much of a long job a node does at once. Requests that need the same lock or thread wait for one slice, which
+/// takes about a millisecond.
+///
+/// Servers use the defaults. The simulation makes them tiny, so that its few records need many slices. All are above 0.
+package struct SliceSizes: Sendable {
+    /// The number of views (replica lists of shards) that are adopted together.
+    package var views = 32
+    /// How much of a copied page is merged together, counted by the memory that its records take.
+    package var pageBytes = 16 << 10
+    /// The size of a message with entries for another node. A message with a single entry may exceed it.
+    package var messageBytes = 256 << 10
+    /// The size of a page of the deduplication table.
+    package var callPageBytes = 4 << 20
+    /// How many bytes of changes are read for a watcher.
+    package var changeBytes = 256 << 10
+    /// How many of a journal's keys are looked up for a watcher.
+    package var journalLookups = 512
+    /// The number of entries after which a primary asks for a new view number.
+    package var viewEntries = Version.maxCount / 4
+    /// A limit on the estimated work of any slice of a pass over a shard's table, beside the limit of that pass.
+    package var maxScanNanoseconds = Int.max
+
+    package init() {}
+
+    /// The budget for a slice of a pass whose own limit is so many nanoseconds.
+    package func scanBudget(_ nanoseconds: Int) -> Int { min(nanoseconds, maxScanNanoseconds) }
+}
