@@ -41,12 +41,13 @@ extension SimulatedCluster {
             ablations: Ablations(ablations)
         ) { [self] _ in
             // R12 does not cover a restored registry whose witnesses are all out of reach.
-            processes.sorted { $0.key < $1.key }.map { hello(of: $0.value) }
+            processes.sorted { $0.key < $1.key }.map(\.value).filter(\.isListening).map { hello(of: $0) }
         }
         _ = try await enrollment.awaitCluster(node.registryCopy, hasMapFile: policy == nil) {
             log("\(name) waits for a cluster")
         }
         var ticket = try await enrollment.seekAdmission(node.registryCopy)
+        process.isListening = true
         if !ablations.contains(.admission), let objection = ticket.objection(withDiskOf: incarnation) {
             ticket = try await enrollment.awaitRebuild(because: objection, node, withDiskOf: incarnation) {
                 log("\(name) waits: \(objection)")
@@ -89,6 +90,7 @@ extension SimulatedCluster {
                 } didBegin: {
                     process.planPasses()
                 }
+                if !task.isCancelled { for loop in process.loops { loop.beginDraining() } }
             }
             // Clients get a moment to read their answers.
             after(10) { [self] in

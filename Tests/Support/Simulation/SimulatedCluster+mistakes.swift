@@ -26,8 +26,8 @@ extension SimulatedCluster {
     }
 
     func process(of name: String, reachedFrom sender: String) -> SimulatedProcess? {
-        if let twin = twins[name], twin.callers.contains(sender) { return twin.process }
-        return processes[name]
+        let twin = twins[name].flatMap { $0.callers.contains(sender) ? $0.process : nil }
+        return (twin ?? processes[name]).flatMap { $0.isListening ? $0 : nil }
     }
 
     // MARK: The registry

@@ -370,6 +370,8 @@ package final class SimulatedCluster: @unchecked Sendable {
             process.node.budget.journalLimitBytes.store(bytes, ordering: .relaxed)
         }
         if hasDisks { process.node.onWaitingForDisk { [unowned self] in flushSoon(name, number) } }
+        // In a scripted scenario a start takes no time.
+        process.isListening = checkers == nil
         processes[name] = process
         starts[number] = now
         darkMachines.remove(name)
@@ -419,7 +421,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     private func tick(_ name: String, _ process: SimulatedProcess) {
         after(UInt64.random(in: 45...55, using: &random)) { [self] in
             guard lives(process) else { return }
-            if process.isHung { return tick(name, process) }
+            if process.isHung || !process.isListening { return tick(name, process) }
             if process.node.isLeftOut, processes[name] === process { return refuse(name) }
             if process.node.hasLostRegistration, processes[name] === process {
                 crash(name)

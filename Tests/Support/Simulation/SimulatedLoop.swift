@@ -256,6 +256,16 @@ package final class SimulatedLoop: @unchecked Sendable {
         }
     }
 
+    /// The second phase of a drain: all waits end, and the sessions let their clients go.
+    func beginDraining() {
+        handler.beginDraining()
+        for number in ports.keys.sorted() {
+            ports[number]?.session.beginDraining()
+            serve(number)
+        }
+        planPass()
+    }
+
     /// The loop ends a pass, after all that is due at that moment.
     func planPass(in milliseconds: UInt64 = 0) {
         let time = environment.now + milliseconds

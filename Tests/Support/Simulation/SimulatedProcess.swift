@@ -26,6 +26,8 @@ package final class SimulatedProcess {
     var nextStall: UInt64 = 0
     /// The revision of the registry up to which it has been told of changes.
     var toldRevision: UInt64 = 0
+    /// Its ports are open. A server opens them once it has sought admission.
+    var isListening = true
     /// Its start is complete, and it follows the registry.
     var isRegistered = false
     /// Where it looks for the other nodes. It is empty unless nodes move.

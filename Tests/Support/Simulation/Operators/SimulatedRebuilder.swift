@@ -77,10 +77,19 @@ final class SimulatedRebuilder {
                 nodesWithoutDisk = []
             } catch {
                 let named = schedule.scenario.nodes.filter { error.message.contains("--without \($0)") }
-                nodesWithoutDisk = error.message.contains("give that disk up") ? nodesWithoutDisk.union(named) : []
+                let silent = schedule.scenario.nodes.filter { error.message.contains($0) && waitsWithEmptyDisk($0) }
+                let lost =
+                    error.message.contains("give that disk up")
+                    ? named : error.message.contains("hears nothing") ? silent : []
+                nodesWithoutDisk = lost.isEmpty ? [] : nodesWithoutDisk.union(lost)
                 throw error
             }
         }
+    }
+
+    /// Such a node opens no port before the rebuild, and says so in its log.
+    private func waitsWithEmptyDisk(_ name: String) -> Bool {
+        cluster.processes[name].map { !$0.isListening && !$0.node.registryCopy.knowsCluster } ?? false
     }
 
     /// Returns the nodes that are gone, or down without a usable disk. Now and then it destroys the disk of one more.
