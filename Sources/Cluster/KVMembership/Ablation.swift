@@ -53,6 +53,8 @@ public enum Ablation: String, Sendable, CaseIterable {
     case registryWait = "registry-wait"
     /// R8: heartbeats are never padded, so a link that loses large packets looks healthy.
     case padding
+    /// R8: nodes that hear each other need new connections to work together. Only the simulation's dialer obeys this.
+    case detour
     /// R9: a returning replica trusts the entries that it had not committed.
     case tailSuspects = "tail-suspects"
     /// R9: a returning replica copies only newer records, although its source has removed tombstones that it missed.
@@ -176,6 +178,8 @@ public enum Ablation: String, Sendable, CaseIterable {
     case primaryRemovals = "primary-removals"
     /// F3: a watcher of a list leaves without passing its turn on.
     case passTurn = "pass-turn"
+    /// F4: a subscription is confirmed before the other nodes have heard of it.
+    case subscriberReports = "subscriber-reports"
     /// L1: a new Lock takes a free lock although others are queued for it.
     case lockQueue = "lock-queue"
     /// L2: a retried Lock goes to the end of the queue.

@@ -1,5 +1,6 @@
 internal import KVCluster
 internal import KVCore
+internal import KVMembership
 internal import KVServing
 internal import KVWire
 
@@ -40,8 +41,12 @@ struct Connections {
     private var states: [Connection: State] = [:]
     /// How many faults keep each link from opening connections.
     var blocks: [Link: Int] = [:]
+    private let takesDetours: Bool
 
-    init(lease: UInt64) { lossMilliseconds = lease * 2 / 5 }
+    init(of cluster: SimulatedCluster) {
+        lossMilliseconds = cluster.times.lease * 2 / 5
+        takesDetours = !cluster.ablations.contains(.detour)
+    }
 
     /// Opens the connection if necessary. Returns nil if it works, or else how and when the request fails.
     mutating func use(_ connection: Connection, now: UInt64) -> (error: RPCError, at: UInt64)? {
@@ -58,7 +63,7 @@ struct Connections {
         // The dialer takes a dead connection for open until it has given it up.
         states = states.filter { if case .ending(let end) = $0.value { now < end } else { true } }
         let open = states.keys.filter { $0 == connection.of($0.lane) }.map(\.lane)
-        switch connection.lane.detour(among: open, hasDialFailed: true, isIdle: { _ in true }) {
+        switch connection.lane.detour(among: takesDetours ? open : [], hasDialFailed: true, isIdle: { _ in true }) {
         case nil: return (RPCError(.unavailable, "no new connection to \(connection.link.to)"), now + 1)
         case .share(let lane): return use(connection.of(lane), now: now)
         case .move(let source, let target):
@@ -82,5 +87,16 @@ struct Connections {
     mutating func heal() {
         blocks = [:]
         states = states.filter { $0.value == .open }
+    }
+}
+
+extension SimulatedCluster {
+    /// From now on the cluster tells open connections from new ones.
+    package func trackConnections() { connections = Connections(of: self) }
+
+    /// No new connection opens on the link, and the idle ones close. The cluster must track its connections.
+    package func blockNewConnections(on link: Link) {
+        connections?.closeIdle(on: [link])
+        connections?.blocks[link, default: 0] += 1
     }
 }

@@ -11,12 +11,7 @@ import Testing
             test: "stepsInEtcdAreOneSequence",
             folder: "Tests/Process/KVRegistryTests",
             reason: "the registry performs the compare-and-set, so a node has nothing to disable"
-        ),
-        "F4": (
-            test: "aSubscriptionIsConfirmedAfterTheLastOfItsReports",
-            folder: "Tests/Unit/KVNodeTests",
-            reason: "it only makes the count of PUBLISH exact, which the simulation does not check"
-        ),
+        )
     ]
 
     private let root = URL(filePath: #filePath + "/../../../..").standardized

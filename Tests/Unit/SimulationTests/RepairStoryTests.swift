@@ -308,4 +308,13 @@ import Testing
         #expect(outcome(on: all, story) == "precious", story.log)
         #expect(all.allSatisfy { problems(on: $0, story).isEmpty }, story.log)
     }
+
+    // MARK: Connections
+
+    @Test(arguments: [nil, Ablation.detour])
+    func aWriteIsForwardedWithoutANewConnection(without rule: Ablation?) throws {
+        let story = try Story(["n1", "n2", "n3"], without: rule) { $0.trackConnections() }
+        story.cluster.blockNewConnections(on: Link("n2", "n1"))
+        #expect((story.cluster.set("key", "value", on: "n2") == "done") == (rule == nil), story.log)
+    }
 }

@@ -2,6 +2,8 @@ import KVCluster
 import KVCore
 import KVMembership
 import KVNode
+import KVRedis
+import KVShard
 import KVSharding
 import KVWire
 import Simulation
@@ -60,6 +62,19 @@ import Testing
         let response = try poll(cursor, cluster)
         #expect(!response.beginAgain && response.changes.map(\.deleted) == [true], story.log)
         if format == 6 { #expect(cluster.copiedRecords - before == 3, "each node copies only the tombstone") }
+    }
+
+    /// F4: the Redis port confirms a subscription when this watch is answered.
+    @Test(arguments: [nil, Ablation.subscriberReports])
+    func aSubscriptionIsConfirmedWhenTheOtherNodesKnowIt(without rule: Ablation?) throws {
+        let story = try Story(["n1", "n2"], without: rule)
+        story.hold(.reportSubscribers)
+        story.cluster.processes["n2"]?.node.redis.subscribers.add(Subscriber(.pattern([42]), readPrefixes: [[]]))
+        let confirmation = story.ask(Feed.reports.request, "n2")
+        #expect((confirmation.response == nil) == (rule == nil))
+        story.cluster.release()
+        story.cluster.run(milliseconds: 10)
+        #expect(confirmation.response != nil)
     }
 
     @Test func anExpiryIsReportedAtOnceByAReplicaWithAFastClock() throws {

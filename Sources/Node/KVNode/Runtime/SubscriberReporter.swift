@@ -16,6 +16,7 @@ struct SubscriberReporter: Sendable {
 
     /// Calls `completion`, on any thread, once every node that answers knows this node's current subscribers.
     func whenReported(_ completion: @escaping @Sendable () -> Void) {
+        if node.ablations.contains(.subscriberReports) { return completion() }
         directory.whenReported(completion)
         advance()
     }

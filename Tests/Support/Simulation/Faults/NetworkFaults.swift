@@ -22,7 +22,7 @@ final class NetworkFaults {
     init(_ schedule: FaultSchedule) {
         self.schedule = schedule
         if scenario.pauses[.noNewConnections] != nil || scenario.pauses[.deadConnections] != nil {
-            cluster.connections = Connections(lease: scenario.leaseMilliseconds)
+            cluster.trackConnections()
         }
     }
 
