@@ -87,6 +87,7 @@ extension SimulatedCluster {
                     observe(request, result)
                     if isClientWrite { checkers?.memory?.noteAnswer(result) }
                     if let lock { locks?.noteAnswer(to: lock, result) }
+                    if case .failure(let error) = result { checkers?.doubts.note(error, to: request) }
                     switch result {
                     case .success(let response) where Request.method == .get || Self.writes.contains(Request.method):
                         checkers?.note(response, to: request, by: connected)
@@ -97,6 +98,8 @@ extension SimulatedCluster {
                     case .success(let response) where Request.method == .heartbeat:
                         guard let asker, (response as? HeartbeatResponse)?.isGranted == true else { break }
                         checkers?.noteGrant(of: connected, to: asker)
+                    case .success(let response) where Request.method == .watch || Request.method == .scan:
+                        checkers?.noteRecords(of: response)
                     case .success where Request.method == .appendEntries: checkers?.checkLeases()
                     case .failure(let error) where isClientWrite: checkers?.note(error, to: request)
                     default: break

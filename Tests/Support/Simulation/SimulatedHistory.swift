@@ -100,12 +100,14 @@ package struct SimulatedHistory: Sendable {
         (report.readGap, report.writeGap) = (load.counts.readGap, load.counts.writeGap)
         let longestDelay = cluster.network.conditions.delayMilliseconds.upperBound
         calls.stop()
+        let probe = Probe(scenario, cluster, checkers.verdict)
         let ending = ConvergenceChecker(
             scenario: scenario,
             cluster: cluster,
             checkers: checkers,
             load: load,
-            calls: calls
+            calls: calls,
+            probe: probe
         )
         let settledAfter = ending.check(clients, person: faults.person)
         let map = cluster.map ?? scenario.lastMap
@@ -113,6 +115,9 @@ package struct SimulatedHistory: Sendable {
         for shard in map.shards {
             let member = settledAfter == nil ? nil : map.members(of: shard).first
             checkers[shard].finish(contents: member.map { cluster.contents(of: shard, on: $0) })
+        }
+        if settledAfter != nil, probe.random.chance(0.3) {
+            DrainChecker(probe: probe, verdict: checkers.verdict).check()
         }
         checkers.verdict.report(.unhealed, cluster.faults)
         checkAnswers(load, calls, cluster, checkers, longestDelay: longestDelay)

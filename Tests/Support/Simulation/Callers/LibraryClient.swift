@@ -54,12 +54,12 @@ package final class LibraryClient: StoreClient {
         timeoutMilliseconds: UInt64,
         _ done: @escaping (MutationResponse?, CallFailure?) -> Void
     ) {
-        let doubts = DoubtChecker(cluster, timeoutMilliseconds: timeoutMilliseconds)
-        let ended = Done<Result<MutationResponse, CallFailure>> { result in
+        let write = cluster.checkers?.doubts.begin(request, timeoutMilliseconds: timeoutMilliseconds)
+        let ended = Done<Result<MutationResponse, CallFailure>> { [cluster] result in
             switch result {
             case .success(let response): done(response, nil)
             case .failure(let failure):
-                doubts.check(failure)
+                if let write { cluster.checkers?.doubts.check(failure, of: write) }
                 done(nil, failure)
             }
         }

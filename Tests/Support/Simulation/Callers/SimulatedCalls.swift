@@ -136,6 +136,8 @@ final class SimulatedCalls {
         return watchers.flatMap { $0.finish(map) }
     }
 
+    var redisClients: RedisClients? { redis?.clients }
+
     /// Call it when the history is over.
     func forget() { redis?.clients.forget() }
 

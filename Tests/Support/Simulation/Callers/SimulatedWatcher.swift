@@ -13,7 +13,7 @@ final class SimulatedWatcher {
     private var node: String
     /// How likely it is to ask another node next, and its longest pause.
     private let hopChance: Double
-    private let pauseMilliseconds: Int
+    private var pauseMilliseconds: Int
     /// It sleeps through a standstill, and so outlasts the tombstones.
     private let sleeps: Bool
     private var copy: [[UInt8]: WatchResponse.Change] = [:]
@@ -21,6 +21,8 @@ final class SimulatedWatcher {
     private var told: [(change: WatchResponse.Change, at: UInt64)] = []
     /// By the time that includes the sleep of all machines.
     private let beganAt: UInt64
+    /// The instant at which it has asked for the existing values, until it is told that it has them all.
+    private var listingSince: UInt64?
     private var faults: [String] = []
 
     init(_ scenario: Scenario, _ cluster: SimulatedCluster) {
@@ -28,6 +30,7 @@ final class SimulatedWatcher {
         self.cluster = cluster
         startedAt = cluster.awake
         beganAt = cluster.now
+        listingSince = cluster.instant()
         random = SeededRandom.stream(13, of: scenario.seed)
         let isPrefix = random.chance(0.75)
         request = WatchRequest(key: scenario.key(0).dropLast(isPrefix ? 1 : 0), isPrefix: isPrefix, withExisting: true)
@@ -45,6 +48,7 @@ final class SimulatedWatcher {
             var pause = UInt64(random.number(0...pauseMilliseconds))
             if case .success(let response) = result {
                 take(response)
+                if !response.isExistingComplete { pause = min(pause, 5) }
             } else {
                 node = scenario.nodes.randomElement(using: &random)!
                 pause += 20
@@ -59,8 +63,10 @@ final class SimulatedWatcher {
         if response.beginAgain {
             cluster.log("the watcher begins again")
             copy = [:]
+            listingSince = cluster.instant()
         }
         for var change in response.changes {
+            checkEntry(of: change)
             change.value = Contents.summary(of: change.value)
             let name = String(decoding: change.key, as: UTF8.self)
             cluster.log("\(node) tells the watcher of \(name) at \(change.version)\(change.deleted ? ", deleted" : "")")
@@ -75,6 +81,25 @@ final class SimulatedWatcher {
             }
             told.append((change, cluster.instant()))
         }
+        if response.isExistingComplete, !response.beginAgain, let instant = listingSince.take() {
+            checkListing(since: instant)
+        }
+    }
+
+    private func checkEntry(of change: WatchResponse.Change) {
+        guard let checkers = cluster.checkers else { return }
+        if isWatched(change.key), checkers[cluster.shard(of: change.key)].hasEntry(for: change) { return }
+        let name = String(decoding: change.key, as: UTF8.self)
+        checkers.verdict.report(.wrongChange, "\(node) reports \(name) at \(change.version.place), which it must not")
+    }
+
+    /// The existing values are complete, so the copy has those that nobody has written meanwhile.
+    private func checkListing(since instant: UInt64) {
+        guard let checkers = cluster.checkers, cluster.losses.isEmpty else { return }
+        let missing = checkers.shards.flatMap { $0.settledValues(before: instant) }
+            .filter { isWatched($0.key) && copy[$0.key]?.version ?? .none < $0.version }
+        let texts = missing.map { "the existing values lack \(String(decoding: $0.key, as: UTF8.self))" }
+        checkers.verdict.report(.missedChange, texts)
     }
 
     /// A watcher may be told to begin again only after about a minute, after a loss, or if memory is short (R11).
@@ -116,6 +141,8 @@ final class SimulatedWatcher {
             return checkers.shards.flatMap { $0.differences(of: versions, where: isWatched) }
         }
         checkers.verdict.count(.watches)
+        // An answer may have only a few changes.
+        pauseMilliseconds = min(pauseMilliseconds, 50)
         var keys = Set(differences())
         for _ in 1...60 where !keys.isEmpty {
             cluster.run(milliseconds: 250)

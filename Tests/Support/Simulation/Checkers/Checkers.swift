@@ -18,6 +18,7 @@ final class Checkers {
     let progress: ProgressChecker
     let commits: CommitChecker
     let locks: LockOrderChecker
+    let doubts: DoubtChecker
     let shards: [ShardChecker]
     let memory: MemoryChecker?
     /// The call of the last entry that any primary has appended.
@@ -37,6 +38,7 @@ final class Checkers {
         progress = ProgressChecker(scenario, cluster, ledger, verdict)
         commits = CommitChecker(cluster, ledger, verdict)
         locks = LockOrderChecker(cluster, ledger, verdict)
+        doubts = DoubtChecker(cluster, ledger, verdict)
         shards = (1...scenario.shardCount).map { ShardChecker(shard: $0, cluster, ledger, verdict, disks) }
         memory = MemoryChecker(scenario, cluster, verdict, shards)
         cluster.checkers = self
@@ -121,6 +123,13 @@ final class Checkers {
         } else if !write.callerID.isNone, !write.key.starts(with: SimulatedToken.hostilePrefix.utf8) {
             checker.noteAnswer(to: call, by: process.number)
         }
+    }
+
+    /// A process has answered a Watch or a Scan. Each value and each delete counts as a read.
+    func noteRecords(of response: some Message) {
+        let changes = (response as? WatchResponse)?.changes.map { ($0.key, $0.version) }
+        let items = (response as? ScanResponse)?.items.map { ($0.key, $0.version) }
+        for (key, version) in changes ?? items ?? [] { self[cluster.shard(of: key)].noteRead(of: key, at: version) }
     }
 
     /// A process has refused the write of an honest client. Those are well-formed, and only one reuses an id.

@@ -14,6 +14,7 @@ struct ConvergenceChecker {
     let checkers: Checkers
     let load: SimulatedLoad
     let calls: SimulatedCalls
+    let probe: Probe
 
     private var lease: UInt64 { scenario.leaseMilliseconds }
 
@@ -36,10 +37,10 @@ struct ConvergenceChecker {
         }
         // A call that began under faults may still fail.
         _ = cluster.run(atMost: 10_000) { load.underWay == 0 }
-        var failures = probe(clients, mayWrite: false)
+        var failures = callEveryKey(clients, mayWrite: false)
         // A write would hide a change that a watcher has missed.
         for watcher in calls.watchers { watcher.checkCopy(checkers) }
-        failures += probe(clients, mayWrite: true)
+        failures += callEveryKey(clients, mayWrite: true)
         defer { checkers.verdict.report(.unhealed, failures) }
         if scenario.planning != nil { failures += cluster.bringPlannerToRest() }
         let map = cluster.map ?? scenario.lastMap
@@ -48,15 +49,26 @@ struct ConvergenceChecker {
             return nil
         }
         let settledAfter = cluster.now - healedAt
-        if scenario.work.contains(.watch) {
-            ExpiryChecker(scenario: scenario, cluster: cluster, verdict: checkers.verdict).check()
-        }
+        checkWaits()
         // Replicas can be compared only when no primary deletes pages any more.
         calls.finishRedis(map)
         // A replica may just have been dropped.
         if scenario.planning == nil { cluster.run(milliseconds: 2 * lease) }
         if settle(map) { failures += differences(map) }
+        StoreChecker(scenario: scenario, cluster: cluster, verdict: checkers.verdict).check()
         return settledAfter
+    }
+
+    /// Checks the promises that are about time, and so need a healthy cluster.
+    private func checkWaits() {
+        if scenario.work.contains(.watch) {
+            ExpiryChecker(probe: probe).check()
+            ChangeChecker(probe: probe).check()
+        }
+        // The ids that nodes assign need most clocks to be right.
+        guard checkers.ledger.hasCorrectClocks else { return }
+        if scenario.work.contains(.lock) { LockHandoffChecker(probe: probe).check() }
+        if let clients = calls.redisClients { SubscriberCountChecker(probe: probe, clients: clients).check() }
     }
 
     /// A node that was dropped more than once waits before it joins again.
@@ -76,7 +88,7 @@ struct ConvergenceChecker {
     }
 
     /// A Get of every key by every client, after a Set if it `mayWrite`.
-    private func probe(_ clients: [any StoreClient], mayWrite: Bool) -> [String] {
+    private func callEveryKey(_ clients: [any StoreClient], mayWrite: Bool) -> [String] {
         let before = load.counts
         // A request id depends on its caller's clock, and on the time since a recovery. `ProgressChecker` sends those.
         for client in clients {

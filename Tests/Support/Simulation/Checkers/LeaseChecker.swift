@@ -23,8 +23,7 @@ struct LeaseChecker {
 
     mutating func note(_ view: ShardView, after old: ShardView, by author: UInt64?, in cluster: SimulatedCluster) {
         let leaving = Set(old.members.map(\.process)).subtracting(view.members.map(\.process))
-        // A shard without nodes takes no writes. A rebuild of the registry, which has no author, drops members only to
-        // make the shard recover.
+        // A shard without nodes takes no writes.
         if !view.members.isEmpty, let author {
             let isRecovery = view.logStart != old.logStart
             // The only replica of a view needs no grant.
@@ -35,6 +34,11 @@ struct LeaseChecker {
             if !leaving.isEmpty, !isRecovery, !view.membersWait {
                 proposals[author] = Proposal(replacedView: old.number, dropped: leaving)
             }
+        }
+        if author == nil, old.replicas.count > 1 {
+            // A rebuild of the registry drops members only to make the shard recover. The nodes that it lists instead
+            // are those that the operator has declared lost.
+            for member in old.members where view.member(member.node) == nil { dropped[member.process] = .some([]) }
         }
         for member in view.members { dropped.removeValue(forKey: member.process) }
         dropped = dropped.filter { cluster.living($0.key) != nil }.mapValues { $0.map { $0 + [view] } }

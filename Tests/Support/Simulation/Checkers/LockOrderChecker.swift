@@ -49,14 +49,14 @@ final class LockOrderChecker {
         shard = cluster.shard(of: Self.key)
     }
 
-    /// A process is about to read a request. Returns nil unless that is a Lock.
+    /// A process is about to read a request. Returns nil unless that is a Lock of the callers' key.
     func noteArrival<Request: RequestMessage>(
         of request: Request,
         at process: SimulatedProcess,
         timeoutMilliseconds: UInt64
     ) -> Attempt? {
         guard Request.method == .lock,
-            let lock = ((request as? any EnvelopedRequest)?.original ?? request) as? LockRequest
+            let lock = ((request as? any EnvelopedRequest)?.original ?? request) as? LockRequest, lock.key == Self.key
         else { return nil }
         lastArrival += 1
         let attempt = Attempt(

@@ -150,6 +150,16 @@ struct LogTree {
 
     func value(of key: Int, _ version: Version) -> [UInt8]? { values[Record(key: key, version: version)]?.summary }
 
+    /// The index of a key, if the entry with this version has written or deleted it.
+    func index(of key: [UInt8], writtenBy version: Version) -> Int? {
+        keyIndices[key].flatMap { entries[version]?.keys.contains($0) == true ? $0 : nil }
+    }
+
+    /// The value that an entry has given to one of its keys, or nil if it has deleted that key.
+    func value(writtenTo key: Int, by version: Version) -> Value? {
+        entries[version]?.state[key] == version ? values[Record(key: key, version: version)] : nil
+    }
+
     func value(of record: ObservedRecord) -> Value? {
         keyIndices[record.key].flatMap { values[Record(key: $0, version: record.version)] }
     }

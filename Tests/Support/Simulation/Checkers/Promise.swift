@@ -9,6 +9,11 @@ package enum Promise: String, Sendable, CaseIterable {
     case redis = "Redis replies"
     case messages = "Redis messages"
     case lockOrder = "order of waiters"
+    case promptChanges = "prompt changes in watches"
+    case lockHandoffs = "handoffs of locks"
+    case subscriberCounts = "counts of PUBLISH"
+    case stores = "lookups, counts and digests"
+    case drains
 }
 
 /// A broken promise.
@@ -25,6 +30,7 @@ package struct Finding: Sendable, CustomStringConvertible {
         case unaskedLoss, unreportedLoss, avoidableLoss, unsavedWrite, falseAlarm
         case needlessDoubt, needlessRestart, lateExpiryReport
         case missedChange, overtakenWaiter, needlessRefusal
+        case wrongChange, lateChange, lateHandoff, wrongSubscriberCount, wrongStore, unfinishedDrain
 
         package var promise: Promise {
             switch self {
@@ -37,11 +43,16 @@ package struct Finding: Sendable, CustomStringConvertible {
             case .exceededPermissions, .stolenCallID: .isolation
             case .unhealed: .convergence
             case .unaskedLoss, .unreportedLoss, .avoidableLoss, .unsavedWrite, .falseAlarm: .noSilentLoss
-            case .missedChange, .needlessRestart: .watches
+            case .missedChange, .needlessRestart, .wrongChange: .watches
             case .lateExpiryReport: .expiries
             case .needlessDoubt: .failedWrites
             case .overtakenWaiter: .lockOrder
             case .needlessRefusal: .memory
+            case .lateChange: .promptChanges
+            case .lateHandoff: .lockHandoffs
+            case .wrongSubscriberCount: .subscriberCounts
+            case .wrongStore: .stores
+            case .unfinishedDrain: .drains
             }
         }
     }

@@ -221,6 +221,21 @@ final class ShardChecker {
         return tree.names(of: tree.differences(of: state, from: tip.state, now: expiryTime))
     }
 
+    /// Whether an entry has made exactly this change.
+    func hasEntry(for change: WatchResponse.Change) -> Bool {
+        guard let key = tree.index(of: change.key, writtenBy: change.version) else { return false }
+        guard let value = tree.value(writtenTo: key, by: change.version) else { return change.deleted }
+        return !change.deleted && value.summary == Contents.summary(of: change.value)
+            && (value.ttlMilliseconds == 0) == (change.ttlMillisecondsRemaining == 0)
+    }
+
+    /// The values that never expire, that a caller had been told of before this instant, and that are unchanged since.
+    func settledValues(before instant: UInt64) -> [(key: [UInt8], version: Version)] {
+        guard let tip = tree.entries[tree.tip] else { return [] }
+        return tree.keys.indices.map { (key: tree.keys[$0], version: tree.lasting($0, in: tip.state)) }
+            .filter { acknowledgements[$0.version]?.instant ?? .max < instant }
+    }
+
     // MARK: Entries
 
     func willBeginView(logStart: UInt64, after last: Version, values: [ObservedRecord], on node: String) {
@@ -337,6 +352,11 @@ final class ShardChecker {
             let view = views[receipt.view], receipts[receipt.version] == Set(view.members.dropFirst().map(\.node))
         else { return }
         noteAnswer(with: receipt.version)
+    }
+
+    /// The records of the Redis port's feeds are not always those of their versions' entries.
+    func noteRead(of key: [UInt8], at version: Version) {
+        if tree.index(of: key, writtenBy: version) != nil { noteAnswer(with: version, isRead: true) }
     }
 
     func noteAnswer(with version: Version, isRead: Bool = false) {
