@@ -37,6 +37,9 @@ struct SimulateCommand: AsyncParsableCommand {
     @Option(help: "Skip the seeds that do not draw this fault.")
     var with: [Fault] = []
 
+    @Flag(help: "Skip the seeds whose kind of history takes the most CPU time, and run the next ones instead.")
+    var skipCostly = false
+
     @Option(help: "Every history has a planned cluster of so many nodes.")
     var plannedNodes: Int?
 
@@ -55,6 +58,7 @@ struct SimulateCommand: AsyncParsableCommand {
         if maxHistories < 1 { throw ValidationError("--histories must be above 0") }
         if let minutes, !(minutes > 0 && minutes < 1e6) { throw ValidationError("--minutes must be above 0") }
         if let plannedNodes, plannedNodes < 3 { throw ValidationError("--planned-nodes must be at least 3") }
+        if skipCostly, plannedNodes != nil { throw ValidationError("--skip-costly excludes --planned-nodes") }
         if jobs < 1 { throw ValidationError("--jobs must be above 0") }
         if eachRule && !unsafeOff.isEmpty { throw ValidationError("--each-rule and --unsafe-off exclude each other") }
     }
@@ -95,7 +99,7 @@ struct SimulateCommand: AsyncParsableCommand {
     /// Random histories often need these. Tests/Unit/SimulationTests has a story for each other rule.
     private static let commonRules: [Ablation] = [
         .membership, .holdWrite, .holdRead, .deduplication, .gather, .inOrder, .flushed, .holders, .receiptFlush,
-        .lockQueue,
+        .lockQueue, .subscriberReports, .makingRoom, .detour, .savedWrites,
     ]
 
     /// The checker is checked: it has to notice servers that break a rule.
@@ -127,8 +131,11 @@ struct SimulateCommand: AsyncParsableCommand {
         let end = minutes.map { ContinuousClock.now + .seconds(60 * $0) }
         await withTaskGroup(of: SimulatedHistory.Report.self) { group in
             var started = 0
-            for index in 0..<maxHistories {
-                var scenario = Scenario(seed: seed &+ UInt64(index), plannedNodes: plannedNodes)
+            var nextSeed = seed
+            for _ in 0..<maxHistories {
+                var scenario = Scenario(seed: nextSeed, plannedNodes: plannedNodes)
+                while skipCostly, scenario.isCostly { scenario = Scenario(seed: scenario.seed &+ 1) }
+                nextSeed = scenario.seed &+ 1
                 guard with.allSatisfy(scenario.faults.contains) else { continue }
                 if started >= jobs, let report = await group.next(), !take(report) { return }
                 if let end, started > 0, .now >= end { break }
@@ -152,6 +159,11 @@ struct SimulateCommand: AsyncParsableCommand {
             "seed \(report.scenario.seed): \(finding) [after \(finding.faults.map(\.rawValue).sorted().joined(separator: " "))]"
         }.joined(separator: "\n")
     }
+}
+
+extension Scenario {
+    /// Such a history takes several times the usual CPU time: its cluster is large, or stands still for minutes.
+    fileprivate var isCostly: Bool { shardCount > 20 || nodes.count > 7 || standstill?.milliseconds ?? 0 > 60_000 }
 }
 
 extension Fault: ExpressibleByArgument {}

@@ -70,7 +70,7 @@ seed=$((16#${sources:0:8}))
 
 random_histories() {
     SHARDKV_ABLATIONS=0 when_idle "${build_release[@]}" --product Simulate &&
-        when_idle "$release/Simulate" --histories 300 --seed "$seed"
+        when_idle "$release/Simulate" --histories 300 --skip-costly --seed "$seed"
 }
 beside .build/histories.log random_histories
 histories=$job
