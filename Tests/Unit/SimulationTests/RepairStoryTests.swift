@@ -297,6 +297,29 @@ import Testing
         #expect(problems(on: "n1", story).map(\.severity) == [.notice] && cluster.view(of: 1)?.loss == nil, story.log)
     }
 
+    /// As before, but n1 has too little memory to join, evicts its copy, and restarts. The commits that it has seen
+    /// meanwhile do not prove that the write on its disk was committed.
+    @Test func commitsAfterACutReportNoLoss() throws {
+        let story = try story { $0.memoryLimits["n1"] = 2 << 20 }
+        let cluster = story.cluster
+        #expect(cluster.set("key", "precious", on: "n1") == "done")
+        cluster.run(milliseconds: 1000)
+        cluster.hungDisks = ["n2", "n3"]
+        story.ask(story.request("doubtful", "value"), "n1")
+        cluster.run(milliseconds: 1500)
+        cutPower(thenStart: ["n2", "n3"], story)
+        #expect(outcome(on: ["n2", "n3"], within: 45_000, story) == "precious", story.log)
+        for index in 1...36 { #expect(cluster.set("session\(index)", Self.session, on: "n2") == "done") }
+        cluster.start("n1")
+        story.waitForJoining("n1")
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.events.contains { $0.contains("n1: evicted") }, story.log)
+        cluster.exit("n1")
+        cluster.start("n1")
+        cluster.run(milliseconds: 3000)
+        #expect(cluster.view(of: 1)?.loss == nil, story.log)
+    }
+
     @Test func aDiskWithoutLostWritesSavesNothing() throws {
         let story = try story()
         let cluster = story.cluster
