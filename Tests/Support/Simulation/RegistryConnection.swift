@@ -46,7 +46,7 @@ struct RegistryConnection: Registry {
         }
         if isInstant { return cluster.write(changes) }
         let outcomes = cluster.replace(changes)
-        let isLost = !isForStart && cluster.random.chance(cluster.registry.lossProbability)
+        let isLost = !isForStart && cluster.noise["registry", task.machine].chance(cluster.registry.lossProbability)
         try await travel()
         if isLost { throw RegistryError(.unavailable, "the answer is lost", isInDoubt: true) }
         return outcomes
@@ -64,7 +64,7 @@ struct RegistryConnection: Registry {
 
     private func travel() async throws(RegistryError) {
         if !isInstant, !task.isCancelled {
-            let delay = UInt64.random(in: cluster.registry.delayMilliseconds, using: &cluster.random)
+            let delay = cluster.registryDelay(for: task.machine)
             // Most calls read a copy that a watch keeps up to date.
             try? await task.sleep(for: .milliseconds(isForStart ? delay / 4 : delay))
         }

@@ -45,6 +45,9 @@ package struct Scenario: Sendable {
         package var outage: Outage?
         /// Before the outage one node is stopped for maintenance, and during it a disk is replaced by its snapshot.
         var hasRollback = false
+
+        /// Its name as a fault in a trace.
+        var name: String { hasRollback ? "rollback" : "standstill" }
     }
 
     /// All machines lose their power, and one node then stays away for longer than a durable cluster waits.
@@ -111,16 +114,28 @@ package struct Scenario: Sendable {
     package var format = DataFormat.newest
     var upgradeMilliseconds: UInt64?
     package var ablations: Set<Ablation> = []
+    /// The trace that the history replays, or nil if the seed decides all of it.
+    let trace: Trace?
+    let plannedNodes: Int?
+    /// The optional parts that it has.
+    private(set) var features: Set<String> = []
 
     /// Two of three seeds give the reference cluster: planned, durable, with tokens and three replicas of each shard.
     /// - Parameter plannedNodes: makes the cluster a planned one of this size, at least 3.
-    package init(seed: UInt64, plannedNodes: Int? = nil) {
+    package init(seed: UInt64, plannedNodes: Int? = nil) { self.init(seed, plannedNodes, nil) }
+
+    /// The scenario of the trace's seed, with only the listed features.
+    package init(_ trace: Trace) { self.init(trace.seed, trace.plannedNodes, trace) }
+
+    private init(_ seed: UInt64, _ plannedNodes: Int?, _ trace: Trace?) {
         self.seed = seed
-        var random = SeededRandom.stream(1, of: seed)
+        self.plannedNodes = plannedNodes
+        self.trace = trace
         let isReference = seed % 3 != 0
+        var random = SeededRandom.stream("times", of: seed)
         leaseMilliseconds = isReference || random.chance(0.3) ? 500 : UInt64(random.number(150...500))
         milliseconds = random.number(isReference ? 3000...8000 : 1500...6000)
-        nodes = (1...random.number(1...5)).map { "n\($0)" }
+        random = .stream("load", of: seed)
         load = Load(
             clients: random.number(1...3),
             callersPerClient: random.number(1...3),
@@ -132,72 +147,115 @@ package struct Scenario: Sendable {
             expiringShare: [0, 0, 0.2, 0.9].randomElement(using: &random)!,
             callMilliseconds: random.chance(0.7) ? 3000 : random.number(20...1000)
         )
-        if random.chance(0.05) { load.contents.valueBytesMax = random.number(1...70) * 1000 }
+        random = .stream("cluster", of: seed)
+        nodes = (1...random.number(1...5)).map { "n\($0)" }
         series = MapSeries(
             nodes: nodes,
             shardCount: random.chance(0.1) ? 20 : random.number(1...3),
             replicas: random.number(1...min(nodes.count, random.chance(0.8) ? 3 : 5)),
             minReplicas: 1
         )
-        network = Network.Conditions(delayMilliseconds: 0...3, duplicationProbability: random.chance(0.3) ? 0.05 : 0)
-        network.reorders = random.chance(0.4)
-        isLocal = !isReference && random.chance(0.4)
+        network = Network.Conditions(delayMilliseconds: 0...3)
         hasTokens = isReference
         hasDisks = isReference || random.chance(0.6)
         isDurable = isReference || random.chance(0.5)
         if !isReference, random.chance(0.5) { minMembers = 1 }
-        hasSmallPages = random.chance(0.3)
-        loopCount = random.chance(0.5) ? 1 : random.number(2...3)
-        if random.chance(0.5) { flushMilliseconds = UInt64(random.number(100...500)) }
-        for name in clients where random.chance(0.3) {
-            let ids = SmallClient.IDs.allCases.randomElement(using: &random)!
-            smallestClients[name] = SmallClient(ids: ids, isRouted: random.chance(0.5))
-        }
-        if random.chance(0.55) { replicatingClients = Set(clients.filter { $0 == "c1" || random.chance(0.8) }) }
         if isReference || plannedNodes != nil || random.chance(0.1) {
             addPlanner(nodeCount: plannedNodes, isReference: isReference)
         }
-        if random.chance(0.7) {
-            for name in nodes + clients {
-                let pace = UInt64(random.number(970...1030))
-                clocks[name] = MachineClock(pace: pace, offset: Int64(random.number(-20...20)))
-            }
-        }
+        drawMachines(isReference: isReference)
+        drawClients()
         drawFaults(isReference: isReference)
         drawFaultsOfOldClusters()
         drawRoutine()
         drawWork()
-        drawAge()
-        drawSizes()
-        drawSlices()
+        if has("age") { drawAge() }
+        if has("sizes") { drawSizes() }
+        if has("slices") { drawSlices() }
         drawFormat()
     }
 
+    /// Whether the history has an optional part. A replay has exactly those that its trace lists. So whatever is new in
+    /// a scenario belongs behind a new name, and then leaves the committed traces as they are.
+    /// - Parameter feature: one word, which is the name of a fault only if it stands for that.
+    mutating func has(_ feature: String, if isDrawn: Bool = true) -> Bool {
+        guard trace?.features.contains(feature) ?? isDrawn else { return false }
+        features.insert(feature)
+        return true
+    }
+
+    mutating func has(_ feature: String, chance: Double) -> Bool {
+        var random = stream("chance of \(feature)")
+        return has(feature, if: random.chance(chance))
+    }
+
+    /// The stream for the details of a feature, which do not depend on the other features.
+    func stream(_ name: String) -> SeededRandom { .stream(name, of: seed) }
+
+    func number(_ name: String, _ range: ClosedRange<Int>) -> Int {
+        var random = stream(name)
+        return random.number(range)
+    }
+
+    private mutating func drawMachines(isReference: Bool) {
+        if has("duplicates", chance: 0.3) { network.duplicationProbability = 0.05 }
+        network.reorders = has("reordering", chance: 0.4)
+        isLocal = has("oneMachine", chance: isReference ? 0 : 0.4)
+        hasSmallPages = has("smallPages", chance: 0.3)
+        if has("loops", chance: 0.5) { loopCount = number("loops", 2...3) }
+        if has("rareFlushes", chance: 0.5) { flushMilliseconds = UInt64(number("rareFlushes", 100...500)) }
+        guard has("clocks", chance: 0.7) else { return }
+        var random = stream("clocks")
+        for name in nodes + clients {
+            let pace = UInt64(random.number(970...1030))
+            clocks[name] = MachineClock(pace: pace, offset: Int64(random.number(-20...20)))
+        }
+    }
+
+    private mutating func drawClients() {
+        if has("largeValues", chance: 0.05) { load.contents.valueBytesMax = number("largeValues", 1...70) * 1000 }
+        if has("smallestClients") {
+            var random = stream("smallestClients")
+            for name in clients where random.chance(0.3) {
+                let ids = SmallClient.IDs.allCases.randomElement(using: &random)!
+                smallestClients[name] = SmallClient(ids: ids, isRouted: random.chance(0.5))
+            }
+        }
+        guard has("replicatingClients", chance: 0.55) else { return }
+        var random = stream("replicatingClients")
+        replicatingClients = Set(clients.filter { $0 == "c1" || random.chance(0.8) })
+    }
+
     private mutating func drawFormat() {
-        var random = SeededRandom.stream(61, of: seed)
-        guard random.chance(0.25) else { return }
+        guard has("oldFormat", chance: 0.25) else { return }
         format = DataFormat.oldest
-        if random.chance(0.5) { upgradeMilliseconds = UInt64(random.number(1...milliseconds)) }
+        if has("upgrade", chance: 0.5) { upgradeMilliseconds = UInt64(number("upgrade", 1...milliseconds)) }
+    }
+
+    /// Gives the history a kind of fault with this chance, if that can happen in it.
+    /// - Parameter pause: the range of its mean pause, in milliseconds.
+    private mutating func draw(_ fault: Fault, chance: Double, pause: ClosedRange<Int>) {
+        guard fault.reach <= reach, hasDisks || !fault.needsDisks, has(fault.rawValue, chance: chance) else { return }
+        pauses[fault] = number(fault.rawValue, pause)
     }
 
     private mutating func drawFaults(isReference: Bool) {
-        var random = SeededRandom.stream(40, of: seed)
+        var random = stream("faults")
         if random.chance(isReference ? 0.82 : 0.3) { reach = random.chance(0.45) ? .oneNode : .oneDisk }
         victim = nodes.randomElement(using: &random)!
-        hasLastingFaults = random.chance(reach == .oneNode ? 0.4 : 0.03)
-        aimedShare = [0, 0.5, 1].randomElement(using: &random)!
+        hasLastingFaults = has("lastingFaults", chance: reach == .oneNode ? 0.4 : 0.03)
+        if has("aimedFaults", chance: 2 / 3) { aimedShare = Double(number("aimedFaults", 1...2)) / 2 }
         let density = [0.06, 0.12, 0.25].randomElement(using: &random)!
         for fault in Fault.allCases where !(Fault.ofOldClusters + Fault.ofRoutine).contains(fault) {
-            guard random.chance(density * fault.weight) else { continue }
-            guard fault.reach <= reach, hasDisks || !fault.needsDisks else { continue }
             // Many kinds of faults come less often each, or the cluster would never serve.
-            pauses[fault] = random.number(300...Int(density * 50_000))
+            draw(fault, chance: density * fault.weight, pause: 300...Int(density * 50_000))
         }
         // A call must have the time to be late.
         if reach == .oneNode { milliseconds = max(milliseconds, 12 * Int(leaseMilliseconds)) }
         if pauses[.hostileToken] != nil { hasTokens = true }
-        if pauses[.littleMemory] != nil { load.contents.valueBytesMax = random.number(1...70) * 1000 }
-        guard reach > .oneNode, shardCount <= 20, random.chance(0.1) else { return }
+        if pauses[.littleMemory] != nil { load.contents.valueBytesMax = number("largeValues", 1...70) * 1000 }
+        guard reach > .oneNode, shardCount <= 20, has("standstill", chance: 0.1) else { return }
+        random = stream("standstill")
         let outage = hasDisks && random.chance(0.6) ? Outage.allCases.randomElement(using: &random) : nil
         standstill = Standstill(
             startMilliseconds: UInt64(random.number(500...milliseconds - 500)),
@@ -209,13 +267,12 @@ package struct Scenario: Sendable {
     }
 
     private mutating func drawFaultsOfOldClusters() {
-        var random = SeededRandom.stream(42, of: seed)
         // Two of them are more likely where a checker can see their harm: late calls, and full memory.
         let factors: [Fault: Double] = [
             .noNewConnections: reach == .oneNode ? 3 : 1, .returnAfterTurnover: nodes.count == 3 ? 2 : 0.4,
         ]
-        for fault in Fault.ofOldClusters where random.chance(0.14 * fault.weight * factors[fault, default: 1]) {
-            if fault.reach <= reach, hasDisks || !fault.needsDisks { pauses[fault] = random.number(300...6000) }
+        for fault in Fault.ofOldClusters {
+            draw(fault, chance: 0.14 * fault.weight * factors[fault, default: 1], pause: 300...6000)
         }
         if pauses[.returnAfterTurnover] != nil {
             // The node must leave early, to be back before the faults end.
@@ -223,8 +280,9 @@ package struct Scenario: Sendable {
             milliseconds = max(milliseconds, 7000)
         }
         guard pauses[.rolledBackDisk] != nil, reach > .oneNode, nodes.count >= 3, shardCount <= 20, standstill == nil,
-            random.chance(0.25)
+            has("rollback", chance: 0.25)
         else { return }
+        var random = stream("rollback")
         standstill = Standstill(
             startMilliseconds: UInt64(random.number(500...1000)),
             milliseconds: UInt64(random.number(33...45)) * leaseMilliseconds,
@@ -235,13 +293,11 @@ package struct Scenario: Sendable {
     }
 
     private mutating func drawRoutine() {
-        var random = SeededRandom.stream(47, of: seed)
-        for fault in Fault.ofRoutine where random.chance(0.1 * fault.weight) {
-            if fault.reach <= reach, hasDisks || !fault.needsDisks { pauses[fault] = random.number(1000...4000) }
-        }
+        for fault in Fault.ofRoutine { draw(fault, chance: 0.1 * fault.weight, pause: 1000...4000) }
         // An operator who has lost the registry is likely to try a backup, or to have new hosts.
-        if let pause = pauses[.lostRegistry], random.chance(0.3) { pauses[.restoredRegistry] = pause }
-        if pauses[.lostRegistry] != nil, random.chance(0.3) { pauses[.newAddress] = milliseconds }
+        guard let pause = pauses[.lostRegistry] else { return }
+        draw(.restoredRegistry, chance: 0.4, pause: pause...pause)
+        draw(.newAddress, chance: 0.37, pause: milliseconds...milliseconds)
     }
 
     /// Replaces the faults with one that hits a single node until the end, in a cluster with little data.

@@ -15,7 +15,7 @@ extension SimulatedCluster {
 
     func disk(_ name: String) -> SimulatedDisk {
         if let disk = disks[name] { return disk }
-        let disk = SimulatedDisk(seed: random.next())
+        let disk = SimulatedDisk(seed: noise["new disk", name].next())
         disks[name] = disk
         return disk
     }
@@ -39,11 +39,11 @@ extension SimulatedCluster {
         }
         // One step at a time, with requests between them.
         let goesOn = process.node.advanceCheckpoint(
-            isWanted: random.chance(unaskedCheckpoints?.contains(name) == false ? 0 : 0.02)
+            isWanted: noise["upkeep", name].chance(unaskedCheckpoints?.contains(name) == false ? 0 : 0.02)
         )
         if process.isCheckpointing, !goesOn { checkers?.noteCheckpoint(on: disk(name), of: name) }
         process.isCheckpointing = goesOn
-        if random.chance(0.2) { _ = log.tidy() }
+        if noise["upkeep", name].chance(0.2) { _ = log.tidy() }
     }
 
     /// A slow disk takes nothing more until it has had the time for what it was given.
@@ -95,7 +95,8 @@ extension SimulatedCluster {
     func flushSoon(_ name: String, _ number: UInt64) {
         guard let process = processes[name], process.number == number, !process.isFlushPlanned else { return }
         process.isFlushPlanned = true
-        after(max(now, process.diskBusyUntil) - now + UInt64.random(in: 1...12, using: &random)) { [self] in
+        let milliseconds = UInt64.random(in: 1...12, using: &noise["flush", name])
+        after(max(now, process.diskBusyUntil) - now + milliseconds) { [self] in
             guard processes[name] === process else { return }
             process.whenAwake { [self] in
                 process.isFlushPlanned = false
@@ -127,7 +128,7 @@ extension SimulatedCluster {
         for name in names {
             let disk = disk(name)
             if duringFlush, let process = processes[name], !process.isHung, process.slowFlush == nil {
-                disk.cutPower(after: Int.random(in: 0...8, using: &random))
+                disk.cutPower(after: Int.random(in: 0...8, using: &noise["power", name]))
                 flushLog(of: process.number)
                 _ = process.node.advanceCheckpoint()
             }

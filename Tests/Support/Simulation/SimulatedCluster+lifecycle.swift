@@ -15,7 +15,7 @@ extension SimulatedCluster {
     /// scripted scenario they take no time after their first delay.
     /// - Parameter incarnation: the one that last wrote to the process's disk.
     func enroll(_ process: SimulatedProcess, withDiskOf incarnation: UInt64) {
-        after(UInt64.random(in: registry.delayMilliseconds, using: &random)) { [self] in
+        after(registryDelay(for: process.name)) { [self] in
             guard processes[process.name] === process else { return }
             let task = SimulatedTask(on: process.name, as: process, in: self) { [self] task in
                 do { try await enroll(process, withDiskOf: incarnation, task) } catch {
@@ -81,6 +81,7 @@ extension SimulatedCluster {
     func terminate(_ process: SimulatedProcess, _ done: @escaping () -> Void) {
         log("\(process.name) is to end")
         process.isEnding = true
+        let finish = steps.bind { (_: Void) in done() }
         SimulatedTask(on: process.name, as: process, in: self) { [self] task in
             if process.isRegistered, !task.isCancelled {
                 let handover = Handover(process.node, registry: RegistryConnection(task), clock: task)
@@ -95,7 +96,7 @@ extension SimulatedCluster {
             // Clients get a moment to read their answers.
             after(10) { [self] in
                 if processes[process.name] === process { exit(process.name) }
-                done()
+                finish(())
             }
         }
     }

@@ -22,11 +22,12 @@ extension SimulatedCluster {
         let (request, timeoutMilliseconds) = limitingCopies(request, timeoutMilliseconds)
         let there = Network.Packet(link: Link(sender, name), request: request, isAnswer: false)
         let back = Network.Packet(link: Link(name, sender), request: request, isAnswer: true)
+        let context = steps.current
         var isDone = false
         func finish(_ result: Result<Request.Response, RPCError>) {
             if isDone { return }
             isDone = true
-            done(result)
+            steps.within(context) { done(result) }
         }
         func fail(_ reason: Reason, _ message: String) {
             transmit(back) { finish(.failure(RPCError(.unavailable, message, reason: reason))) }
@@ -39,7 +40,12 @@ extension SimulatedCluster {
         let (asker, connected) = (asker ?? processes[sender], process(of: name, reachedFrom: sender))
         let token = sender == SimulatedToken.hostile.rawValue ? SimulatedToken.hostile : .application
         let isClientWrite = asker == nil && token == .application && Self.writes.contains(Request.method)
-        if isClientWrite, let onClientWrite, let write = request as? any MutationRequest { onClientWrite(write) }
+        if isClientWrite, let onClientWrite, let write = request as? any MutationRequest {
+            steps.within(nil) { onClientWrite(write) }
+        }
+        // A call decides how its own request is read, so that other calls do not.
+        let readingSeed = asker == nil ? context?.aside.random.next() : nil
+        if readingSeed != nil { log("\(sender) sends \(Self.summary(of: request)) to \(name)") }
         guard let connected, !network.refused.contains(Link(sender, name)) else {
             checkers?.ledger.noteLoss(on: there.link)
             // A machine that is gone refuses nothing.
@@ -60,24 +66,26 @@ extension SimulatedCluster {
                 return
             }
             // A process that dies may have sent an entry to only some of its followers.
-            if Request.method == .appendEntries, checkers != nil, let asker, !lives(asker), random.chance(0.5) {
+            if Request.method == .appendEntries, checkers != nil, let asker, !lives(asker), noise[there].chance(0.5) {
                 return
             }
             let isFirst = !hasArrived
             hasArrived = true
             let call = isFirst ? connected.begin { fail(.indeterminate, "the connection to \(name) is lost") } : 0
-            if asker == nil, let requestCost { stall(connected, for: UInt64(random.number(requestCost))) }
+            if asker == nil, let requestCost { stall(connected, for: UInt64(noise["cost", name].number(requestCost))) }
             connected.whenAwake { [self] in
                 guard lives(connected) else { return }
                 if Request.method == .appendEntries { onMoment?(.delivery, name) }
                 let locks = token == .application ? checkers?.locks : nil
                 let lock = locks?.noteArrival(of: request, at: connected, timeoutMilliseconds: timeoutMilliseconds)
+                let index = readingSeed.map { Int($0 % UInt64(loopCount)) } ?? loop(for: asker)
+                if let readingSeed { connected.loops[index].random = SeededRandom(seed: readingSeed) }
                 connected.answer(
                     request,
                     connection: (asker?.number ?? (token == .hostile ? 1 << 20 : 0)) << 32 | connected.number,
                     from: asker?.node.cluster ?? foreignCluster(of: sender),
                     token: token,
-                    loop: loop(for: asker),
+                    loop: index,
                     isRouted: isRouted,
                     // `LockOrderChecker` needs the moment at which a Lock is read.
                     arrival: checkers == nil || asker != nil ? .whole : lock == nil ? .pipelined : .split,
@@ -114,6 +122,11 @@ extension SimulatedCluster {
     /// The event loop that reads a request. A server keeps its connection, and clients have many.
     func loop(for asker: SimulatedProcess?) -> Int {
         loopCount == 1 ? 0 : asker.map { Int($0.number) % loopCount } ?? random.number(0...loopCount - 1)
+    }
+
+    private static func summary<Request: RequestMessage>(of request: Request) -> String {
+        let key = (request as? any MutationRequest)?.key ?? (request as? GetRequest)?.key
+        return "\(Request.self)" + (key.map { " \(String(decoding: $0, as: UTF8.self))" } ?? "")
     }
 
     /// The request and its timeout, with the limits that are set for a page of a copy.
@@ -162,6 +175,8 @@ extension SimulatedCluster {
             checkers?.ledger.noteLoss(on: packet.link)
             return network.held.append((packet, arrive))
         }
+        var random = noise[packet]
+        defer { noise[packet] = random }
         if network.stops(arrive, on: packet.link) || random.chance(network.conditions.lossProbability) {
             checkers?.ledger.noteLoss(on: packet.link)
             return
@@ -203,7 +218,8 @@ extension SimulatedCluster {
 
     package func mend(_ link: Link) {
         for message in network.mend(link) {
-            after(network.conditions.reorders ? UInt64.random(in: network.delay(link), using: &random) : 0, message)
+            let delays = network.delay(link)
+            after(network.conditions.reorders ? .random(in: delays, using: &noise[link.from, link.to]) : 0, message)
         }
     }
 

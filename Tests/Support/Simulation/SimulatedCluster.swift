@@ -20,7 +20,9 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// The time at the start, in milliseconds.
     package let beginning: UInt64
 
-    package var random: SeededRandom
+    private let seed: UInt64
+    private(set) lazy var steps = Steps(self)
+    private(set) lazy var noise = Noise(self, seed: seed)
     package var network: Network
     /// It is nil unless a fault tells open connections from new ones.
     var connections: Connections?
@@ -149,7 +151,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         registryRevision: UInt64 = 0
     ) {
         (self.beginning, now) = (beginning, beginning)
-        random = SeededRandom(seed: seed)
+        self.seed = seed
         identity = ClusterIdentity(name: "simulated", shardCount: shardCount, hashTags: hashTags, secret: "secret")
         self.network = network
         self.times = times
@@ -160,17 +162,28 @@ package final class SimulatedCluster: @unchecked Sendable {
         _ = registry.table.replace([RegistryChange(key: "cluster", expected: 0, value: identity.json)])
     }
 
+    /// The stream of the current fault or call. The world's own decisions draw from `noise`.
+    var random: SeededRandom {
+        get { steps.current?.random ?? noise["other", ""] }
+        set { if let context = steps.current { context.random = newValue } else { noise["other", ""] = newValue } }
+    }
+
     // MARK: Time
 
     package func after(_ milliseconds: UInt64, _ action: @escaping () -> Void) {
-        agenda.plan(at: now + milliseconds, action)
+        agenda.plan(at: now + milliseconds, Agenda.Slot(context: steps.current, action: action))
+    }
+
+    /// Plans an event that follows the others of its millisecond, except those with a greater rank.
+    func last(after milliseconds: UInt64, rank: UInt64, _ action: @escaping () -> Void) {
+        agenda.plan(at: now + milliseconds, rank: rank, Agenda.Slot(context: nil, action: action))
     }
 
     package func run(milliseconds: UInt64) {
         let end = now - slept + milliseconds
         while let event = agenda.next(until: end + slept) {
             now = max(now, event.time)
-            event.action()
+            steps.within(event.slot.context, event.slot.action)
         }
         now = max(now, end + slept)
     }
@@ -281,11 +294,16 @@ package final class SimulatedCluster: @unchecked Sendable {
         return outcomes
     }
 
+    /// How long a message between a machine and the registry takes.
+    func registryDelay(for name: String) -> UInt64 {
+        UInt64.random(in: registry.delayMilliseconds, using: &noise["registry", name])
+    }
+
     /// All nodes hear of what has changed, each after a moment.
     package func tellNodes() {
         for name in processes.keys.sorted() {
             guard let process = processes[name] else { continue }
-            after(UInt64.random(in: registry.delayMilliseconds, using: &random)) { [self] in
+            after(registryDelay(for: name)) { [self] in
                 guard processes[name] === process, process.isRegistered, !registry.isAway(for: name, process.number)
                 else { return }
                 let entries = registry.table.entries(since: process.toldRevision)
@@ -320,7 +338,8 @@ package final class SimulatedCluster: @unchecked Sendable {
         let number = lastProcess
         let clock = ProcessClock(clocks[name] ?? MachineClock(), now: now)
         let environment = SimulatedEnvironment(cluster: self, name: name, process: number, clock: clock)
-        let pool = MemoryPool(limitBytes: memoryLimits[name] ?? 0, hashSeed: random.next(), shape: thresholds.storage)
+        let hashSeed = noise["hash", name].next()
+        let pool = MemoryPool(limitBytes: memoryLimits[name] ?? 0, hashSeed: hashSeed, shape: thresholds.storage)
         var data: StoredData?
         if hasDisks {
             let disk = disk(name)
@@ -361,6 +380,7 @@ package final class SimulatedCluster: @unchecked Sendable {
             settings: settings(durability),
             hasTokens: hasTokens,
             environment: environment,
+            steps: steps,
             report: { [unowned self] event in
                 reports.append((name, event))
                 log("\(name): \(event)")
@@ -419,7 +439,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     func findEnded(_ processes: [UInt64]) -> Set<UInt64> { isLocal ? ended.intersection(processes) : [] }
 
     private func tick(_ name: String, _ process: SimulatedProcess) {
-        after(UInt64.random(in: 45...55, using: &random)) { [self] in
+        after(UInt64.random(in: 45...55, using: &noise["tick", name])) { [self] in
             guard lives(process) else { return }
             if process.isHung || !process.isListening { return tick(name, process) }
             if process.node.isLeftOut, processes[name] === process { return refuse(name) }
@@ -510,7 +530,10 @@ package final class SimulatedCluster: @unchecked Sendable {
     }
 
     package func log(_ event: @autoclosure () -> String) {
-        if isLogging { events.append("\(now - beginning): \(event())") }
+        guard isLogging else { return }
+        let text = event()
+        events.append("\(now - beginning): \(text)")
+        if let step = steps.current?.step { steps.observer?(.log(step, time: steps.elapsed, text)) }
     }
 
     /// Every shard is served by the nodes that the map wants, and by nobody else.

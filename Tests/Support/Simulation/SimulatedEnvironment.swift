@@ -116,10 +116,11 @@ final class SimulatedEnvironment: NodeEnvironment, ReplicaObserver, @unchecked S
                 cluster.log("the registry is away")
                 (cluster.registry.failsAtNextChange, cluster.registry.cutOff) = (false, nil)
             }
-            if cluster.random.chance(cluster.registry.lossProbability) || cluster.registry.isAway(for: name, process) {
+            let isLost = cluster.noise["registry", name].chance(cluster.registry.lossProbability)
+            if isLost || cluster.registry.isAway(for: name, process) {
                 let error = RegistryError(.unavailable, "the answer is lost", isInDoubt: true)
                 // The call times out, or its connection breaks.
-                let isBroken = cluster.checkers != nil && cluster.random.chance(0.5)
+                let isBroken = cluster.checkers != nil && cluster.noise["registry", name].chance(0.5)
                 return cluster.after(isBroken ? delay() : 1000) { self.then { completion(.failure(error)) } }
             }
             cluster.after(delay()) { self.then { completion(.success(outcomes)) } }
@@ -187,7 +188,5 @@ final class SimulatedEnvironment: NodeEnvironment, ReplicaObserver, @unchecked S
         cluster.after(1) { self.then { completion(ended) } }
     }
 
-    private func delay() -> UInt64 {
-        UInt64.random(in: cluster.registry.delayMilliseconds, using: &cluster.random)
-    }
+    private func delay() -> UInt64 { cluster.registryDelay(for: name) }
 }

@@ -34,6 +34,20 @@ package struct SimulatedHistory: Sendable {
         /// From the end of all faults until all replicas served.
         package var replicasAfter: UInt64 = 0
         package var events: [String] = []
+        /// Replays the history.
+        package var trace = Trace()
+    }
+
+    /// What an observer learns while the history runs. It can so rebuild the trace of one that crashes or hangs.
+    package enum Event {
+        /// The trace has no steps yet.
+        case begin(Trace)
+        case step(Trace.Step)
+        /// Simulated time passes. The faults end at `end`, or will last at most that long before the next pulse.
+        case pulse(end: UInt64)
+        case finding(Finding)
+        /// What a step does, if the history `isLogging`.
+        case log(Trace.Step, time: UInt64, String)
     }
 
     private let scenario: Scenario
@@ -44,7 +58,7 @@ package struct SimulatedHistory: Sendable {
         self.isLogging = isLogging
     }
 
-    package func run() -> Report {
+    package func run(observer: ((Event) -> Void)? = nil) -> Report {
         let cluster = SimulatedCluster(
             seed: scenario.seed,
             shardCount: scenario.shardCount,
@@ -57,6 +71,7 @@ package struct SimulatedHistory: Sendable {
             registryRevision: scenario.age.registryRevision
         )
         defer { cluster.stop() }
+        cluster.steps.follow(scenario, observer: observer)
         cluster.clocks = scenario.clocks
         cluster.ablations = scenario.ablations
         (cluster.hasDisks, cluster.isDurableByDefault) = (scenario.hasDisks, scenario.isDurable)
@@ -73,27 +88,36 @@ package struct SimulatedHistory: Sendable {
     private func run(_ cluster: SimulatedCluster) -> Report {
         let checkers = Checkers(scenario, cluster)
         let faults = Faults(scenario, cluster, checkers)
-        faults.person.placement.startCluster()
+        let steps = cluster.steps
+        steps.prepare("start", faults.person.placement.startCluster)
         // The promises of progress begin when the nodes have forgotten that they missed each other at their start.
         cluster.run(milliseconds: (scenario.reach == .oneNode ? 4 : 2) * scenario.leaseMilliseconds)
         let population = SimulatedPopulation(scenario, cluster)
-        population?.start()
+        population?.grow()
         let usedBytes = cluster.processes.values.map(\.node.pool.allocatedBytes).max() ?? 0
         if scenario.reach > .oneNode { faults.schedule.hold([.cluster], for: 0) {} }
+        steps.beginFaults()
         let clients = scenario.clients.map { client($0, of: cluster) }
         let (load, calls) = (SimulatedLoad(scenario, cluster, clients), SimulatedCalls(scenario, cluster))
         defer { calls.forget() }
+        population?.start()
         load.start()
         calls.start()
         faults.start(population)
-        if let delay = scenario.upgradeMilliseconds { cluster.after(delay, faults.person.upgradeFormat) }
+        if let delay = scenario.upgradeMilliseconds {
+            steps.once("upgrade") { cluster.after(delay, faults.person.upgradeFormat) }
+        }
         checkers.progress.start()
         checkers.commits.start()
-        if let standstill = scenario.standstill { run(through: standstill, cluster, load, faults) }
-        cluster.run(milliseconds: UInt64(scenario.milliseconds) - (scenario.standstill?.startMilliseconds ?? 0))
+        if let standstill = scenario.standstill {
+            steps.once(standstill.name) { run(through: standstill, cluster, load, faults) }
+        }
+        let drawnRest = UInt64(scenario.milliseconds) - (scenario.standstill?.startMilliseconds ?? 0)
+        cluster.run(milliseconds: scenario.trace.map { $0.end - min($0.end, steps.elapsed) } ?? drawnRest)
+        steps.endFaults()
         checkers.progress.stop()
         population?.stop()
-        if scenario.pauses[.lostHost] != nil { faults.inject(.lostHost) }
+        if scenario.pauses[.lostHost] != nil { faults.injectOnce(.lostHost) }
         faults.heal()
 
         var report = Report(scenario: scenario)
@@ -135,6 +159,7 @@ package struct SimulatedHistory: Sendable {
         report.views = cluster.viewCount
         report.milliseconds = cluster.awake - cluster.beginning
         report.events = cluster.events
+        report.trace = steps.trace
         return report
     }
 

@@ -60,7 +60,8 @@ package final class SimulatedLoop: @unchecked Sendable {
     private let environment: any NodeEnvironment
     private let mailbox = Mailbox()
     private let output = OutputBuffer()
-    private var random: SeededRandom
+    /// Decides how requests are split and batched.
+    var random: SeededRandom
     private var natives: [UInt64: NativeConnection] = [:]
     private var ports: [UInt64: PortConnection] = [:]
     /// When it runs its next pass, by the steady clock.

@@ -41,6 +41,7 @@ package final class SimulatedProcess {
     let loops: [SimulatedLoop]
     private(set) lazy var redisPort = RedisPort(host: SimulatedRedisHost(node: node, environment: environment))
     private let environment: any NodeEnvironment
+    private let steps: Steps
     private let pool: MemoryPool
 
     /// The write-ahead log, or nil if the records are kept in memory only.
@@ -70,11 +71,13 @@ package final class SimulatedProcess {
         settings: ClusterSettings,
         hasTokens: Bool,
         environment: any NodeEnvironment,
+        steps: Steps,
         report: @escaping @Sendable (ReplicationEvent) -> Void
     ) {
         self.name = name
         self.number = number
         self.environment = environment
+        self.steps = steps
         self.pool = pool
         log = data?.log
         node = Node(
@@ -208,7 +211,8 @@ package final class SimulatedProcess {
     /// Runs `body` at once, or when the process goes on.
     func whenAwake(_ body: @escaping () -> Void) {
         if isHung || isStalled { return backlog.append(body) }
-        body()
+        // What a server does is not part of the fault or call that has caused it.
+        steps.within(nil, body)
         node.checkReplicaInvariants()
         // A slow flush holds the lock of the log.
         if slowFlush == nil { log?.checkInvariants() }

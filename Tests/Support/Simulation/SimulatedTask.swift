@@ -15,6 +15,8 @@ final class SimulatedTask: TaskExecutor, TaskClock, @unchecked Sendable {
     private(set) weak var process: SimulatedProcess?
     private(set) var isFinished = false
     private(set) var isCancelled = false
+    /// The step that has started a command.
+    private let context: Steps.Context?
     private var task: Task<Void, Never>?
     private var jobs: [UnownedJob] = []
     private var isRunning = false
@@ -33,6 +35,7 @@ final class SimulatedTask: TaskExecutor, TaskClock, @unchecked Sendable {
         self.cluster = cluster
         self.machine = machine
         self.process = process
+        context = process == nil ? cluster.steps.current : nil
         cluster.tasks.removeAll(where: \.isFinished)
         cluster.tasks.append(self)
         task = Task.detached(executorPreference: self) { [self, body = Unchecked(value: body)] in
@@ -92,6 +95,8 @@ final class SimulatedTask: TaskExecutor, TaskClock, @unchecked Sendable {
     func runJobs() {
         if exchange(&isRunning, with: true) { return }
         defer { isRunning = false }
-        while !jobs.isEmpty { jobs.removeFirst().runSynchronously(on: asUnownedTaskExecutor()) }
+        cluster.steps.within(context) {
+            while !jobs.isEmpty { jobs.removeFirst().runSynchronously(on: asUnownedTaskExecutor()) }
+        }
     }
 }

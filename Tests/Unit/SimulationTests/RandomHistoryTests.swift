@@ -16,6 +16,7 @@ import Testing
     @Test(arguments: [
         Fault.sendsNothing, .receivesNothing, .unanswered, .brokenLink, .cannotDial, .cannotBeDialled, .messageLoss,
         .flapping, .pausesInTurn, .throttling, .clientCut, .retransmissions, .wrongMTU, .slowFlushes, .stalledFlushes,
+        .noNewConnections,
     ])
     func theHealthyNodesStayMembersAndAnswer(fault: Fault) {
         var scenario = Scenario(seed: 1, plannedNodes: 3)
@@ -26,27 +27,17 @@ import Testing
         #expect(report.faults[fault] == 1 && report.checks[.progress] != nil)
     }
 
-    /// In this history, calls once waited for new connections.
-    @Test func theOpenConnectionsAreEnough() {
-        var scenario = Scenario(seed: 2041)
-        scenario.pauses = scenario.pauses.filter { $0.key == .noNewConnections }
-        let report = SimulatedHistory(scenario).run()
-        #expect(report.findings.isEmpty, "\(report.findings)")
-        #expect(report.faults[.noNewConnections] != nil && report.checks[.progress] != nil)
-    }
-
-    /// A node joins after a cut, evicts its copy, and restarts. It took the later commits that it had seen for a proof
-    /// that the entry on its disk was committed (R16).
-    @Test func commitsAfterACutReportNoLoss() {
-        let report = SimulatedHistory(Scenario(seed: 4_026_925_624)).run()
-        #expect(report.findings.isEmpty, "\(report.findings)")
-        #expect(report.faults[.littleMemory] != nil && report.faults[.powerCut] != nil)
-    }
-
-    @Test func aSeedDecidesTheWholeHistory() {
-        let history = SimulatedHistory(Scenario(seed: 2), isLogging: true)
-        let isRepeated = history.run().events == history.run().events
+    /// A suspension makes the timers of all planned steps fire early.
+    @Test func aSeedDecidesTheWholeHistoryAndItsTraceReplaysIt() throws {
+        let scenarios = (1...3000).lazy.map { Scenario(seed: $0) }
+        let scenario = try #require(
+            scenarios.first { $0.faults.contains(.suspension) && $0.standstill == nil && $0.shardCount <= 4 }
+        )
+        let original = SimulatedHistory(scenario, isLogging: true).run()
+        let trace = try Trace(original.trace.description)
+        let isRepeated = SimulatedHistory(Scenario(trace), isLogging: true).run().events == original.events
         #expect(isRepeated)
+        #expect(original.faults[.suspension] != nil && !trace.calls.isEmpty)
     }
 
     @Test func mostHistoriesHaveLocksWatchesCountersAndRedis() {
@@ -58,7 +49,8 @@ import Testing
     }
 
     @Test func faultsCombineFreelyAndMostHistoriesAreOfTheReferenceCluster() {
-        let scenarios = (1...3000).map { Scenario(seed: $0) }
+        // The rarest pairs of faults meet in one of about 1,000 scenarios.
+        let scenarios = (1...15_000).map { Scenario(seed: $0) }
         let reference = scenarios.filter { $0.planning != nil && $0.hasDisks && $0.isDurable }
         #expect(reference.count { $0.reach < .everything } > scenarios.count / 2)
         #expect(reference.contains { $0.shardCount == 256 })

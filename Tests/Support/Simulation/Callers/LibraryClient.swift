@@ -19,12 +19,12 @@ package final class LibraryClient: StoreClient {
     package init(_ name: String, cluster: SimulatedCluster, map: ShardMap, replicatesWrites: Bool) {
         self.name = name
         self.cluster = cluster
-        let random = Random(SeededRandom(seed: cluster.random.next()))
+        let random = Random(SeededRandom(seed: cluster.noise["client", name].next()))
         client = ClusterClient(
             map: map,
             sender: SimulatedSender(name, cluster: cluster),
             time: SimulatedTime(name, cluster: cluster),
-            random: RandomSource { random.numbers.next() },
+            random: RandomSource { cluster.steps.current?.aside.random.next() ?? random.numbers.next() },
             replicatesWrites: replicatesWrites
         )
     }

@@ -23,8 +23,11 @@ extension Scenario {
         if random.chance(0.75) { workPauseMilliseconds = 700 }
         for kind in [Work.counter, .lock, .watch] where random.chance(0.5) && !work.contains(kind) { work.append(kind) }
         if random.chance(0.42) { usesRedis = true }
-        if usesRedis { hashTags = true }
-        loadEndsWithFaults = work.contains(.watch) && random.chance(0.5)
+        let drawn = work
+        work = Work.allCases.filter { has("\($0)", if: drawn.contains($0)) }
+        usesRedis = has("redis", if: usesRedis)
+        hashTags = usesRedis || has("hashTags", if: hashTags)
+        loadEndsWithFaults = work.contains(.watch) && has("quietEnd", chance: 0.5)
     }
 
     /// A key of the load.
@@ -52,17 +55,12 @@ final class SimulatedCalls {
     private let cluster: SimulatedCluster
     let watchers: [SimulatedWatcher]
     private let redis: RedisCallers?
-    private let startedAt: UInt64
-    private var random: SeededRandom
-    private lazy var replicating = LibraryClient(
-        "caller",
-        cluster: cluster,
-        map: cluster.map ?? scenario.lastMap,
-        replicatesWrites: true
-    )
+    private lazy var replicating: LibraryClient = cluster.steps.prepare("replicating") {
+        LibraryClient("caller", cluster: cluster, map: cluster.map ?? scenario.lastMap, replicatesWrites: true)
+    }
     private var isStopped = false
     private var underWay = 0
-    private var lastName = 0
+    private var usedNumbers: Set<Int> = []
     private var history = CallHistory()
     /// Those of old values and value conditions, for the checker of Sets.
     private var operations: [Operation] = []
@@ -77,44 +75,50 @@ final class SimulatedCalls {
     init(_ scenario: Scenario, _ cluster: SimulatedCluster) {
         self.scenario = scenario
         self.cluster = cluster
-        startedAt = cluster.awake
         history.counterKey = Self.counterKey
-        random = SeededRandom.stream(12, of: scenario.seed)
-        redis = scenario.usesRedis ? RedisCallers(scenario, cluster) : nil
+        redis = scenario.usesRedis ? cluster.steps.prepare("redis") { RedisCallers(scenario, cluster) } : nil
         watchers = scenario.work.contains(.watch) ? [SimulatedWatcher(scenario, cluster)] : []
+    }
+
+    /// The stream of the current round.
+    private var random: SeededRandom {
+        get { cluster.random }
+        set { cluster.random = newValue }
     }
 
     func start() {
         for watcher in watchers { watcher.poll() }
         if let redis {
-            for round in redis.rounds { loop(round) }
+            for (kind, round) in redis.rounds { loop(kind, round) }
             for _ in 1...2 {
                 let (reader, swapper) = (redis.clients.makePool(database: 0), redis.clients.makePool(database: 0))
-                loop { self.read(on: reader(), $0) }
-                loop { self.swap(on: swapper(), $0) }
+                loop("redisReader") { self.read(on: reader(), $0) }
+                loop("redisSwapper") { self.swap(on: swapper(), $0) }
             }
         }
-        loop(pause: 3000, reuseID)
+        loop("reuser", pause: 3000, reuseID)
         // The sessions of a population would make each list expensive.
         if scenario.population == nil, scenario.work.contains(.watch) || scenario.work.contains(.scan) {
-            loop(pause: 1000, list)
+            loop("lister", pause: 1000, list)
         }
         for work in scenario.work {
             switch work {
             case .counter:
-                for _ in 1...2 { loop { self.increment(by: Int64(self.random.number(1...9)), $0) } }
-                loop { done in self.incrementNearLimit { self.cluster.after(1000, done) } }
+                for _ in 1...2 { loop("counter") { self.increment(by: Int64(self.random.number(1...9)), $0) } }
+                loop("nearLimit") { done in self.incrementNearLimit { self.cluster.after(1000, done) } }
             case .transactions:
-                loop(transfer)
-                loop { self.random.chance(0.3) ? self.audit($0) : self.transfer($0) }
+                loop("bank", transfer)
+                loop("bank") { self.random.chance(0.3) ? self.audit($0) : self.transfer($0) }
                 guard let pool = redis?.clients.makePool(database: 0) else { break }
-                loop { self.random.chance(0.4) ? self.audit(on: pool(), $0) : self.transfer(on: pool(), $0) }
-            case .oldValues: for _ in 1...2 { loop(swap) }
+                loop("redisBank") {
+                    self.random.chance(0.4) ? self.audit(on: pool(), $0) : self.transfer(on: pool(), $0)
+                }
+            case .oldValues: for _ in 1...2 { loop("swapper", swap) }
             case .sessions:
-                loop(session)
-                for _ in 1...3 { loop(slide) }
-            case .lock: for _ in 1...4 { loop(pause: 300) { self.lock(ticket: 0, $0) } }
-            case .scan: loop(scan)
+                loop("session", session)
+                for _ in 1...3 { loop("slider", slide) }
+            case .lock: for _ in 1...4 { loop("lock", pause: 300) { self.lock(ticket: 0, $0) } }
+            case .scan: loop("scanner", scan)
             case .watch: break
             }
         }
@@ -168,20 +172,23 @@ final class SimulatedCalls {
     }
 
     /// - Parameter pause: the longest time before each round, in milliseconds, or nil for that of the scenario.
-    private func loop(pause: Int? = nil, _ work: @escaping (@escaping () -> Void) -> Void) {
-        let rest = scenario.rest(after: cluster.awake - startedAt)
-        cluster.after(rest + UInt64(random.number(0...(pause ?? scenario.workPauseMilliseconds)))) { [self] in
-            if !isStopped { work { self.loop(pause: pause, work) } }
-        }
+    private func loop(_ kind: String, pause: Int? = nil, _ work: @escaping Steps.Round) {
+        let longest = pause ?? scenario.workPauseMilliseconds
+        let draw = { [self] in scenario.rest(after: cluster.steps.elapsed) + UInt64(random.number(0...longest)) }
+        cluster.steps.addCaller(kind, pause: draw) { [self] done in if !isStopped { work(done) } }
     }
 
+    /// The name does not depend on how many calls came before, and so a key's shard does not either.
     private func newName(_ kind: String) -> [UInt8] {
-        lastName += 1
-        return Array("\(kind)\(lastName)".utf8)
+        var number = random.number(1...99_999)
+        while !usedNumbers.insert(number).inserted { number += 1 }
+        return Array("\(kind)\(number)".utf8)
     }
 
     /// Most are so long that results refer to them, and do not copy them.
-    private func newSession() -> [UInt8] { newName(lastName % 4 == 0 ? "s" : "a session that is long enough, number ") }
+    private func newSession() -> [UInt8] {
+        newName(random.chance(0.25) ? "s" : "a session that is long enough, number ")
+    }
 
     // MARK: The work
 

@@ -12,7 +12,6 @@ final class SimulatedLoad {
     private let scenario: Scenario
     private let cluster: SimulatedCluster
     private let clients: [any StoreClient]
-    private var random: SeededRandom
     private var isStopped = false
     private var lastValue = 0
     /// Until when the callers rest, by the time that machines were awake.
@@ -40,18 +39,29 @@ final class SimulatedLoad {
         self.scenario = scenario
         self.cluster = cluster
         self.clients = clients
-        random = SeededRandom.stream(3, of: scenario.seed)
         counts.lastRead = cluster.awake
         counts.lastWrite = cluster.awake
+    }
+
+    /// The stream of the current call.
+    private var random: SeededRandom {
+        get { cluster.random }
+        set { cluster.random = newValue }
     }
 
     func start() {
         // Sessions that nobody writes again. They must outlive all restarts.
         for key in cluster.keyOfEachShard(prefix: "idle").prefix(8) {
-            write(clients[0], "\(clients[0].name).idle", key, false, random.number(20_000...600_000)) {}
+            cluster.steps.addCaller("idle", pause: { 0 }) { [self] _ in
+                write(clients[0], "\(clients[0].name).idle", key, false, random.number(20_000...600_000)) {}
+            }
         }
         for (client, name) in zip(clients, scenario.clients) {
-            for caller in 1...scenario.load.callersPerClient { next(client, "\(name).\(caller)") }
+            for caller in 1...scenario.load.callersPerClient {
+                cluster.steps.addCaller(name, pause: { self.pause(of: client) }) { [self] done in
+                    if !isStopped { call(client, "\(name).\(caller)", done) }
+                }
+            }
         }
     }
 
@@ -62,13 +72,11 @@ final class SimulatedLoad {
 
     private var callMilliseconds: UInt64 { isStopped ? 3000 : UInt64(scenario.load.callMilliseconds) }
 
-    private func next(_ client: any StoreClient, _ name: String) {
+    private func pause(of client: any StoreClient) -> UInt64 {
         var rest = restEnd - min(restEnd, cluster.awake)
         if client === clients[0] { rest = min(rest, UInt64(random.number(0...10_000))) }
-        cluster.after(rest + UInt64(random.number(0...2 * scenario.load.pauseMilliseconds))) { [self] in
-            if isStopped { return }
-            call(client, name) { self.next(client, name) }
-        }
+        // `Steps` adds a millisecond.
+        return rest + UInt64(random.number(0...2 * scenario.load.pauseMilliseconds - 2))
     }
 
     private func call(_ client: any StoreClient, _ name: String, _ done: @escaping () -> Void) {

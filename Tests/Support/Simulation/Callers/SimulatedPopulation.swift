@@ -18,7 +18,6 @@ final class SimulatedPopulation {
     private let sizes: Scenario.Population
     private let cluster: SimulatedCluster
     private let client: LibraryClient
-    private var random: SeededRandom
     private var batches: [Batch] = []
     private var lastKey = 0
     private var isStopped = false
@@ -35,7 +34,7 @@ final class SimulatedPopulation {
             map: cluster.map ?? scenario.lastMap,
             replicatesWrites: false
         )
-        random = SeededRandom.stream(14, of: scenario.seed)
+        var random = SeededRandom.stream(14, of: scenario.seed)
         batches = (0..<sizes.batchCount).map { index in
             scenario.usesRedis && index % 6 != 0
                 ? Batch(prefix: "{db0}:k", shard: cluster.shard(of: scenario.key(0)))
@@ -46,14 +45,25 @@ final class SimulatedPopulation {
     /// Whether a key is that of a session. Those share the prefix of the load's keys, so that they are watched.
     static func owns(_ key: [UInt8]) -> Bool { key.last == UInt8(ascii: "s") }
 
-    /// Lets time pass until the population has its age. Then it goes on replacing batches.
-    func start() {
+    /// Lets time pass until the population has its age.
+    func grow() {
         for _ in 0...sizes.age {
             var isDone = false
             turnOver { isDone = true }
             _ = cluster.run(atMost: 10_000) { isDone }
         }
-        planReplacement(startedAt: cluster.awake)
+    }
+
+    /// Goes on replacing batches.
+    func start() {
+        let pause = { [self] in
+            scenario.rest(after: cluster.steps.elapsed) + UInt64(cluster.random.number(1...2 * sizes.pauseMilliseconds))
+        }
+        cluster.steps.addCaller("logins", pause: pause) { [self] done in
+            if isStopped { return }
+            replace(cluster.random.number(0...batches.count - 1)) {}
+            done()
+        }
     }
 
     func stop() { isStopped = true }
@@ -66,15 +76,6 @@ final class SimulatedPopulation {
                 left -= 1
                 if left == 0 { done() }
             }
-        }
-    }
-
-    private func planReplacement(startedAt: UInt64) {
-        let pause = UInt64(random.number(1...2 * sizes.pauseMilliseconds))
-        cluster.after(scenario.rest(after: cluster.awake - startedAt) + pause) { [self] in
-            if isStopped { return }
-            replace(random.number(0...batches.count - 1)) {}
-            planReplacement(startedAt: startedAt)
         }
     }
 
@@ -103,7 +104,7 @@ final class SimulatedPopulation {
 
     private func login(_ key: [UInt8]) -> SetRequest {
         let value = key + [UInt8](repeating: 0, count: sizes.valueBytes - key.count)
-        return SetRequest(key: key, value: value, ttlMilliseconds: random.chance(0.8) ? 86_400_000 : 0)
+        return SetRequest(key: key, value: value, ttlMilliseconds: cluster.random.chance(0.8) ? 86_400_000 : 0)
     }
 
     private func perform(_ operations: [TransactRequest.Operation], _ done: @escaping (_ isDone: Bool) -> Void) {

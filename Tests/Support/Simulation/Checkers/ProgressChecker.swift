@@ -15,7 +15,6 @@ final class ProgressChecker {
     private let ledger: FaultLedger
     private let verdict: Verdict
     private let lease: UInt64
-    private var random: SeededRandom
     private var isStopped = false
     private lazy var keys = cluster.keyOfEachShard(prefix: "health")
     /// The open calls whose nodes have been healthy members since they began, by their deadlines.
@@ -25,7 +24,6 @@ final class ProgressChecker {
 
     init(_ scenario: Scenario, _ cluster: SimulatedCluster, _ ledger: FaultLedger, _ verdict: Verdict) {
         (self.cluster, self.ledger, self.verdict, lease) = (cluster, ledger, verdict, scenario.leaseMilliseconds)
-        random = SeededRandom.stream(31, of: scenario.seed)
     }
 
     // MARK: Members
@@ -55,17 +53,26 @@ final class ProgressChecker {
 
     /// Sends a Set or a Get to a healthy member about four times in a lease.
     func start() {
-        cluster.after(UInt64.random(in: 1...lease / 2, using: &random)) { [self] in
+        followLedger()
+        let pause = { [self] in UInt64.random(in: 0..<lease / 2, using: &cluster.random) }
+        cluster.steps.addCaller("prober", pause: pause) { [self] done in
+            if isStopped { return }
+            let (shard, isWrite) = (cluster.random.number(1...keys.count), cluster.random.chance(0.7))
+            if let node = ledger.availableMembers(of: shard).randomElement(using: &cluster.random) {
+                let deadline = cluster.now + Self.callLeases * lease
+                promised[deadline] = (node, shard)
+                call(node, for: shard, isWrite: isWrite, deadline: deadline)
+            }
+            done()
+        }
+    }
+
+    private func followLedger() {
+        cluster.after(lease / 4) { [self] in
             if isStopped { return }
             promised = promised.filter { ledger.availableMembers(of: $1.shard).contains($1.node) }
             ledger.refresh()
-            let shard = random.number(1...keys.count)
-            if let node = ledger.availableMembers(of: shard).randomElement(using: &random) {
-                let deadline = cluster.now + Self.callLeases * lease
-                promised[deadline] = (node, shard)
-                call(node, for: shard, isWrite: random.chance(0.7), deadline: deadline)
-            }
-            start()
+            followLedger()
         }
     }
 

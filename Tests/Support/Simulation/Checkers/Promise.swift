@@ -84,6 +84,7 @@ final class Verdict {
         let finding = Finding(symptom: symptom, text: text, faults: Set(ledger.counts.keys))
         cluster.log("VIOLATION of \(finding)")
         findings.append(finding)
+        cluster.steps.observer?(.finding(finding))
     }
 
     func report(_ symptom: Finding.Symptom, _ texts: [String]) {

@@ -87,12 +87,12 @@ package enum Fault: String, Sendable, CaseIterable {
     /// Nodes of a planned cluster restart at other addresses, also while the registry is lost.
     case newAddress
 
-    /// These are drawn from a random stream of their own, so that the other faults of a seed do not depend on them.
+    /// How likely these are does not depend on the density of the other faults.
     static let ofOldClusters: [Fault] = [
         .returnAfterTurnover, .noNewConnections, .deadConnections, .rolledBackDisk, .daysPass,
     ]
 
-    /// These have a stream of their own too.
+    /// Nor does it for these.
     static let ofRoutine: [Fault] = [.maintenance, .backup, .newAddress]
 
     /// How far the faults of one history go. It chooses their targets; `FaultLedger` decides which promises apply.

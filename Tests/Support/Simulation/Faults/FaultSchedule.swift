@@ -11,18 +11,22 @@ final class FaultSchedule {
     let cluster: SimulatedCluster
     let ledger: FaultLedger
     let scenario: Scenario
-    var random: SeededRandom
     private(set) var isStopped = false
     /// For how long faults have stood still, or will have when the standstill is over.
     private var postponedMilliseconds: UInt64 = 0
-    private var aimed: [(number: Int, moment: Moment, strike: () -> Void)] = []
+    private var aimed: [(number: Int, moment: Moment, strike: (_ node: String) -> Void)] = []
     private var lastAimed = 0
     /// The node at which the moment of the current fault has happened.
     private var focus: String?
 
     init(_ scenario: Scenario, _ cluster: SimulatedCluster, _ ledger: FaultLedger) {
         (self.scenario, self.cluster, self.ledger) = (scenario, cluster, ledger)
-        random = SeededRandom.stream(2, of: scenario.seed)
+    }
+
+    /// The stream of the current fault.
+    var random: SeededRandom {
+        get { cluster.random }
+        set { cluster.random = newValue }
     }
 
     var lease: Int { Int(scenario.leaseMilliseconds) }
@@ -49,21 +53,28 @@ final class FaultSchedule {
 
     /// Strikes at the next moment of a random kind, or after four leases if none comes.
     func aim(_ strike: @escaping () -> Void) {
+        let moment = cluster.steps.aside { Moment.allCases.randomElement(using: &random)! }
+        let delay = cluster.steps.aside { random.number(0...2) }
+        let strikeSoon = cluster.steps.bind { [self] (node: String) in
+            later(delay) { [self] in
+                focus = node
+                strike()
+                focus = nil
+            }
+        }
         lastAimed += 1
-        aimed.append((lastAimed, Moment.allCases.randomElement(using: &random)!, strike))
+        aimed.append((lastAimed, moment, strikeSoon))
         later(4 * lease) { [self, number = lastAimed] in
-            if let index = aimed.firstIndex(where: { $0.number == number }) { aimed.remove(at: index).strike() }
+            guard let index = aimed.firstIndex(where: { $0.number == number }) else { return }
+            aimed.remove(at: index)
+            strike()
         }
     }
 
     func note(_ moment: Moment, at node: String) {
         guard let index = aimed.firstIndex(where: { $0.moment == moment }) else { return }
         let strike = aimed.remove(at: index).strike
-        later(0...2) { [self] in
-            focus = node
-            strike()
-            focus = nil
-        }
+        strike(node)
     }
 
     /// How long a fault lasts: most are over soon, compared with a lease.
@@ -93,8 +104,8 @@ final class FaultSchedule {
     /// - Parameter reach: from this reach on, the fault may hit other nodes than the scenario's victim.
     func target(spreadingAt reach: Fault.Reach = .oneDisk) -> String {
         if scenario.reach < reach { return scenario.victim }
-        if let focus, random.chance(0.5) { return focus }
-        return scenario.nodes.randomElement(using: &random)!
+        let (node, followsFocus) = (scenario.nodes.randomElement(using: &random)!, random.chance(0.5))
+        return followsFocus ? focus ?? node : node
     }
 
     /// One node, some, or all of them.

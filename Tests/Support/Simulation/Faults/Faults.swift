@@ -23,32 +23,39 @@ final class Faults {
         machines = MachineFaults(schedule: schedule)
         intruders = Intruders(schedule, checkers.verdict)
         if scenario.pauses[.newAddress] != nil { cluster.moves = [:] }
-        for fault in scenario.faults where fault.isStanding { inject(fault) }
+        for fault in scenario.faults where fault.isStanding { injectOnce(fault) }
     }
 
     func start(_ population: SimulatedPopulation?) {
         self.population = population
         cluster.onMoment = schedule.note
-        for fault in scenario.faults where !fault.isStanding && fault != .lostHost {
-            let longest = min(2 * scenario.pauses[fault]!, scenario.milliseconds / (scenario.hasLastingFaults ? 3 : 1))
-            plan(fault, in: 0...longest)
-        }
+        for fault in scenario.faults where !fault.isStanding && fault != .lostHost { plan(fault) }
     }
 
-    private func plan(_ fault: Fault, in range: ClosedRange<Int>) {
-        schedule.later(range) { [self] in
+    private func plan(_ fault: Fault) {
+        let mean = scenario.pauses[fault]!
+        let firstPause = 0...min(2 * mean, scenario.milliseconds / (scenario.hasLastingFaults ? 3 : 1))
+        let repeats = !scenario.hasLastingFaults && !fault.happensOnce
+        let wait: Steps.Wait = { [schedule] number, begin in
+            if number == 0 || repeats { schedule.later(number == 0 ? firstPause : mean / 4...2 * mean, begin) }
+        }
+        cluster.steps.addSeries(fault.rawValue, wait: wait) { [self] done in
+            if schedule.isStopped { return }
             // A suspension makes all timers due, so one that came after the next was planned would bring on that one.
-            if fault != .suspension, !fault.happensOnce, schedule.random.chance(scenario.aimedShare) {
+            let isAimed = cluster.steps.aside { schedule.random.chance(scenario.aimedShare) }
+            if isAimed, fault != .suspension, !fault.happensOnce {
                 schedule.aim { self.inject(fault) }
             } else {
                 inject(fault)
             }
-            let mean = scenario.pauses[fault]!
-            if !scenario.hasLastingFaults, !fault.happensOnce { plan(fault, in: mean / 4...2 * mean) }
+            done()
         }
     }
 
-    func inject(_ fault: Fault) {
+    /// Injects a fault that has a fixed place in the history.
+    func injectOnce(_ fault: Fault) { cluster.steps.once(fault.rawValue) { inject(fault) } }
+
+    private func inject(_ fault: Fault) {
         cluster.log("FAULT \(fault)")
         schedule.ledger.count(fault)
         switch fault {

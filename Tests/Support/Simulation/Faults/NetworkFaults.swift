@@ -99,7 +99,8 @@ final class NetworkFaults {
         let share = Double.random(in: 0.3...0.7, using: &schedule.random)
         let node = schedule.target()
         cluster.log("\(Int(100 * share)) % of the packets of \(node) are held")
-        let mend = filter { [schedule] in ($0.link.from == node || $0.link.to == node) && schedule.random.chance(share)
+        let mend = filter { [cluster] in
+            ($0.link.from == node || $0.link.to == node) && cluster.noise[$0].chance(share)
         }
         schedule.hold([.node(node), .lossyNode(node)], mend: mend)
     }

@@ -48,7 +48,7 @@ final class SimulatedBackups {
 
     private func makeTransfer(_ session: SimulatedSession) -> Transfer {
         Transfer(giveUpAfter: .milliseconds(10 * schedule.lease), clock: session.clock) { [cluster] in
-            cluster.random.number($0)
+            cluster.noise["transfer", ""].number($0)
         }
     }
 

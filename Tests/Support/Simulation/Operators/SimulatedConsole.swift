@@ -88,7 +88,8 @@ final class ConsoleConnections: NodeAccess, AddressAccess, RequestSender, @unche
 
     func sendToAny<Request: RequestMessage>(_ request: Request) async throws(AdminFailure) -> Request.Response {
         var failure = AdminFailure("no node answers", isTransient: !task.isCancelled)
-        let names = chosenNode.map { [$0] } ?? cluster.map?.nodeNames.shuffled(using: &cluster.random) ?? []
+        let all = cluster.map?.nodeNames.shuffled(using: &cluster.noise["console", ""]) ?? []
+        let names = chosenNode.map { [$0] } ?? all
         for name in names where cluster.processes[name]?.isHung == false {
             do throws(AdminFailure) { return try await send(request, to: name, timeout: timeout!) } catch {
                 guard error.isTransient else { throw error }
@@ -104,7 +105,8 @@ final class ConsoleConnections: NodeAccess, AddressAccess, RequestSender, @unche
         let result: Result<Request.Response, RPCError>? = await task.wait { resume in
             let timeout = UInt64(timeoutMilliseconds)
             cluster.after(timeout) { resume(.failure(RPCError(.deadlineExceeded, "no answer from \(node)"))) }
-            cluster.after(UInt64(cluster.random.number(0...1))) { self.deliver(request, to: node, timeout, resume) }
+            let delay = UInt64(cluster.noise["console", node].number(0...1))
+            cluster.after(delay) { self.deliver(request, to: node, timeout, resume) }
         }
         guard let result else { throw RPCError(.cancelled, "the command is interrupted") }
         return try result.get()

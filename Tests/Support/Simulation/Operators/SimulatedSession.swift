@@ -54,7 +54,7 @@ struct SimulatedSession: TransferSession {
             map: map,
             sender: Sender(base: SimulatedSender(task.machine, cluster: cluster), task: task),
             time: SimulatedTime(task.machine, cluster: cluster),
-            random: RandomSource { cluster.random.next() },
+            random: RandomSource { cluster.noise["client", task.machine].next() },
             replicatesWrites: false
         )
     }

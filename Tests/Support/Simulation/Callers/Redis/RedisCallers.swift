@@ -3,8 +3,6 @@ internal import KVSharding
 
 /// The callers that use only the Redis port. Each kind has a database of its own.
 final class RedisCallers {
-    typealias Round = (_ done: @escaping () -> Void) -> Void
-
     let clients: RedisClients
     private let data: RedisDataCaller
     private let queue: RedisQueueCallers?
@@ -17,12 +15,18 @@ final class RedisCallers {
         messages = clients.random.chance(0.4) ? RedisMessageCallers(clients) : nil
     }
 
-    /// What each caller does again and again.
-    var rounds: [Round] {
-        var rounds: [Round] = [data.round]
-        if let queue { rounds += [queue.produce, queue.makeConsumer(), queue.makeConsumer()] }
-        if let messages { rounds += [messages.publish, messages.listen] }
-        if clients.scenario.pauses[.hostileToken] != nil { rounds.append(intrude) }
+    /// The kind of each caller, and what it does again and again.
+    var rounds: [(String, Steps.Round)] {
+        var rounds: [(String, Steps.Round)] = [("redisData", data.round)]
+        if let queue {
+            rounds.append(("producer", queue.produce))
+            for _ in 1...2 { rounds.append(("consumer", queue.makeConsumer())) }
+        }
+        if let messages {
+            rounds.append(("publisher", messages.publish))
+            rounds.append(("subscriber", messages.listen))
+        }
+        if clients.scenario.pauses[.hostileToken] != nil { rounds.append(("redisIntruder", intrude)) }
         return rounds
     }
 

@@ -5,7 +5,6 @@ internal import KVSharding
 final class RedisClients {
     let scenario: Scenario
     let cluster: SimulatedCluster
-    var random: SeededRandom
     /// How many pipelines wait for their replies.
     var openCalls = 0
     private(set) var doubts: [CallHistory.Doubt] = []
@@ -16,7 +15,12 @@ final class RedisClients {
     init(_ scenario: Scenario, _ cluster: SimulatedCluster) {
         self.scenario = scenario
         self.cluster = cluster
-        random = SeededRandom.stream(15, of: scenario.seed)
+    }
+
+    /// The stream of the current round.
+    var random: SeededRandom {
+        get { cluster.random }
+        set { cluster.random = newValue }
     }
 
     /// The history is over. What waits in a connection refers to the callers, and would keep them in memory.
@@ -40,9 +44,9 @@ final class RedisClients {
     func makePool(database: Int) -> () -> RedisConnection {
         var current: RedisConnection?
         return { [unowned self] in
-            if let current, current.isOpen, !random.chance(0.05) { return current }
+            if !random.chance(0.05), let current, current.isOpen { return current }
             current?.close()
-            let next = connect(database: database)
+            let next = cluster.steps.aside { connect(database: database) }
             current = next
             return next
         }

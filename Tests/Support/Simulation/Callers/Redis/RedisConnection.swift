@@ -69,6 +69,7 @@ final class RedisConnection: PortPeer {
     /// - Parameter waitMilliseconds: for how long the commands may block.
     func send(_ commands: [[String]], waitMilliseconds: UInt64 = 0, _ done: @escaping ([RedisReply]) -> Void) {
         clients.openCalls += 1
+        cluster.log("caller sends \(commands.map { $0.joined(separator: " ") }) to \(outbound.packet.link.to)")
         func end(after milliseconds: UInt64, with replies: [RedisReply]) {
             cluster.after(milliseconds) { [clients] in
                 clients.openCalls -= 1
@@ -78,11 +79,12 @@ final class RedisConnection: PortPeer {
         guard isOpen else { return end(after: 20, with: commands.map { _ in .unsent }) }
         precondition(pending == nil, "a connection has one caller")
         let handshake = exchange(&handshake, with: [])
-        pending = Exchange(count: handshake.count + commands.count) { [self] replies in
+        let finish = cluster.steps.bind { [self] (replies: [RedisReply]) in
             cluster.log("\(outbound.packet.link.to) replies to \(handshake + commands) with \(replies)")
             for case .error(let text) in replies.prefix(handshake.count) { clients.fail("a handshake fails: \(text)") }
             end(after: 0, with: Array(replies.dropFirst(handshake.count)))
         }
+        pending = Exchange(count: handshake.count + commands.count, done: finish)
         var bytes = (handshake + commands).flatMap { encode($0).utf8 }[...]
         while !bytes.isEmpty {
             let piece = Array(bytes.prefix(clients.random.chance(0.4) ? clients.random.number(1...bytes.count) : .max))

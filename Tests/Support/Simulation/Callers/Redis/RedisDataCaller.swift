@@ -31,7 +31,8 @@ final class RedisDataCaller {
     }
 
     func round(_ done: @escaping () -> Void) {
-        if !model.values.isEmpty, clients.random.chance(0.2) { return scan(done) }
+        steps.random = SeededRandom(seed: clients.random.next())
+        if clients.random.chance(0.2), !model.values.isEmpty { return scan(done) }
         var parts = randomParts()
         if clients.random.chance(0.3) { parts.append(audit()) }
         if !oldKeys.isEmpty { parts.append(Part(commands: [["DEL"] + exchange(&oldKeys, with: [])]) { _ in nil }) }

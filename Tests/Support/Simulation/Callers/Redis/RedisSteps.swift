@@ -19,7 +19,7 @@ struct RedisSteps {
     /// What all keys begin with.
     let prefix: String
     let usesDeadlines: Bool
-    private var random: SeededRandom
+    var random: SeededRandom
     /// The letters of the types in use. With few types, the collections grow larger.
     private var letters: [String] = []
 
