@@ -31,8 +31,11 @@ struct SimulateCommand: AsyncParsableCommand {
     @Flag(help: "Leave out each common rule in turn until the check notices it, in so many histories at most.")
     var eachRule = false
 
-    @Option(help: "A fault to leave out, to find those that a violation needs.")
-    var without: [Fault] = []
+    @Option(parsing: .upToNextOption, help: "Run only the faults and calls of this trace, which shrinking prints.")
+    var replay: [String] = []
+
+    @Option(help: "For how long the first violation is shrunk. (default: 120, or 0 with --verbose or --replay)")
+    var shrinkSeconds: Double?
 
     @Option(help: "Skip the seeds that do not draw this fault.")
     var with: [Fault] = []
@@ -52,7 +55,14 @@ struct SimulateCommand: AsyncParsableCommand {
     @Option(help: "What the line calls the code that ran.")
     var revision = ""
 
+    /// It is set in a `Worker`.
+    @Option(help: .private)
+    var journal: Journal.Detail?
+
     private var maxHistories: Int { histories ?? (minutes == nil ? 1 : .max) }
+
+    /// The trace to replay, if there is one.
+    private func trace() throws -> Trace? { replay.isEmpty ? nil : try Trace(replay.joined(separator: " ")) }
 
     func validate() throws {
         if maxHistories < 1 { throw ValidationError("--histories must be above 0") }
@@ -61,19 +71,23 @@ struct SimulateCommand: AsyncParsableCommand {
         if skipCostly, plannedNodes != nil { throw ValidationError("--skip-costly excludes --planned-nodes") }
         if jobs < 1 { throw ValidationError("--jobs must be above 0") }
         if eachRule && !unsafeOff.isEmpty { throw ValidationError("--each-rule and --unsafe-off exclude each other") }
+        if let shrinkSeconds, !(0..<1e6 ~= shrinkSeconds) { throw ValidationError("--shrink-seconds is out of range") }
+        if try trace() != nil, maxHistories > 1 { throw ValidationError("--replay runs one history") }
     }
 
     func run() async throws {
         if eachRule { return try await leaveOutEachRule() }
-        FileHandle.standardOutput.write(Data("seeds from \(seed)\n".utf8))
+        let seconds = shrinkSeconds ?? (verbose || !replay.isEmpty ? 0 : 120)
+        if journal == nil, seconds > 0 { return try supervise(shrinkSeconds: seconds) }
+        let seed = try trace()?.seed ?? seed
+        tell("seeds from \(seed)")
         var (totals, lastSeed) = (Totals(), seed)
         var firstBad: (seed: UInt64, events: [String])?
         await forEachHistory(without: Set(unsafeOff)) { report in
             totals.add(report)
             lastSeed = max(lastSeed, report.scenario.seed)
             if report.findings.isEmpty { return true }
-            // Not buffered, so that a long run shows it at once.
-            FileHandle.standardOutput.write(Data("\(problems(of: report))\n".utf8))
+            tell(problems(of: report))
             if report.scenario.seed <= (firstBad?.seed ?? UInt64.max) {
                 firstBad = (report.scenario.seed, report.events)
             }
@@ -94,6 +108,43 @@ struct SimulateCommand: AsyncParsableCommand {
             try page.add([("revision", revision), ("seeds", seeds)] + totals.columns)
         }
         if firstBad != nil { throw ExitCode(1) }
+    }
+
+    /// No simulated time passes during a history's last checks, which may take some seconds.
+    private static let hangSeconds = 60.0
+
+    /// Lets a worker run the histories. Then shrinks the first one that has failed, crashed or hung.
+    private func supervise(shrinkSeconds: Double) throws {
+        var running: Set<UInt64> = []
+        var failed: Set<UInt64> = []
+        let worker = Worker(
+            arguments: Array(CommandLine.arguments.dropFirst()) + ["--seed", "\(seed)"],
+            detail: .progress,
+            hangSeconds: Self.hangSeconds * Double(min(jobs, maxHistories))
+        )
+        let (end, _) = worker.run { entry in
+            if entry.kind == .end { running.remove(entry.seed) } else { running.insert(entry.seed) }
+            if entry.kind == .finding { failed.insert(entry.seed) }
+            return true
+        }
+        if end == .exit(0) { return }
+        var hangSeconds = Self.hangSeconds
+        if case .hang(let seed) = end {
+            tell("seed \(seed): the process hangs")
+            running = [seed]
+            // Each attempt that hangs too takes this long.
+            hangSeconds = 3
+        } else if case .crash(let signal) = end {
+            for seed in running.sorted() { tell("seed \(seed): the process ends by signal \(signal)") }
+        }
+        let shrinking = Shrinking(rules: unsafeOff, seconds: shrinkSeconds, hangSeconds: hangSeconds)
+        let size = plannedNodes.map { ["--planned-nodes", "\($0)"] } ?? []
+        // Of the histories that were running at a crash, all but one are innocent.
+        for suspect in failed.union(running).sorted() {
+            if shrinking.run(replay.isEmpty ? ["--seed", "\(suspect)"] + size : ["--replay"] + replay) { break }
+            tell("seed \(suspect) does not fail by itself")
+        }
+        throw ExitCode(1)
     }
 
     /// Random histories often need these. Tests/Unit/SimulationTests has a story for each other rule.
@@ -129,29 +180,34 @@ struct SimulateCommand: AsyncParsableCommand {
         _ take: (SimulatedHistory.Report) -> Bool
     ) async {
         let end = minutes.map { ContinuousClock.now + .seconds(60 * $0) }
+        let replayed = try? trace().map { Scenario($0) }
         await withTaskGroup(of: SimulatedHistory.Report.self) { group in
             var started = 0
             var nextSeed = seed
             for _ in 0..<maxHistories {
-                var scenario = Scenario(seed: nextSeed, plannedNodes: plannedNodes)
-                while skipCostly, scenario.isCostly { scenario = Scenario(seed: scenario.seed &+ 1) }
+                var scenario = replayed ?? Scenario(seed: nextSeed, plannedNodes: plannedNodes)
+                while skipCostly, replayed == nil, scenario.isCostly { scenario = Scenario(seed: scenario.seed &+ 1) }
                 nextSeed = scenario.seed &+ 1
                 guard with.allSatisfy(scenario.faults.contains) else { continue }
                 if started >= jobs, let report = await group.next(), !take(report) { return }
                 if let end, started > 0, .now >= end { break }
                 started += 1
                 scenario.ablations = rules
-                for fault in without { scenario.pauses[fault] = nil }
-                group.addTask { [scenario, verbose] in Self.run(scenario, isLogging: verbose) }
+                group.addTask { [scenario, verbose, journal] in Self.run(scenario, isLogging: verbose, journal) }
             }
             for await report in group where !take(report) { return }
         }
     }
 
-    private static func run(_ scenario: Scenario, isLogging: Bool) -> SimulatedHistory.Report {
+    private static func run(_ scenario: Scenario, isLogging: Bool, _ detail: Journal.Detail?) -> SimulatedHistory.Report
+    {
         // A broken invariant ends the process. The crash report then has the seed as the name of the thread.
         Thread.current.name = "seed \(scenario.seed)"
-        return SimulatedHistory(scenario, isLogging: isLogging).run()
+        let history = SimulatedHistory(scenario, isLogging: isLogging)
+        guard let detail else { return history.run() }
+        let journal = Journal(seed: scenario.seed, detail: detail)
+        defer { journal.end() }
+        return history.run(observer: journal.note)
     }
 
     private func problems(of report: SimulatedHistory.Report) -> String {

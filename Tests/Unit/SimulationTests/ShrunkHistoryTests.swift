@@ -1,0 +1,55 @@
+import KVMembership
+import Simulation
+import Testing
+
+/// Histories that `scripts/test.sh simulate` has shrunk (docs/testing.md, "Shrinking").
+@Suite struct ShrunkHistoryTests {
+    /// Returns the symptoms of a history.
+    private func replay(_ text: String, without rules: Ablation...) throws -> [Finding.Symptom] {
+        let trace = try Trace(text)
+        var scenario = Scenario(trace)
+        scenario.ablations = Set(rules)
+        let report = SimulatedHistory(scenario).run()
+        // A name that the simulation no longer has would go unnoticed.
+        #expect(report.trace.features == trace.features)
+        #expect(Set(report.trace.steps.map(\.name)) == Set(trace.steps.map(\.name)))
+        return report.findings.map(\.symptom)
+    }
+
+    @Test func aStepDoesTheSameWhenOthersAreLeftOut() throws {
+        /// The method and the key of each call's first request.
+        func requests(_ numbers: some Sequence<Int>, beside others: String = "") throws -> [Int: [Substring]] {
+            let calls = numbers.map { "c1.1:\($0)@\(200 * $0)" }.joined(separator: " ")
+            let scenario = Scenario(try Trace("seed=1 until=2000 \(calls) \(others)"))
+            var requests: [Int: [Substring]] = [:]
+            _ = SimulatedHistory(scenario, isLogging: true).run { event in
+                guard case .log(let step, _, let text) = event, !step.isFault else { return }
+                if requests[step.number] == nil { requests[step.number] = Array(text.split(separator: " ")[2...3]) }
+            }
+            return requests
+        }
+        let few = try requests([2, 5, 6, 8, 9])
+        #expect(few.count == 5 && Set(few.values).count > 1)
+        #expect(try requests(1...9, beside: "slowLinks:0@1").filter { few[$0.key] != nil } == few)
+    }
+
+    #if ABLATIONS
+        /// A Set has succeeded, and a different one with its id follows at another node.
+        @Test func aUsedIDIsRefused() throws {
+            let trace = """
+                seed=2 until=2812 reuser.1:0@1840
+                """
+            #expect(try replay(trace) == [])
+            #expect(try replay(trace, without: .deduplication).contains(.wrongAnswer))
+        }
+
+        /// A Set is acknowledged. Then all machines lose their power, and one never returns.
+        @Test func aViewClaimsNoMoreCopiesThanThereAre() throws {
+            let trace = """
+                seed=4 until=187 c1.1:0@151 lostHost:0@187
+                """
+            #expect(try replay(trace) == [])
+            #expect(try replay(trace, without: .holders).contains(.tooFewHolders))
+        }
+    #endif
+}
