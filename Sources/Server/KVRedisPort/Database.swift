@@ -214,8 +214,6 @@ final class Database {
             let words = [Array("script".utf8), Array((isLookup ? "show" : "cache").utf8), command.words[1]]
             var request = RunRequest(database: number, commands: Command.encode(words), readOnly: isLookup)
             request.partition = partition(slot: nil).number
-            // Send the request for EVAL_RO as read-only, because its client may lack the permission to store a script.
-            if !isLookup, !command.info.writes { request.readOnly = true }
             send(request) { response in
                 let found = response.value.withUnsafeBytes { reply -> [UInt8]? in
                     var reader = ReplyReader(reply)
@@ -244,15 +242,17 @@ extension MutationResponse {
 extension ScriptCache {
     /// Returns the command as a hash slot can execute it, or nil if that takes a request for its script first.
     func resolve(_ command: Command, in database: Int, now: MonotonicTime) -> Command? {
-        command.scriptSHA.flatMap { source(of: Key(database: database, sha: $0), now: now) }.map(command.evaluating)
+        guard let sha = command.scriptSHA else { return command }
+        return source(of: Key(database: database, sha: sha), now: now).map(command.evaluating)
     }
 }
 
 extension Command {
-    /// The SHA-1 of the script that the command runs, or nil if it runs none.
+    /// The SHA-1 of the script that the command looks up or stores. It is nil for EVAL_RO, whose script must stay out
+    /// of the cache: an EVAL that found it there would not store it.
     fileprivate var scriptSHA: [UInt8]? {
         guard case .counted = info.keys else { return nil }
-        return info.session == .evalsha ? words[1] : words[1].withUnsafeBytes(\.sha1Hex)
+        return info.session == .evalsha ? words[1] : info.writes ? words[1].withUnsafeBytes(\.sha1Hex) : nil
     }
 
     /// Turns an EVALSHA into an EVAL of `source`. If `source` is nil, the command stays an EVALSHA with a digest that

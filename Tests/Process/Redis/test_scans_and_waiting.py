@@ -140,3 +140,10 @@ def test_a_script_is_known_in_all_slots_and_at_all_nodes(cluster: Cluster, shard
     assert first.eval(script.script, 1, "a") == [b"a"]
     assert second.pipeline().evalsha(script.sha, 1, "b").execute() == [[b"b"]]
     assert second.evalsha(script.sha, 1, "c") == [b"c"]
+
+
+def test_eval_stores_a_script_that_eval_ro_has_just_run(cluster: Cluster, sharded: int) -> None:
+    with connect(cluster, "n1", db=sharded) as client:
+        script = client.register_script("return 'read first'")
+        assert client.pipeline(False).eval_ro(script.script, 1, "a").eval(script.script, 1, "a").execute()
+        assert client.script_exists(script.sha) == [True]
