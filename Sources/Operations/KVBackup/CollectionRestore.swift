@@ -15,6 +15,7 @@ struct CollectionRestore {
     let value: [UInt8]
     let session: any TransferSession
     let timeout: Duration
+    let random: (ClosedRange<Int>) -> Int
 
     /// - Parameter remainingMilliseconds: returns the TTL at the end, or nil if the collection never expires.
     /// - Returns: false if `ifAbsent` is set, and the key has a value.
@@ -83,7 +84,7 @@ struct CollectionRestore {
         let start = Array(key.name.prefix(1024)) + ":restoring:".utf8
         // If the start has a hash tag, any ending has the right slot. Otherwise one in 16,384 has.
         for _ in 0..<1_000_000 {
-            let name = start + String(UInt64.random(in: 0 ... .max), radix: 16).utf8
+            let name = start + String(random(0 ... .max), radix: 16).utf8
             if key.partition.slot.map({ name.withUnsafeBytes(HashSlot.of(key:)) == $0 }) ?? true { return name }
         }
         return start

@@ -226,7 +226,9 @@ package struct Restore: Sendable {
                 var session = session
                 let valueBytes = min(record.value.count, record.isJoined ? 4 << 20 : .max)
                 session.timeouts.chosen = session.timeouts.write(valueBytes: valueBytes) * factor
-                if record.isJoined, !isDryRun { return try await write(collection: record, time, session) }
+                if record.isJoined, !isDryRun {
+                    return try await write(collection: record, time, session, transfer)
+                }
                 do throws(ShardKVError) {
                     if record.isDeleted { return try await delete(record.key, isDryRun: isDryRun, session) }
                     // Read the time only now, because it has passed while earlier records were restored.
@@ -264,7 +266,8 @@ package struct Restore: Sendable {
     private func write(
         collection record: RecordArchive.Record,
         _ time: ClusterTime,
-        _ session: any TransferSession
+        _ session: any TransferSession,
+        _ transfer: Transfer
     ) async throws(CommandFailure) -> Fate {
         guard !record.hasExpired(at: time.milliseconds), let key = RedisKey(record: record.key) else { return .leftOut }
         do throws(ShardKVError) {
@@ -274,7 +277,8 @@ package struct Restore: Sendable {
             key: key,
             value: record.value,
             session: session,
-            timeout: session.timeouts.write(valueBytes: 0)
+            timeout: session.timeouts.write(valueBytes: 0),
+            random: transfer.random
         )
         let isWritten = try await restore.run(ifAbsent: ifAbsent) {
             record.deadline == 0 ? nil : record.deadline - min(record.deadline, time.milliseconds)

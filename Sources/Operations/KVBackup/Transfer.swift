@@ -16,12 +16,12 @@ package final class Transfer: Sendable {
 
     private let giveUpAfter: Duration
     private let clock: any TaskClock
-    private let random: @Sendable (ClosedRange<Int>) -> Int
+    let random: @Sendable (ClosedRange<Int>) -> Int
     private let state: Mutex<Progress>
 
     /// - Parameters:
     ///   - giveUpAfter: how long the transfer may make no progress.
-    ///   - random: chooses the pauses between retries.
+    ///   - random: chooses the pauses between retries, and the names of temporary keys.
     package init(
         giveUpAfter: Duration,
         clock: any TaskClock = SystemTaskClock(),

@@ -142,7 +142,9 @@ final class Transaction {
         guard watches.unconfirmedCount == 0 else { return client.reply.nullArray() }
 
         let remote = queue.commands.filter(\.info.isInterpreted)
-        let options = RunRequest(watched: watches.versions.map { .init(key: $0, version: $1) })
+        var options = RunRequest(watched: watches.versions.map { .init(key: $0, version: $1) })
+        // In a fixed order, so that a simulation can replay it.
+        options.watched.sort { $0.key.lexicographicallyPrecedes($1.key) }
         database.run(remote.isEmpty ? [Command("ping")] : remote, options: options) { [client] response in
             if response.isConditionFailed { return client.reply.nullArray() }
             client.reply.array(queue.commands.count)
