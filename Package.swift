@@ -176,6 +176,15 @@ if Context.environment["SHARDKV_ABLATIONS"] == "1" {
     }
 }
 
+// `scripts/test.sh simulate --coverage` counts the lines of these modules. Its histories run in several threads.
+if let names = Context.environment["SHARDKV_COVERAGE"]?.split(separator: " ").map(String.init) {
+    let flags = ["-profile-generate", "-profile-coverage-mapping", "-Xllvm", "-instrprof-atomic-counter-update-all"]
+    for target in package.targets {
+        if names.contains(target.name) { target.swiftSettings?.append(.unsafeFlags(flags)) }
+        if target.name == "Simulate" { target.linkerSettings = [.unsafeFlags(["-profile-generate"])] }
+    }
+}
+
 /// Each kind of target, with its folder. `uses` lists its dependencies.
 extension Target {
     static func system(_ name: String, pkgConfig: String? = nil, apt: [String]? = nil) -> Target {

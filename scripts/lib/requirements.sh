@@ -191,10 +191,14 @@ provide_grpc_example() {
 }
 
 # release_build PRODUCT [OPTION…] makes a release build, and prints the program's path. With SHARDKV_ABLATIONS=1 it
-# has the switches that disable rules, and a build folder of its own.
+# has the switches that disable rules, and with SHARDKV_COVERAGE it counts lines. Each has its own build folder.
 release_build() {
     local build=(swift build --package-path "$repository" -c release --product "$@")
-    [ "${SHARDKV_ABLATIONS:-}" != 1 ] || build+=(--scratch-path "$repository/.build/ablations")
+    if [ -n "${SHARDKV_COVERAGE:-}" ]; then
+        build+=(--scratch-path "$repository/.build/coverage")
+    elif [ "${SHARDKV_ABLATIONS:-}" = 1 ]; then
+        build+=(--scratch-path "$repository/.build/ablations")
+    fi
     "${build[@]}" >&2 && echo "$("${build[@]}" --show-bin-path)/$1"
 }
 

@@ -4,6 +4,7 @@
 #   scripts/test.sh simulate --each-rule [--histories N]
 #   scripts/test.sh simulate --unsafe-off RULE …
 #   scripts/test.sh simulate --replay TRACE [--verbose] [--shrink-seconds T]
+#   scripts/test.sh simulate --coverage …
 #
 # Each history runs real nodes and the state machines of the client in one thread, on a simulated network, registry and
 # clock: messages are delayed, lost and duplicated, links cut, processes paused, crashed and restarted, maps changed
@@ -17,9 +18,35 @@
 # The summary counts the operations, the faults, and the checks of each promise. A history with a violation prints its
 # seed, and the exit code is 1. The first one is then shrunk for at most T seconds, to a trace of its necessary faults
 # and calls, which --replay runs. --result adds a row to a Markdown file.
+#
+# --coverage comes first. It prints the share of the executable lines of KVRedis, KVRedisPort and KVAdmin that the
+# histories have run. In .build/coverage, files.txt has the share of each file, and lines.txt the count of each line.
 
 install_missing
 [[ " $* " != *" --unsafe-off"* && " $* " != *" --each-rule "* ]] || export SHARDKV_ABLATIONS=1
+if [ "${1:-}" != --coverage ]; then
+    simulate=$(release_build Simulate)
+    cd "$caller"
+    exec "$simulate" --revision "$(revision)" "$@"
+fi
+
+shift
+export SHARDKV_COVERAGE="KVRedis KVRedisPort KVAdmin"
+folder=$repository/.build/coverage
 simulate=$(release_build Simulate)
 cd "$caller"
-exec "$simulate" --revision "$(revision)" "$@"
+rm -f "$folder"/*.profraw
+check env LLVM_PROFILE_FILE="$folder/%p.profraw" "$simulate" --revision "$(revision)" "$@"
+
+# Only the tools of Swift's own toolchain are sure to read its profiles.
+tools=$(dirname "$(realpath "$(command -v swiftc)")")
+[ -x "$tools/llvm-cov" ] || tools=$(dirname "$(command -v llvm-cov)")
+"$tools/llvm-profdata" merge "$folder"/*.profraw -o "$folder/histories.profdata"
+profile=("$simulate" --instr-profile "$folder/histories.profdata")
+"$tools/llvm-cov" report "${profile[@]}" >"$folder/files.txt"
+"$tools/llvm-cov" show "${profile[@]}" >"$folder/lines.txt"
+for module in $SHARDKV_COVERAGE; do
+    "$tools/llvm-cov" report "${profile[@]}" "$repository"/Sources/*/"$module"/ |
+        awk -v module="$module" '$1 == "TOTAL" { print module ": " $8 - $9 " of " $8 " lines, " $10 }'
+done
+finish
