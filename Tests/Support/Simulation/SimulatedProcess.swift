@@ -98,7 +98,8 @@ package final class SimulatedProcess {
             report: report
         )
         // Nodes need not agree on the shape of trees.
-        node.redis.configure(shape: number % 3 == 0 ? TreeShape(smallBytes: 160, pageBytes: 128) : .tiny)
+        let shape = number % 3 == 0 ? TreeShape(smallBytes: 160, pageBytes: 128) : .tiny
+        node.redis.configure(shape: shape) { SimulatedScriptRunner() }
         let rules = hasTokens ? AccessRules(SimulatedToken.accessList) : nil
         loops = (0..<loopCount).map { [node] index in
             SimulatedLoop(node, rules, environment, seed: environment.now.milliseconds << 2 &+ UInt64(index))

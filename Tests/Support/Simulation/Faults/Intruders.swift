@@ -35,7 +35,8 @@ final class Intruders {
         (own.call, own.requestID) = (write.call, write.requestID)
         switch schedule.random.number(1...4) {
         case 1: return expectRefusal(of: GetRequest(key: write.key), from: sender)
-        case 2: return expectRefusal(of: write, from: sender)
+        // A Run succeeds, and has the refusals among its replies.
+        case 2 where !(write is RunRequest): return expectRefusal(of: write, from: sender)
         // This would close the victim's open calls, and its next ones.
         case 3 where !own.call.isNone:
             (own.call.number, own.call.firstOpen) = (own.call.number + 9, own.call.number + 9)

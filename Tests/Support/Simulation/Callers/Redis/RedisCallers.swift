@@ -1,3 +1,5 @@
+internal import KVBackup
+internal import KVDiskLog
 internal import KVHistory
 internal import KVSharding
 
@@ -7,12 +9,25 @@ final class RedisCallers {
     private let data: RedisDataCaller
     private let queue: RedisQueueCallers?
     private let messages: RedisMessageCallers?
+    private let events: RedisEventCallers?
+    private let sessions: RedisSessionCaller?
+    private let probes: RedisProbes
+    /// The databases that must be sharded before their callers begin.
+    private var unsharded: [Int] = []
 
     init(_ scenario: Scenario, _ cluster: SimulatedCluster) {
         clients = RedisClients(scenario, cluster)
         data = RedisDataCaller(clients)
         queue = clients.random.chance(0.4) ? RedisQueueCallers(clients) : nil
         messages = clients.random.chance(0.4) ? RedisMessageCallers(clients) : nil
+        events = clients.random.chance(0.25) && scenario.format == DataFormat.newest ? RedisEventCallers(clients) : nil
+        sessions = clients.random.chance(0.4) ? RedisSessionCaller(clients) : nil
+        probes = RedisProbes(clients)
+        guard clients.isSharded else { return }
+        unsharded = [RedisDataCaller.database]
+        if queue != nil { unsharded.append(RedisQueueCallers.database) }
+        if messages != nil { unsharded.append(RedisMessageCallers.database) }
+        if events != nil { unsharded.append(RedisEventCallers.database) }
     }
 
     /// The kind of each caller, and what it does again and again.
@@ -26,6 +41,10 @@ final class RedisCallers {
             rounds.append(("publisher", messages.publish))
             rounds.append(("subscriber", messages.listen))
         }
+        if let events { rounds.append(("keyEvents", events.round)) }
+        rounds = rounds.map { kind, round in (kind, { [self] done in unsharded.isEmpty ? round(done) : done() }) }
+        if clients.isSharded { rounds.append(("sharder", shardDatabases)) }
+        if let sessions { rounds.append(("redisSession", sessions.round)) }
         if clients.scenario.pauses[.hostileToken] != nil { rounds.append(("redisIntruder", intrude)) }
         return rounds
     }
@@ -35,9 +54,23 @@ final class RedisCallers {
     /// The rounds have stopped, and all replicas serve again.
     func finish(_ map: ShardMap) {
         waitForReplies()
+        guard unsharded.isEmpty else { return }
         queue?.finish()
         messages?.finish()
-        data.finish(map)
+        events?.finish()
+        let isEmpty = data.finish(map)
+        probes.run(map, emptyDatabase: isEmpty ? RedisDataCaller.database : nil)
+    }
+
+    /// Runs `shardkv redis shard`, and asks for another round only if that fails.
+    private func shardDatabases(_ done: @escaping () -> Void) {
+        clients.operate("redis shard \(unsharded)") { [self] _, session in
+            defer { if !unsharded.isEmpty { done() } }
+            while let number = unsharded.last {
+                try await RedisDatabase(number, in: session).shard()
+                unsharded.removeLast()
+            }
+        }
     }
 
     /// Without a token, or with the hostile one, no command may reach the data.

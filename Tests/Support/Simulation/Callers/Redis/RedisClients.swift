@@ -1,3 +1,4 @@
+internal import KVAdmin
 internal import KVHistory
 internal import KVSharding
 
@@ -5,6 +6,10 @@ internal import KVSharding
 final class RedisClients {
     let scenario: Scenario
     let cluster: SimulatedCluster
+    /// The callers' own databases are sharded.
+    let isSharded: Bool
+    /// A node or a database has had a memory limit.
+    var mayLackMemory: Bool
     /// How many pipelines wait for their replies.
     var openCalls = 0
     private(set) var doubts: [CallHistory.Doubt] = []
@@ -15,6 +20,8 @@ final class RedisClients {
     init(_ scenario: Scenario, _ cluster: SimulatedCluster) {
         self.scenario = scenario
         self.cluster = cluster
+        isSharded = cluster.random.chance(0.3) && scenario.shardCount <= 20
+        mayLackMemory = scenario.pauses[.littleMemory] != nil || scenario.population?.limitBytes != nil
     }
 
     /// The stream of the current round.
@@ -26,14 +33,14 @@ final class RedisClients {
     /// The history is over. What waits in a connection refers to the callers, and would keep them in memory.
     func forget() { for connection in connections { connection.forget() } }
 
-    /// Connects to any node, with either version of the protocol.
-    func connect(database: Int, token: SimulatedToken? = .application) -> RedisConnection {
+    /// Connects to a node, or to any, with either version of the protocol.
+    func connect(database: Int, token: SimulatedToken? = .application, to node: String? = nil) -> RedisConnection {
         var handshake: [[String]] = []
         if let token {
             let hello = ["HELLO", "3", "AUTH", "default", token.rawValue, "SETNAME", "caller"]
             handshake = [random.chance(0.5) ? hello : ["AUTH", token.rawValue], ["SELECT", "\(database)"]]
         }
-        let node = scenario.nodes.randomElement(using: &random)!
+        let node = node ?? scenario.nodes.randomElement(using: &random)!
         connections.append(
             RedisConnection(self, number: 1 << 61 + UInt64(connections.count), to: node, handshake: handshake)
         )
@@ -60,15 +67,35 @@ final class RedisClients {
         return replies ?? commands.map { _ in .lost }
     }
 
+    /// Runs an operator's command on which the callers depend. It may fail.
+    @discardableResult
+    func operate(_ title: String, _ body: @escaping (Admin, SimulatedSession) async throws -> Void) -> SimulatedTask {
+        SimulatedTask(on: SimulatedConsole.machine, in: cluster) { [cluster] task in
+            guard !task.isCancelled, let map = cluster.map else { return }
+            let nodes = ConsoleConnections(task, chosenNode: nil, onRecovery: nil)
+            do {
+                try await body(Admin(nodes: nodes, service: nil) { _ in }, SimulatedSession(nodes, map: map))
+                cluster.log("\(title): done")
+            } catch { cluster.log("\(title) fails: \(error)") }
+        }
+    }
+
+    var hasRightClocks: Bool { cluster.checkers?.ledger.wrongClocks.isEmpty == true }
+
     func count(_ promise: Promise) { cluster.checkers?.verdict.count(promise) }
 
     /// Something is wrong that no fault explains.
     func fail(_ text: String) { cluster.checkers?.verdict.report(.wrongAnswer, text) }
 
-    /// Something is wrong, unless a shard has lost writes since that instant.
+    /// Something is wrong, unless a shard has lost writes since that instant. The loss of a sharded database's layout
+    /// explains all that follows, because the nodes then disagree on where its keys are.
     func doubt(_ text: String, since begin: UInt64, needsOlderRecords: Bool = false, needsDeadlines: Bool = false) {
         cluster.log("in doubt: \(text)")
-        let doubt = CallHistory.Doubt(text, Span(begin, cluster.instant()), needsOlderRecords: needsOlderRecords)
+        let doubt = CallHistory.Doubt(
+            text,
+            Span(isSharded ? 0 : begin, cluster.instant()),
+            needsOlderRecords: needsOlderRecords && !isSharded
+        )
         if needsDeadlines { deadlineDoubts.append(doubt) } else { doubts.append(doubt) }
     }
 }

@@ -1,4 +1,5 @@
 internal import KVHistory
+internal import KVRedis
 internal import KVSharding
 internal import KVWire
 
@@ -26,9 +27,9 @@ final class RedisConnection: PortPeer {
     /// Gets the channel and the text of each message, if the client is a subscriber.
     var onMessage: ((_ channel: String, _ message: String) -> Void)?
     private(set) var isOpen: Bool
+    let number: UInt64
 
     private unowned let clients: RedisClients
-    private let number: UInt64
     private let outbound: Stream
     private let inbound: Stream
     /// The process's number. The connection must not keep a process that has ended in memory.
@@ -41,6 +42,10 @@ final class RedisConnection: PortPeer {
     private var pending: Exchange?
     private var exchangeCount = 0
     private var replies: [RedisReply] = []
+    /// The version of the protocol that the server has last confirmed.
+    private var version = 2
+    /// How many packets the server has read.
+    private var readCount = 0
     /// When the node took each request of the port, and the entry that it appended for it.
     private var requests: [UInt32: (takenAt: UInt64, entry: Checkers.AppendedCall?)] = [:]
 
@@ -66,8 +71,15 @@ final class RedisConnection: PortPeer {
     // MARK: The client's end
 
     /// Sends commands as one pipeline, in random pieces. `done` gets one reply for each.
-    /// - Parameter waitMilliseconds: for how long the commands may block.
-    func send(_ commands: [[String]], waitMilliseconds: UInt64 = 0, _ done: @escaping ([RedisReply]) -> Void) {
+    /// - Parameters:
+    ///   - garbage: follows the commands as it is, and gets a reply too.
+    ///   - waitMilliseconds: for how long the commands may block.
+    func send(
+        _ commands: [[String]],
+        garbage: String? = nil,
+        waitMilliseconds: UInt64 = 0,
+        _ done: @escaping ([RedisReply]) -> Void
+    ) {
         clients.openCalls += 1
         cluster.log("caller sends \(commands.map { $0.joined(separator: " ") }) to \(outbound.packet.link.to)")
         func end(after milliseconds: UInt64, with replies: [RedisReply]) {
@@ -76,24 +88,61 @@ final class RedisConnection: PortPeer {
                 done(replies)
             }
         }
-        guard isOpen else { return end(after: 20, with: commands.map { _ in .unsent }) }
+        let count = commands.count + (garbage == nil ? 0 : 1)
+        guard isOpen else { return end(after: 20, with: Array(repeating: .unsent, count: count)) }
         precondition(pending == nil, "a connection has one caller")
         let handshake = exchange(&handshake, with: [])
+        let pipeline = handshake + commands
+        let lastPieces = write(pipeline.map(encode) + (garbage.map { [$0.latin1] } ?? []))
         let finish = cluster.steps.bind { [self] (replies: [RedisReply]) in
-            cluster.log("\(outbound.packet.link.to) replies to \(handshake + commands) with \(replies)")
+            cluster.log("\(outbound.packet.link.to) replies to \(pipeline) with \(replies)")
             for case .error(let text) in replies.prefix(handshake.count) { clients.fail("a handshake fails: \(text)") }
+            checkRefusals(among: replies, to: pipeline, lastPieces)
             end(after: 0, with: Array(replies.dropFirst(handshake.count)))
         }
-        pending = Exchange(count: handshake.count + commands.count, done: finish)
-        var bytes = (handshake + commands).flatMap { encode($0).utf8 }[...]
+        pending = Exchange(count: handshake.count + count, done: finish)
+        exchangeCount += 1
+        cluster.after(Self.timeoutMilliseconds + waitMilliseconds) { [self, count = exchangeCount] in
+            guard count == exchangeCount, pending != nil else { return }
+            if isIdle { clients.fail("the port waits for nothing, but replies to \(pipeline) only with \(replies)") }
+            close()
+        }
+    }
+
+    /// Returns for each command the number of the piece that completes it.
+    private func write(_ commands: [[UInt8]]) -> [Int] {
+        var bytes = Array(commands.joined())[...]
+        var pieceEnds: [Int] = []
         while !bytes.isEmpty {
             let piece = Array(bytes.prefix(clients.random.chance(0.4) ? clients.random.number(1...bytes.count) : .max))
             bytes = bytes.dropFirst(piece.count)
+            pieceEnds.append(bytes.startIndex)
             toServer { [self] in $0.loops[loop].receive(piece, on: number) }
         }
-        exchangeCount += 1
-        cluster.after(Self.timeoutMilliseconds + waitMilliseconds) { [self, count = exchangeCount] in
-            if count == exchangeCount, pending != nil { close() }
+        var end = 0
+        return commands.map { command in
+            end += command.count
+            return pieceEnds.count { $0 < end }
+        }
+    }
+
+    /// No packet is under way, and the node has answered all requests of the port.
+    private var isIdle: Bool {
+        readCount == outbound.sentCount && inbound.deliveredCount == inbound.sentCount && requests.isEmpty
+    }
+
+    /// OOM needs a limit. And no write may overtake a command that has met an outage, if it has arrived by then.
+    private func checkRefusals(among replies: [RedisReply], to commands: [[String]], _ lastPieces: [Int]) {
+        for case .error(let text) in replies where text.hasPrefix("OOM") && !clients.mayLackMemory {
+            clients.fail("without a limit, a command gets \(text)")
+        }
+        guard let failed = replies.firstIndex(where: \.isOutage) else { return }
+        for index in commands.indices.dropFirst(failed + 1) where lastPieces[index] == lastPieces[failed] {
+            guard commands[index] == ["EXEC"] || CommandInfo(of: commands[index])?.writes == true else { continue }
+            switch replies[index] {
+            case .error, .lost, .status("QUEUED"): break
+            default: clients.fail("\(commands[index]) overtakes \(commands[failed]), which gives \(replies[failed])")
+            }
         }
     }
 
@@ -111,22 +160,43 @@ final class RedisConnection: PortPeer {
         pending.done(replies + repeatElement(.lost, count: pending.count - replies.count))
     }
 
-    /// Most commands are RESP arrays, and some are lines as a person types them.
-    private func encode(_ words: [String]) -> String {
-        guard clients.random.chance(0.05) else {
-            return "*\(words.count)\r\n" + words.map { "$\($0.utf8.count)\r\n\($0)\r\n" }.joined()
+    /// Most commands are RESP arrays, and some are lines as a person types them. Some follow an empty command.
+    private func encode(_ words: [String]) -> [UInt8] {
+        var bytes = clients.random.chance(0.01) ? (clients.random.chance(0.5) ? "\r\n" : "*0\r\n").latin1 : []
+        if clients.random.chance(0.05), words.count < 50, words.allSatisfy({ $0.utf8.count < 200 }) {
+            return bytes + ([words[0].lowercased()] + words.dropFirst().map(quote)).joined(separator: " ").utf8
+                + "\r\n".utf8
         }
-        let quoted = words.dropFirst().map { word in
-            guard let first = word.utf8.first, clients.random.chance(0.3) else { return " '\(word)'" }
-            return " \"\\x\(String(first, radix: 16))\(word.dropFirst())\""
+        bytes += "*\(words.count)\r\n".utf8
+        for word in words.lazy.map(\.latin1) {
+            bytes += "$\(word.count)\r\n".utf8
+            bytes += word
+            bytes += "\r\n".utf8
         }
-        return words[0] + quoted.joined() + "\r\n"
+        return bytes
+    }
+
+    private func quote(_ word: String) -> String {
+        func isPlain(_ byte: UInt8) -> Bool { (40...126).contains(byte) && byte != UInt8(ascii: "\\") }
+        if word.utf8.allSatisfy(isPlain), clients.random.chance(0.7) {
+            return word.isEmpty || clients.random.chance(0.5) ? "'\(word)'" : word
+        }
+        let escaped = word.latin1.enumerated().map { index, byte -> String in
+            if index > 0, isPlain(byte) { return String(Unicode.Scalar(byte)) }
+            return byte == UInt8(ascii: "\n") ? "\\n" : "\\x\(byte < 16 ? "0" : "")\(String(byte, radix: 16))"
+        }
+        return "\"\(escaped.joined())\""
     }
 
     private func read(_ bytes: [UInt8]) {
         input += bytes
         do {
-            while isOpen, let reply = try RedisReply.take(from: &input) { take(reply) }
+            while isOpen, let (reply, versions) = try RedisReply.take(from: &input) {
+                if reply == .status("RESET") { version = 2 }
+                if reply.elements.first == .text("server") { version = reply.elements.contains(.integer(3)) ? 3 : 2 }
+                if !versions.isSubset(of: [version]) { clients.fail("the reply \(reply) is not RESP\(version)") }
+                take(reply)
+            }
         } catch {
             clients.fail("a reply is not RESP: \(String(decoding: input.prefix(100), as: UTF8.self).debugDescription)")
             close()
@@ -153,7 +223,14 @@ final class RedisConnection: PortPeer {
         server.whenAwake { [cluster] in if cluster.lives(server) { body(server) } }
     }
 
-    private func toServer(_ body: @escaping (SimulatedProcess) -> Void) { carry(outbound) { self.withServer(body) } }
+    private func toServer(_ body: @escaping (SimulatedProcess) -> Void) {
+        carry(outbound) { [self] in
+            withServer { [self] server in
+                readCount += 1
+                body(server)
+            }
+        }
+    }
 
     private func carry(_ stream: Stream, _ deliver: @escaping () -> Void) {
         stream.sentCount += 1
@@ -198,5 +275,12 @@ final class RedisConnection: PortPeer {
             checkers[entry.shard].noteAnswer(to: entry.call, by: process)
             cluster.onMoment?(.answer, outbound.packet.link.to)
         }
+    }
+}
+
+extension CommandInfo {
+    init?(of command: [String]) {
+        guard let info = command[0].latin1.withUnsafeBytes(CommandTable.find) else { return nil }
+        self = info
     }
 }

@@ -1,10 +1,11 @@
+internal import KVDiskLog
 internal import KVHistory
 internal import KVNode
 import KVShard
 internal import KVSharding
 
-/// The only caller of one Redis database. It sends pipelines, transactions and scans, and compares each reply with a
-/// `RedisModel`. That knows the data exactly, because the caller moves on to new keys after any doubt.
+/// The only caller of one Redis database. It sends pipelines, transactions, scripts and scans, and compares each reply
+/// with a `RedisModel`. That knows the data exactly, because the caller moves on to new keys after any doubt.
 final class RedisDataCaller {
     /// Commands that belong together, and what is wrong with their replies.
     private struct Part {
@@ -12,10 +13,12 @@ final class RedisDataCaller {
         let fault: ([RedisReply]) -> String?
     }
 
-    private static let database = 1
+    static let database = 1
+    private static var select: RedisStep { .constant(["SELECT", "\(database)"], "+OK") }
 
     private let clients: RedisClients
     private let pool: () -> RedisConnection
+    private let scripts: RedisScripts
     private var model = RedisModel()
     private var steps: RedisSteps
     private var generation = 0
@@ -28,39 +31,45 @@ final class RedisDataCaller {
         self.clients = clients
         pool = clients.makePool(database: Self.database)
         steps = RedisSteps(prefix: "0:", seed: clients.random.next())
+        scripts = RedisScripts(clients)
+        model.isComplete = true
     }
 
     func round(_ done: @escaping () -> Void) {
         steps.random = SeededRandom(seed: clients.random.next())
         if clients.random.chance(0.2), !model.values.isEmpty { return scan(done) }
+        if scripts.isTimeToFlush() { return scripts.flush(on: pool(), done) }
         var parts = randomParts()
-        if clients.random.chance(0.3) { parts.append(audit()) }
+        if clients.random.chance(0.3) { parts += audits() }
         if !oldKeys.isEmpty { parts.append(Part(commands: [["DEL"] + exchange(&oldKeys, with: [])]) { _ in nil }) }
         run(parts, done)
     }
 
     /// All replicas serve again. Checks all values, and flushes the database. Then no replica may keep a page.
-    func finish(_ map: ShardMap) {
+    /// - Returns: whether the database is empty.
+    func finish(_ map: ShardMap) -> Bool {
         let cluster = clients.cluster
         var isDone = false
-        run([audit()]) { isDone = true }
+        run(audits() + [part(scripts.inventory())]) { isDone = true }
         _ = cluster.run(atMost: 10_000) { isDone }
         let begin = cluster.instant()
         // A shard may still be moving.
         let replies = (1...5).lazy.map { [self] _ in clients.call([["FLUSHDB"], ["KEYS", "*"]], on: pool()) }
             .first { !$0.contains { $0.isInDoubt || $0.isRefusal } }
         guard replies == [.status("OK"), .list([])] else {
-            return clients.doubt("FLUSHDB and KEYS give \(replies ?? [])", since: begin)
+            clients.doubt("FLUSHDB and KEYS give \(replies ?? [])", since: begin)
+            return false
         }
-        let prefix = Array("{db\(Self.database)}!t".utf8)
-        let shard = cluster.shard(of: prefix)
+        let start = Array("{db\(Self.database)\(clients.isSharded ? "." : "}")".utf8)
+        let shards = clients.isSharded ? Array(map.shards) : [cluster.shard(of: start)]
         func pageCount() -> Int {
-            map.members(of: shard).flatMap { cluster.processes[$0]?.node.observedValues(of: shard) ?? [] }
-                .count { $0.key.starts(with: prefix) }
+            shards.flatMap { shard in
+                map.members(of: shard).flatMap { cluster.processes[$0]?.node.observedValues(of: shard) ?? [] }
+            }.count { $0.key.starts(with: start) && $0.key.firstRange(of: "}!t".utf8) != nil }
         }
         for _ in 1...200 {
             // DBSIZE counts an expired key until the primary has deleted it.
-            if pageCount() == 0, clients.call([["DBSIZE"]], on: pool()) == [.integer(0)] { return }
+            if pageCount() == 0, clients.call([["DBSIZE"]], on: pool()) == [.integer(0)] { return true }
             cluster.run(milliseconds: 100)
         }
         clients.doubt(
@@ -68,6 +77,7 @@ final class RedisDataCaller {
             since: 0,
             needsOlderRecords: true
         )
+        return false
     }
 
     // MARK: Pipelines
@@ -75,9 +85,19 @@ final class RedisDataCaller {
     private func randomParts() -> [Part] {
         // Some pipelines are mostly transactions, which then share a Run.
         let share = clients.random.chance(0.2) ? 0.8 : 0.15
-        return (1...clients.random.number(1...12)).map { _ in
-            clients.random.chance(share) ? transaction() : part(steps.next())
+        var parts = (1...clients.random.number(1...12)).map { _ in
+            clients.random.chance(share) ? transaction() : part(nextStep())
         }
+        // These need several Runs.
+        if clients.random.chance(0.01) {
+            parts += (1...clients.random.number(120...140)).map { _ in part(steps.count()) }
+        }
+        return parts
+    }
+
+    private func nextStep() -> RedisStep {
+        if clients.random.chance(0.03) { return Self.select }
+        return clients.random.chance(scripts.share) ? scripts.next(from: &steps) : steps.next()
     }
 
     private func run(_ parts: [Part], _ done: @escaping () -> Void) {
@@ -109,8 +129,15 @@ final class RedisDataCaller {
 
     private func fault(of step: RedisStep, _ reply: RedisReply) -> String? {
         clients.count(.redis)
-        let expected = step.apply(&model, reply.words)
+        model.now = clients.hasRightClocks ? Int(clients.cluster.now) : nil
+        let isRefused =
+            spansSlots(steps.keys(in: step.words)) && !["MGET", "DEL", "UNLINK", "EXISTS"].contains(step.words[0])
+        let expected = isRefused ? ["-CROSSSLOT"] : step.apply(&model, reply.words)
         return expected == reply.words ? nil : "\(step.words) gives \(reply), and not \(expected)"
+    }
+
+    private func spansSlots(_ keys: @autoclosure () -> [String]) -> Bool {
+        clients.isSharded && Set(keys().map(RedisSteps.tag)).count > 1
     }
 
     private func part(_ step: RedisStep) -> Part {
@@ -123,17 +150,24 @@ final class RedisDataCaller {
         return nil
     }
 
-    /// Some transactions watch a key, which may then change. Others are discarded, or have an unknown command.
+    /// Some transactions watch keys, of which one may then change. Others are discarded, or have an unknown command.
     private func transaction() -> Part {
-        let queued =
-            [steps.change()] + (0..<clients.random.number(0...4)).map { _ in steps.next() }.filter(\.isAllowedInMulti)
-        let change = steps.change()
-        let (watches, changes) = (clients.random.chance(0.5), clients.random.chance(0.4))
+        var queued = [steps.change()] + (0..<clients.random.number(0...4)).map { _ in nextStep() }
+        queued = (clients.random.chance(0.1) ? [Self.select] : []) + queued.filter(\.isAllowedInMulti)
+        let before = prelude()
         let ending = [[["DISCARD"]], [["NOSUCH"], ["EXEC"]], [["EXEC"]]][min(2, clients.random.number(0...11))]
-        let before = (watches ? [["WATCH", change.words[1]]] : []) + (changes ? [change.words] : [])
-        return Part(commands: before + [["MULTI"]] + queued.map(\.words) + ending) { [self] replies in
-            let (last, hasChanged) = (replies[replies.count - 1], changes && !replies[before.count - 1].isRefusal)
-            if hasChanged, let fault = fault(of: change, replies[before.count - 1]) { return fault }
+        let calm = clients.cluster.checkers?.calmPeriod
+        return Part(commands: before.map(\.words) + [["MULTI"]] + queued.map(\.words) + ending) { [self] replies in
+            var watch = RedisWatch()
+            for (step, reply) in zip(before, replies) {
+                if !reply.isRefusal, let fault = fault(of: step, reply) { return fault }
+                watch.note(step.words, reply, model)
+            }
+            let last = replies[replies.count - 1]
+            // The command table names only the destination of these two as a key.
+            let keys = queued.flatMap {
+                ["ZUNIONSTORE", "ZINTERSTORE"].contains($0.words[0]) ? [$0.words[1]] : steps.keys(in: $0.words)
+            }
             var expected = ["+OK"] + queued.map { _ in "+QUEUED" }
             if ending.count == 2 {
                 expected += ["-ERR", "-EXECABORT"]
@@ -141,20 +175,54 @@ final class RedisDataCaller {
                 expected += ["+OK"]
             } else if last.isRefusal {
                 expected += last.words
-            } else if watches, hasChanged || replies[0].isRefusal {
+            } else if !watch.hasFailed, spansSlots(keys + watch.keys) {
+                expected += ["-CROSSSLOT"]
+            } else if watch.aborts, last == .null || !watch.needsTombstone(model) || keepsTombstones(since: calm) {
                 expected += ["_"]
+            } else if queued.contains(where: \.exceedsLimit) {
+                expected += ["-ERR"]
             } else {
                 if let fault = fault(ofTransaction: queued, last) { return fault }
                 expected += last.words
             }
             let found = replies[before.count...].flatMap(\.words)
-            return found == expected ? nil : "a transaction after \(before) gives \(found), and not \(expected)"
+            return found == expected ? nil : "\(queued.map(\.words)) after \(before.map(\.words)) give \(found)"
         }
     }
 
-    /// Reads all values in one transaction. Even after a loss, the two trees of a sorted set must agree.
-    private func audit() -> Part {
-        let reads = steps.keys.flatMap { key -> [RedisStep] in
+    /// The commands before a MULTI.
+    private func prelude() -> [RedisStep] {
+        let change = steps.change()
+        let key = change.words[1]
+        // This key is in the same hash slot, and never has a value.
+        let other = "\(key.dropLast())9"
+        let keys = [[key], [key], [key, other], [other, key]].randomElement(using: &clients.random)!
+        let watch = RedisStep.constant(["WATCH"] + keys, "+OK")
+        let delete = RedisStep.on(["DEL", key]) { exchange(&$0, with: RedisModel.Value()).exists.asReply }
+        switch clients.random.number(1...12) {
+        case 1...2: return [watch]
+        case 3: return [watch, change]
+        case 4: return [watch, change, clients.random.chance(0.5) ? watch : .constant(["UNWATCH"], "+OK")]
+        case 5: return [watch, change, delete]
+        case 6...7: return [change]
+        default: return []
+        }
+    }
+
+    /// Whether the primary must still know of a key that was deleted in this calm period.
+    private func keepsTombstones(since calm: Int?) -> Bool {
+        calm != nil && calm == clients.cluster.checkers?.calmPeriod && !clients.mayLackMemory
+            && clients.scenario.format == DataFormat.newest
+    }
+
+    private func audits() -> [Part] {
+        guard clients.isSharded else { return [audit(steps.keys)] }
+        return Dictionary(grouping: steps.keys, by: RedisSteps.tag).sorted { $0.key < $1.key }.map { audit($0.value) }
+    }
+
+    /// Reads the values in one transaction. Even after a loss, the two trees of a sorted set must agree.
+    private func audit(_ keys: [String]) -> Part {
+        let reads = keys.flatMap { key -> [RedisStep] in
             switch key.dropLast().last {
             case "h": [.unordered(["HGETALL", key], groupSize: 2) { $0[key].fields.flatMap { [$0.key, $0.value] } }]
             case "t": [.unordered(["SMEMBERS", key]) { Array($0[key].scores.keys) }]
@@ -187,10 +255,13 @@ final class RedisDataCaller {
         let key = model.values.keys.sorted().randomElement(using: &clients.random)!
         let command = ["h": "HSCAN", "t": "SSCAN", "z": "ZSCAN", "x": "ZSCAN"][key.dropLast().last!] ?? "SCAN"
         let onlyStrings = command == "SCAN" && clients.random.chance(0.3)
+        let start = command == "SCAN" ? steps.prefix : ""
+        let narrowStart = clients.random.chance(0.3) ? start + (command == "SCAN" ? "{a}" : "m1") : start
         let options =
-            ["COUNT", "\(clients.random.number(1...12))", "MATCH", command == "SCAN" ? steps.prefix + "*" : "[mn]*"]
+            ["COUNT", "\(clients.random.number(1...12))", "MATCH", narrowStart + "*"]
             + (onlyStrings ? ["TYPE", "string"] : [])
-        func items() -> Set<String> {
+        func items() -> Set<String> { allItems().filter { $0.hasPrefix(narrowStart) } }
+        func allItems() -> Set<String> {
             switch command {
             case "SCAN": Set(model.values.filter { !onlyStrings || $0.value.string != nil }.keys)
             case "SSCAN": Set(model[key].scores.keys)

@@ -34,7 +34,7 @@ final class RedisMessageCallers {
         }
     }
 
-    private static let database = 3
+    static let database = 3
     private static let channels = ["news.a", "news.b"]
 
     private let clients: RedisClients

@@ -1,5 +1,10 @@
 /// What a Redis database holds, in plain Swift collections.
 struct RedisModel {
+    /// Deadlines that no history reaches.
+    enum Deadline: Comparable {
+        case inThreeYears, in2150
+    }
+
     /// The value of a key. Only one of the four kinds of content is in use.
     struct Value {
         var string: String?
@@ -7,13 +12,17 @@ struct RedisModel {
         var fields: [String: String] = [:]
         /// The members of a sorted set, or those of a set with the score 1.
         var scores: [String: Double] = [:]
-        var hasDeadline = false
+        var deadline: Deadline?
 
         var exists: Bool { string != nil || !list.isEmpty || !fields.isEmpty || !scores.isEmpty }
         var ranking: [(key: String, value: Double)] { scores.sorted { ($0.value, $0.key) < ($1.value, $1.key) } }
     }
 
     private(set) var values: [String: Value] = [:]
+    /// The database has no other keys.
+    var isComplete = false
+    /// The milliseconds since 1970, or nil if a node's clock has been wrong.
+    var now: Int?
 
     /// An empty collection is no value, and loses its deadline.
     subscript(key: String) -> Value {
@@ -29,11 +38,30 @@ struct RedisStep {
     /// in the order of a set, it follows the given reply.
     let apply: (inout RedisModel, _ reply: [String]) -> [String]
 
-    var isAllowedInMulti: Bool { !["KEYS", "DBSIZE", "SCRIPT"].contains(words[0]) }
+    var isAllowedInMulti: Bool
+    /// It exceeds a limit that Redis lacks, and so fails its whole transaction.
+    var exceedsLimit = false
 
     init(_ words: [String], _ apply: @escaping (inout RedisModel, _ reply: [String]) -> [String]) {
         self.words = words
         self.apply = apply
+        isAllowedInMulti = !["KEYS", "DBSIZE", "SCRIPT"].contains(words[0])
+    }
+
+    /// A command that changes nothing, and always has the same reply.
+    static func constant(_ words: [String], _ reply: String) -> RedisStep { RedisStep(words) { _, _ in [reply] } }
+
+    static func beyondLimit(_ words: [String]) -> RedisStep {
+        var step = constant(words, "-ERR")
+        step.exceedsLimit = true
+        return step
+    }
+
+    /// The same command, which no transaction may have.
+    var outsideMulti: RedisStep {
+        var step = self
+        step.isAllowedInMulti = false
+        return step
     }
 
     /// A command of one key, which is its first argument.
@@ -70,4 +98,9 @@ extension Bool {
 extension Double {
     /// As Redis prints a multiple of a half.
     var asWord: String { Int(exactly: self).map(String.init) ?? "\(self)" }
+}
+
+extension String {
+    /// The words of a command that has no space within a word.
+    var asCommand: [String] { split(separator: " ").map(String.init) }
 }

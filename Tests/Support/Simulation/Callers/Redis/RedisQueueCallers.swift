@@ -12,7 +12,7 @@ final class RedisQueueCallers {
         var pop: Span?
     }
 
-    private static let database = 2
+    static let database = 2
 
     private let clients: RedisClients
     private let producer: () -> RedisConnection
@@ -54,6 +54,9 @@ final class RedisQueueCallers {
                 } else if replies[0].isInDoubt {
                     popsInDoubt += 1
                 } else if !replies[0].isRefusal {
+                    if replies[0].elements.count == 2, replies[0].words[0] != "jobs" {
+                        clients.fail("BLPOP names another list: \(replies[0])")
+                    }
                     take(replies[0].words.last ?? "", in: span)
                 }
                 done()
@@ -71,15 +74,22 @@ final class RedisQueueCallers {
         jobs[number].pop = span
     }
 
-    /// In the healed cluster, one push of two items must wake two consumers long before their timeout.
+    /// In the healed cluster, one push of two items must wake two consumers long before their timeout. An earlier
+    /// consumer that has left must take neither an item nor their turn.
     private func checkWakeUp() {
         let (begin, views) = (cluster.instant(), cluster.viewCount)
+        let leaver = clients.connect(database: Self.database)
+        // A wrong clock could delay its first attempt until after the push.
+        if clients.hasRightClocks { leaver.send([["BLPOP", "alarm", "0"]]) { _ in } }
+        cluster.run(milliseconds: 20)
         var waitingCount = 2
         for _ in 1...waitingCount {
             clients.connect(database: Self.database).send([["BLPOP", "alarm", "5"]], waitMilliseconds: 5000) { _ in
                 waitingCount -= 1
             }
         }
+        cluster.run(milliseconds: 50)
+        leaver.close()
         cluster.run(milliseconds: 100)
         guard clients.call([["RPUSH", "alarm", "a", "b"]], on: producer()) == [.integer(2)] else { return }
         clients.count(.redis)

@@ -7,13 +7,42 @@ struct RedisSteps {
     private typealias Value = RedisModel.Value
 
     private static let ok = ["+OK"]
+    /// Days may pass in a history.
+    private static let longestHistoryMilliseconds = 10 * 86_400_000
     private static let types: [(letter: String, name: String)] = [
         ("s", "string"), ("n", "string"), ("h", "hash"), ("t", "set"), ("l", "list"), ("z", "zset"), ("x", "zset"),
     ]
-    /// Deadlines that no history reaches, by the option that states them: three years, and the year 2150.
-    private static let deadlines: [(option: String, command: String, amount: String)] = [
-        ("EX", "EXPIRE", "100000000"), ("PX", "PEXPIRE", "100000000000"),
-        ("EXAT", "EXPIREAT", "5680000000"), ("PXAT", "PEXPIREAT", "5680000000000"),
+    /// The ways to state a deadline: three years, and the year 2150.
+    private static let deadlines: [(option: String, command: String, amount: String, kind: RedisModel.Deadline)] = [
+        ("EX", "EXPIRE", "100000000", .inThreeYears), ("PX", "PEXPIRE", "100000000000", .inThreeYears),
+        ("EXAT", "EXPIREAT", "5680000000", .in2150), ("PXAT", "PEXPIREAT", "5680000000000", .in2150),
+    ]
+    /// For each type, commands that change nothing if their key is absent, with the reply that they then get.
+    private static let typedCommands: [(type: String, line: String, reply: String)] = [
+        ("string", "GET K", "_"), ("string", "GETDEL K", "_"), ("string", "SET K v XX GET", "_"),
+        ("hash", "HLEN K", ":0"), ("hash", "HDEL K m0", ":0"), ("set", "SREM K m0", ":0"), ("set", "SPOP K", "_"),
+        ("set", "SINTERSTORE K K", ":0"), ("list", "LLEN K", ":0"), ("list", "RPUSHX K v", ":0"),
+        ("list", "LTRIM K 1 0", "+OK"), ("zset", "ZADD K XX 1 m0", ":0"), ("zset", "ZREMRANGEBYRANK K 0 -1", ":0"),
+    ]
+    /// For each letter, commands with a wrong argument. `K` stands for the key.
+    private static let mistakes: [String: [String]] = [
+        "s": [
+            "SET K v NX XX", "SET K v EX 0", "SET K v EX 5 PX 5", "SET K v KEEPTTL EX 5", "SETEX K -1 v", "MSET K v K",
+            "GETEX K NX", "SETRANGE K -1 v", "SETRANGE K 600000000 v", "GETRANGE K a 1", "EXPIRE K 5 NX XX",
+            "EXPIRE K 5 GT LT", "EXPIRE K 5 SOON", "EXPIRE K 9223372036854775807",
+        ],
+        "n": ["INCRBY K 1.5", "INCRBY K 01", "DECRBY K -9223372036854775808", "INCRBYFLOAT K x", "INCRBYFLOAT K inf"],
+        "h": ["HSET K m0 1 m1.", "HINCRBY K m0 x", "HINCRBYFLOAT K m0 x", "HINCRBYFLOAT K m0 inf", "HSCAN K x"],
+        "t": ["SPOP K -1", "SPOP K 1 2", "SSCAN K x"],
+        "l": [
+            "LPOP K -1", "RPOP K 1 2", "LINSERT K NEAR m0 v", "LREM K x m0", "LTRIM K 1 x", "BLPOP K -1", "BLPOP K x",
+        ],
+        "z": [
+            "ZADD K 9 m0 x m1.", "ZADD K 9 m0 9", "ZADD K NX XX 9 m0", "ZADD K GT LT 9 m0", "ZADD K INCR 9 m0 9 m1.",
+            "ZADD K nan m0", "ZREMRANGEBYSCORE K -inf x", "ZRANGE K 0 1 LIMIT 0 1", "ZRANGE K 0 1 BYRANK",
+            "ZUNIONSTORE K 0 K", "ZUNIONSTORE K 2 K", "ZINTERSTORE K 1 K WEIGHTS x", "ZINTERSTORE K 1 K AGGREGATE AVG",
+        ],
+        "x": ["ZREMRANGEBYLEX K m +", "ZRANGE K - + BYLEX WITHSCORES", "ZPOPMIN K x"],
     ]
 
     /// What all keys begin with.
@@ -30,12 +59,14 @@ struct RedisSteps {
         letters = Self.types.map(\.letter).shuffled(using: &random).suffix(random.number(1...4))
     }
 
-    var keys: [String] { letters.flatMap { letter in (0...2).map { "\(prefix)\(letter)\($0)" } } }
+    var keys: [String] { letters.flatMap { letter in (0...2).map { key(letter, $0) } } }
 
     mutating func next() -> RedisStep {
         let letter = pick(letters)
         if random.chance(0.12) { return keyStep(letter) }
         if random.chance(0.05) { return serverStep() }
+        if random.chance(0.05) { return mistake(letter) }
+        if random.chance(0.03) { return databaseStep() }
         switch letter {
         case "s": return stringStep()
         case "n": return numberStep()
@@ -60,16 +91,34 @@ struct RedisSteps {
         }
     }
 
+    /// A cheap command whose reply shows how often it has run. It needs no key of the types in use.
+    mutating func count() -> RedisStep {
+        if !letters.contains("n") { letters.append("n") }
+        return .on(["INCR", key("n", 0)]) { Self.add(1, to: &$0.string) }
+    }
+
     // MARK: Arguments
 
     private mutating func pick<Element>(_ elements: [Element]) -> Element { elements.randomElement(using: &random)! }
 
     /// Mostly the first key of the type.
-    mutating func key(_ letter: String) -> String { "\(prefix)\(letter)\(pick([0, 0, 0, 0, 1, 1, 2]))" }
+    mutating func key(_ letter: String) -> String { key(letter, pick([0, 0, 0, 0, 1, 1, 2])) }
+
+    /// The last key of each type has a hash slot of its own, and all others share one.
+    private func key(_ letter: String, _ index: Int) -> String {
+        "\(prefix){\(index == 2 ? letter : "a")}\(letter)\(index)"
+    }
+
+    /// The keys among a command's words.
+    func keys(in words: [String]) -> [String] { words[0] == "KEYS" ? [] : words.filter { $0.hasPrefix(prefix + "{") } }
+
+    /// Two keys have the same hash slot if they have the same tag.
+    static func tag(of key: String) -> Character { key.dropLast(3).last! }
 
     private mutating func name() -> String {
         let number = random.number(0...29)
-        return "m\(number)" + String(repeating: ".", count: number == 29 ? 70 : number % 4)
+        return "m\(number)" + (number == 28 ? "\n\u{FF}'" : "")
+            + String(repeating: ".", count: number == 29 ? 70 : number % 4)
     }
 
     private mutating func names() -> [String] { (1...pick([1, 2, 3, 8, 16])).map { _ in name() } }
@@ -83,8 +132,10 @@ struct RedisSteps {
         return first > last ? 0..<0 : first..<last + 1
     }
 
-    private static func replace(_ value: inout Value, with string: String, hasDeadline: Bool = false) -> [String] {
-        value = Value(string: string, hasDeadline: hasDeadline)
+    private static func replace(_ value: inout Value, with string: String, deadline: RedisModel.Deadline? = nil)
+        -> [String]
+    {
+        value = Value(string: string, deadline: deadline)
         return ok
     }
 
@@ -92,16 +143,20 @@ struct RedisSteps {
 
     private mutating func keyStep(_ letter: String) -> RedisStep {
         let (key, other, all) = (key(letter), key(letter), keys)
+        let type = Self.types.first { $0.letter == letter }!.name
         switch random.number(usesDeadlines ? 1...13 : 1...7) {
         case 1:
             return RedisStep([pick(["DEL", "UNLINK"]), key, other]) { model, _ in
                 defer { for name in [key, other] { model[name] = Value() } }
                 return Set([key, other]).count { model[$0].exists }.asReply
             }
-        case 2: return RedisStep([pick(["EXISTS", "TOUCH"])] + all) { model, _ in model.values.count.asReply }
-        case 3:
-            let type = Self.types.first { $0.letter == letter }!.name
-            return .on(["TYPE", key]) { [$0.exists ? "+" + type : "+none"] }
+        case 2:
+            // A key counts as often as it is named.
+            let times = random.chance(0.05) ? 400 : 1
+            return RedisStep([pick(["EXISTS", "TOUCH"])] + repeatElement(all, count: times).joined()) { model, _ in
+                (times * model.values.count).asReply
+            }
+        case 3: return .on(["TYPE", key]) { [$0.exists ? "+" + type : "+none"] }
         case 4:
             let overwrites = random.chance(0.5)
             return RedisStep([overwrites ? "RENAME" : "RENAMENX", key, other]) { model, _ in
@@ -111,34 +166,100 @@ struct RedisSteps {
                 model[other] = value
                 return overwrites ? Self.ok : 1.asReply
             }
-        case 5: return .on([letter == "l" ? "HLEN" : "LLEN", key]) { $0.exists ? ["-WRONGTYPE"] : 0.asReply }
-        case 6: return .unordered(["KEYS", prefix + pick(["*", "?[0-2]", "[^0-9]*", "*?"])]) { Array($0.values.keys) }
-        case 7:
-            // Keys of earlier generations may be left.
-            return RedisStep(["DBSIZE"]) { model, reply in
-                Int(reply.joined().dropFirst()) ?? -1 >= model.values.count ? reply : model.values.count.asReply
+        case 5, 6:
+            let command = pick(Self.typedCommands.filter { $0.type != type })
+            return .on(Self.words(command.line, key)) { [$0.exists ? "-WRONGTYPE" : command.reply] }
+        case 7: return .on(["MGET", key]) { [$0.string ?? "_"] }
+        case 8: return .on(["PERSIST", key]) { ($0.deadline.take() != nil).asReply }
+        case 9, 10: return deadlineQuery(key)
+        case 11:
+            return .on(pick([["PEXPIRE", key, "-1"], ["EXPIREAT", key, "1"]])) {
+                exchange(&$0, with: Value()).exists.asReply
             }
-        case 8:
-            return .on(["PERSIST", key]) { exchange(&$0.hasDeadline, with: false).asReply }
-        case 9:
-            return RedisStep([pick(["TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"]), key]) { model, reply in
-                guard model[key].hasDeadline else { return (model[key].exists ? -1 : -2).asReply }
-                return Int(reply.joined().dropFirst()) ?? 0 > 1_000_000 ? reply : ["a distant deadline"]
-            }
-        case 10: return .on(["PEXPIRE", key, "-1"]) { exchange(&$0, with: Value()).exists.asReply }
         default:
-            let (deadline, option) = (pick(Self.deadlines), pick([[], ["NX"], ["XX"]]))
-            return .on([deadline.command, key, deadline.amount] + option) { value in
-                guard value.exists, option != [value.hasDeadline ? "NX" : "XX"] else { return 0.asReply }
-                value.hasDeadline = true
-                return 1.asReply
+            let (deadline, option) = (pick(Self.deadlines), pick([[], [], ["NX"], ["XX"], ["GT"], ["LT"]]))
+            return RedisStep([deadline.command, key, deadline.amount] + option) { model, reply in
+                var isRefused = !model[key].exists || option == ["XX"] || option == ["GT"]
+                if let old = model[key].deadline {
+                    isRefused = option == ["NX"] || option == [deadline.kind > old ? "LT" : "GT"]
+                    // The order of two such deadlines depends on the clocks.
+                    if option == ["GT"] || option == ["LT"], old == deadline.kind || model.now == nil {
+                        isRefused = reply == 0.asReply
+                    }
+                }
+                if !isRefused { model[key].deadline = deadline.kind }
+                return (!isRefused).asReply
             }
         }
     }
 
+    private mutating func deadlineQuery(_ key: String) -> RedisStep {
+        let command = pick(["TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"])
+        return RedisStep([command, key]) { model, reply in
+            guard let deadline = model[key].deadline else { return (model[key].exists ? -1 : -2).asReply }
+            let amount = Int(reply.joined().dropFirst()) ?? 0
+            guard let now = model.now else { return amount > 1_000_000 ? reply : ["a distant deadline"] }
+            let end = deadline == .in2150 ? 5_680_000_000_000 : now + 100_000_000_000
+            let unit = command.hasPrefix("P") ? 1 : 1000
+            let expected = (command.hasSuffix("TTL") ? end - now : end) / unit
+            return abs(amount - expected) < Self.longestHistoryMilliseconds / unit ? reply : expected.asReply
+        }
+    }
+
+    /// A command about all keys.
+    private mutating func databaseStep() -> RedisStep {
+        switch random.number(1...4) {
+        case 1, 2:
+            let patterns: [(String, (String) -> Bool)] = [
+                ("*", { _ in true }), ("{?}?[0-2]", { _ in true }), ("*[^0]", { $0.last != "0" }),
+                ("\\{a}*", { Self.tag(of: $0) == "a" }), ("*}?[2-1]", { $0.last != "0" }), ("{a}?", { _ in false }),
+            ]
+            let (pattern, matches) = pick(patterns)
+            return .unordered(["KEYS", prefix + pattern]) { $0.values.keys.filter(matches) }
+        case 3:
+            return RedisStep(["DBSIZE"]) { model, reply in
+                let mayHaveOthers = !model.isComplete && Int(reply.joined().dropFirst()) ?? -1 > model.values.count
+                return mayHaveOthers ? reply : model.values.count.asReply
+            }
+        default:
+            return RedisStep(["INFO", "keyspace"]) { model, reply in
+                // INFO leaves out a database that is unavailable.
+                let start = "db\(RedisDataCaller.database):"
+                let line = reply.joined().split(separator: "\r\n").first { $0.hasPrefix(start) }
+                let expiring = model.values.count { $0.value.deadline != nil }
+                let expected = "\(start)keys=\(model.values.count),expires=\(expiring),"
+                return line?.hasPrefix(expected) != false || !model.isComplete ? reply : [expected]
+            }.outsideMulti
+        }
+    }
+
+    /// A command that must fail, and change nothing.
+    private mutating func mistake(_ letter: String) -> RedisStep {
+        let (key, absent) = (key(letter), key("u", 0))
+        switch random.number(1...10) {
+        case 1: return .beyondLimit(["SETRANGE", absent, "100000000", "v"])
+        case 2: return .beyondLimit(["BLPOP", absent, absent, "1"])
+        case 3:
+            return .constant(Self.words(pick(["NOSUCH K", "DEL", "GETDEL K K", "RPUSH K"]), key), "-ERR").outsideMulti
+        default: return .constant(Self.words(pick(Self.mistakes[letter]!), key), "-ERR")
+        }
+    }
+
+    private static func words(_ line: String, _ key: String) -> [String] { line.asCommand.map { $0 == "K" ? key : $0 } }
+
     /// A command that does not depend on the data, with a text that its reply must have.
     private mutating func serverStep() -> RedisStep {
         let (port, digest) = ("\(SimulatedRedisHost.port)", String(repeating: "0", count: 40))
+        if random.chance(0.01) {
+            let text = String(repeating: "long ", count: random.number(2000...25_000))
+            return .constant(["ECHO", text], text).outsideMulti
+        }
+        if random.chance(0.05) {
+            return RedisStep(["TIME"]) { model, reply in
+                let error = model.now.map { abs($0 - 1000 * (Int(reply.first ?? "") ?? 0)) } ?? 0
+                return reply.count == 2 && error < Self.longestHistoryMilliseconds ? reply : ["the time"]
+            }
+        }
         let commands: [(String, String)] = [
             ("PING", "+PONG"), ("PING hello", "hello"), ("ECHO hello", "hello"), ("ROLE", "master"),
             ("READONLY", "+OK"), ("HELLO", "standalone"), ("HELLO 4", "-NOPROTO"), ("SELECT 16", "-ERR"),
@@ -151,10 +272,13 @@ struct RedisSteps {
             ("CLUSTER SLOTS", port), ("CLUSTER SHARDS", port), ("CLUSTER NODES", "myself"),
             ("CLUSTER INFO", "cluster_state:ok"), ("SENTINEL GET-MASTER-ADDR-BY-NAME db1", port),
             ("SENTINEL MASTER cache", port), ("SENTINEL MASTERS", "mymaster"), ("SCRIPT EXISTS \(digest)", ":0"),
-            ("EVALSHA \(digest) 0", "-NOSCRIPT"), ("SCRIPT FLUSH", "+OK"),
+            ("EVALSHA \(digest) 0", "-NOSCRIPT"), ("EVAL run 1", "-ERR"), ("EVAL run -1", "-ERR"),
+            ("EVAL nonsense 0", "-ERR"), ("SCRIPT KILL", "-ERR"), ("SCRIPT LOAD", "-ERR"),
+            ("COMMAND GETKEYS eval run 1 a b", "a"), ("COMMAND GETKEYS ping", "-ERR"), ("CONFIG REWRITE", "-ERR"),
+            ("CONFIG SET notify-keyspace-events En", "-ERR"),
         ]
         let (line, part) = pick(commands)
-        return RedisStep(line.split(separator: " ").map(String.init)) { _, reply in
+        return RedisStep(line.asCommand) { _, reply in
             // A node that has not read the registry yet knows no address.
             let isStarting = reply == ["-LOADING"] && (line.hasPrefix("CLUSTER") || line.hasPrefix("SENTINEL"))
             return isStarting || reply.joined(separator: " ").firstRange(of: part) != nil ? reply : [part]
@@ -164,8 +288,9 @@ struct RedisSteps {
     // MARK: Strings
 
     private mutating func stringStep() -> RedisStep {
-        let (key, other, text) = (key("s"), key("s"), name())
-        switch random.number(usesDeadlines ? 1...12 : 1...10) {
+        // Some strings begin as a stored hash does.
+        let (key, other, text) = (key("s"), key("s"), random.chance(0.1) ? "\u{FF}RDS\u{1}m" : name())
+        switch random.number(usesDeadlines ? 1...14 : 1...12) {
         case 1, 2:
             let (condition, returnsOld) = (pick([[], ["NX"], ["XX"]]), random.chance(0.3))
             let deadline = pick(Self.deadlines)
@@ -173,8 +298,8 @@ struct RedisSteps {
             let options: [String] = condition + expiry + (returnsOld ? ["GET"] : [])
             return .on(["SET", key, text] + options) { value in
                 let (old, isRefused) = (value, condition == [value.exists ? "NX" : "XX"])
-                let hasDeadline = expiry == ["KEEPTTL"] ? old.hasDeadline : !expiry.isEmpty
-                let reply = isRefused ? ["_"] : Self.replace(&value, with: text, hasDeadline: hasDeadline)
+                let next = expiry == ["KEEPTTL"] ? old.deadline : expiry.isEmpty ? nil : deadline.kind
+                let reply = isRefused ? ["_"] : Self.replace(&value, with: text, deadline: next)
                 return returnsOld ? [old.string ?? "_"] : reply
             }
         case 3: return RedisStep(["MGET", key, other]) { model, _ in [key, other].map { model[$0].string ?? "_" } }
@@ -202,16 +327,27 @@ struct RedisSteps {
                 return value.string!.count.asReply
             }
         case 9:
-            let (start, stop) = (random.number(0...4), random.number(0...8))
-            return .on(["GETRANGE", key, "\(start)", "\(stop)"]) {
-                [String(($0.string ?? "").prefix(stop + 1).dropFirst(start))]
+            let (start, stop) = (random.number(-4...4), random.number(-1...8))
+            return .on(["GETRANGE", key, "\(start)", "\(stop)"]) { value in
+                let characters = Array(value.string ?? "")
+                return [String(characters[Self.range(start, stop, of: characters.count)])]
             }
         case 10: return .on(["STRLEN", key]) { ($0.string?.count ?? 0).asReply }
-        case 11: return .on(["SETEX", key, "100000000", text]) { Self.replace(&$0, with: text, hasDeadline: true) }
+        case 11:
+            return .on(["SETNX", key, text]) { value in
+                defer { value.string = value.string ?? text }
+                return (!value.exists).asReply
+            }
+        case 12: return .on(["INCRBY", key, "\(Int.max)"]) { Self.add(Int.max, to: &$0.string) }
+        case 13:
+            return .on(pick([["SETEX", key, "100000000", text], ["PSETEX", key, "100000000000", text]])) {
+                Self.replace(&$0, with: text, deadline: .inThreeYears)
+            }
         default:
-            let persists = random.chance(0.5)
-            return .on(["GETEX", key] + (persists ? ["PERSIST"] : ["EX", "100000000"])) { value in
-                value.hasDeadline = !persists
+            let deadline = pick(Self.deadlines)
+            let option = pick([[], ["PERSIST"], [deadline.option, deadline.amount]])
+            return .on(["GETEX", key] + option) { value in
+                if !option.isEmpty { value.deadline = option == ["PERSIST"] ? nil : deadline.kind }
                 return [value.string ?? "_"]
             }
         }
@@ -231,7 +367,7 @@ struct RedisSteps {
     }
 
     private static func add(_ amount: Int, to text: inout String?) -> [String] {
-        guard let old = Int(text ?? "0") else { return ["-ERR"] }
+        guard let old = Int(text ?? "0"), !old.addingReportingOverflow(amount).overflow else { return ["-ERR"] }
         text = "\(old + amount)"
         return (old + amount).asReply
     }
@@ -253,7 +389,7 @@ struct RedisSteps {
     private mutating func hashStep() -> RedisStep {
         let (key, field, fields) = (key("h"), name(), names())
         let (amount, fraction) = (random.number(-9...9), half())
-        switch random.number(1...15) {
+        switch random.number(1...16) {
         case 1: return .on(["HGET", key, field]) { [$0.fields[field] ?? "_"] }
         case 2: return .on(["HMGET", key] + fields) { value in fields.map { value.fields[$0] ?? "_" } }
         case 3: return .unordered(["HGETALL", key], groupSize: 2) { $0[key].fields.flatMap { [$0.key, $0.value] } }
@@ -276,6 +412,14 @@ struct RedisSteps {
         case 10, 11:
             return .on(["HDEL", key] + fields) { value in
                 fields.count { value.fields.removeValue(forKey: $0) != nil }.asReply
+            }
+        case 12:
+            if random.chance(0.5) {
+                return .on(["HINCRBY", key, "most", "\(Int.max)"]) { Self.add(Int.max, to: &$0.fields["most"]) }
+            }
+            return .on(["HMSET", key, field, ""]) { value in
+                value.fields[field] = ""
+                return Self.ok
             }
         default: return hashSet(key, fields.map { ($0, random.chance(0.7) ? "\(random.number(0...99))" : name()) })
         }
@@ -344,7 +488,7 @@ struct RedisSteps {
 
     private mutating func listStep() -> RedisStep {
         let (key, item, new, start, stop) = (key("l"), name(), name(), index(), index())
-        switch random.number(1...13) {
+        switch random.number(1...15) {
         case 1: return .on(["LLEN", key]) { $0.list.count.asReply }
         case 2:
             return .on(["LRANGE", key, "\(start)", "\(stop)"]) {
@@ -389,6 +533,8 @@ struct RedisSteps {
                     isLeft ? value.list.removeFirst() : value.list.removeLast()
                 }
             }
+        case 10:
+            return .on(["BLPOP", key, "0.01"]) { $0.exists ? [key, $0.list.removeFirst()] : ["_"] }
         default: return push(key, names(), pick(["LPUSH", "RPUSH", "LPUSH", "RPUSH", "LPUSHX", "RPUSHX"]))
         }
     }
@@ -447,7 +593,7 @@ struct RedisSteps {
         func ordered(_ value: Value) -> [(key: String, value: Double)] {
             isReversed ? value.ranking.reversed() : value.ranking
         }
-        switch random.number(1...18) {
+        switch random.number(1...19) {
         case 1: return .on(["ZCARD", key]) { $0.scores.count.asReply }
         case 2: return .on(["ZSCORE", key, member]) { [$0.scores[member]?.asWord ?? "_"] }
         case 3: return .on(["ZMSCORE", key] + members) { set in members.map { set.scores[$0]?.asWord ?? "_" } }
@@ -482,6 +628,15 @@ struct RedisSteps {
                 (isOpen ? $1 > score : $1 >= score) && $1 <= high
             }
         case 12: return combinationStep(key)
+        case 13:
+            let option = pick(["NX", "XX", "GT", "LT"])
+            return .on(["ZADD", key, option, "INCR", score.asWord, member]) { value in
+                let old = value.scores[member]
+                if option == (old == nil ? "XX" : "NX") { return ["_"] }
+                if old != nil, option == "GT" && score <= 0 || option == "LT" && score >= 0 { return ["_"] }
+                value.scores[member] = (old ?? 0) + score
+                return [value.scores[member]!.asWord]
+            }
         default:
             let options = pick([[], [], [], ["NX"], ["XX", "CH"], ["GT", "CH"], ["LT"]])
             return sortedAdd(key, members.map { ($0, half()) }, options: options)
