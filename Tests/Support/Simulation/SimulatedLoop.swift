@@ -27,6 +27,8 @@ package final class SimulatedLoop: @unchecked Sendable {
         case split
         /// In random pieces, of which the last may wait some milliseconds for the connection's next request.
         case pipelined
+        /// Together with all requests that are written at the same moment.
+        case inBurst
     }
 
     private final class NativeConnection {
@@ -105,11 +107,12 @@ package final class SimulatedLoop: @unchecked Sendable {
             connection.input += bytes
         }
         connection.input += payload
-        while arrival != .whole, random.chance(0.25) {
+        while arrival == .split || arrival == .pipelined, random.chance(0.25) {
             let unread = connection.input.count - connection.readCount
             if unread > 1 { read(random.number(1...unread - 1), of: connection) }
         }
-        guard arrival == .pipelined, random.chance(0.2) else { return read(.max, of: connection) }
+        let waits = arrival == .inBurst || arrival == .pipelined && random.chance(0.2)
+        guard waits else { return read(.max, of: connection) }
         environment.after(milliseconds: UInt64(random.number(0...Self.longestPauseMilliseconds))) { [unowned self] in
             if let connection = natives[number] { read(.max, of: connection) }
         }
@@ -163,8 +166,10 @@ package final class SimulatedLoop: @unchecked Sendable {
         Self.forEachFrame(of: frames) { header, payload in
             if header.type == FrameType.hello.rawValue {
                 connection.challenge = try! Hello(decoding: payload).challenge
+            } else if let take = connection.waiting.removeValue(forKey: header.requestID) {
+                take(header, Array(payload))
             } else {
-                connection.waiting.removeValue(forKey: header.requestID)?(header, Array(payload))
+                preconditionFailure("a server answers each request once")
             }
         }
     }

@@ -50,6 +50,8 @@ struct ConvergenceChecker {
         }
         let settledAfter = cluster.now - healedAt
         checkWaits()
+        BurstChecker(scenario: scenario, cluster: cluster, checkers: checkers).check()
+        person.review()
         // Replicas can be compared only when no primary deletes pages any more.
         calls.finishRedis(map)
         // A replica may just have been dropped.

@@ -14,6 +14,7 @@ package enum Promise: String, Sendable, CaseIterable {
     case subscriberCounts = "counts of PUBLISH"
     case stores = "lookups, counts and digests"
     case drains
+    case commands = "operators' commands"
 }
 
 /// A broken promise.
@@ -31,6 +32,7 @@ package struct Finding: Sendable, CustomStringConvertible {
         case needlessDoubt, needlessRestart, lateExpiryReport
         case missedChange, overtakenWaiter, needlessRefusal
         case wrongChange, lateChange, lateHandoff, wrongSubscriberCount, wrongStore, unfinishedDrain
+        case wrongCommand
 
         package var promise: Promise {
             switch self {
@@ -53,6 +55,7 @@ package struct Finding: Sendable, CustomStringConvertible {
             case .wrongSubscriberCount: .subscriberCounts
             case .wrongStore: .stores
             case .unfinishedDrain: .drains
+            case .wrongCommand: .commands
             }
         }
     }

@@ -11,6 +11,19 @@ internal import SimulatedDisk
 
 /// Writes some keys, takes a backup of the whole cluster, spoils those keys, and restores them. All faults go on.
 final class SimulatedBackups {
+    /// The moment at which a command began.
+    private struct Start {
+        let time: UInt64
+        let lossCount: Int
+
+        init(_ cluster: SimulatedCluster) {
+            time = cluster.now
+            lossCount = cluster.losses.count
+        }
+    }
+
+    private static let lifeMilliseconds: Int64 = 3_600_000
+
     private let schedule: FaultSchedule
     private let console: SimulatedConsole
     private let checkers: Checkers
@@ -28,22 +41,47 @@ final class SimulatedBackups {
         guard let map = cluster.map else { return }
         count += 1
         let prefix = "b\(count):"
+        let hasCollections = count == 1 && schedule.scenario.usesRedis
         console.run("backup and restore of \(prefix)") { [self] admin, nodes in
             let session = SimulatedSession(nodes, map: map)
+            let (start, calm) = (Start(cluster), checkers.calmPeriod)
             let keys = (1...schedule.random.number(1...5)).map { Array("\(prefix)\($0)".utf8) }
-            for key in keys {
-                _ = try await session.set(
-                    key,
-                    key,
-                    ttl: schedule.random.chance(0.3) ? .seconds(3600) : nil,
-                    ifAbsent: false
-                )
+            // The restore does not select this one.
+            let neighbor = Array(prefix.dropLast().utf8)
+            for key in keys + [neighbor] {
+                let ttl: Duration? = schedule.random.chance(0.3) ? .milliseconds(Self.lifeMilliseconds) : nil
+                _ = try await session.set(key, key, ttl: ttl, ifAbsent: false)
             }
+            let collections = hasCollections ? SimulatedCollections(session, seed: schedule.random.next()) : nil
+            try await collections?.write()
             let disk = SimulatedDisk(seed: schedule.random.next())
-            let records = try await backUp(to: disk, session, admin)
-            let archive = try SurveyedArchive(disk, selecting: KeySelection(prefixes: [Array(prefix.utf8)]))
-            try await restore(archive, keys.compactMap { records[$0] }, session)
+            let isStale = schedule.random.chance(0.15)
+            do {
+                let records = try await backUp(to: disk, isStale: isStale, session, admin)
+                _ = try await session.write(DeleteRequest(key: neighbor), timeout: session.timeouts.plain)
+                let archive = try SurveyedArchive(disk, selecting: KeySelection(prefixes: [Array(prefix.utf8)]))
+                try await restore(archive, keys.compactMap { records[$0] }, session, since: start)
+                if try await session.hasValue(neighbor) { doubt("a restore writes an unselected key", since: start) }
+                guard !isStale, let fault = try await collections?.restore(from: disk, makeTransfer(session)) else {
+                    return
+                }
+                doubt(fault, since: start)
+            } catch let failure as CommandFailure where !failure.isTransient {
+                let mayFail = nodes.task.isCancelled || !cluster.memoryLimits.isEmpty || calm == nil
+                if !mayFail, calm == checkers.calmPeriod { doubt("without a fault: \(failure)", since: start) }
+                throw failure
+            }
         }
+    }
+
+    /// Whether no shard has lost a record since then, and none of these keys can have expired.
+    private func isUndisturbed(since start: Start) -> Bool {
+        cluster.losses.count == start.lossCount && cluster.now < start.time + 100_000
+            && checkers.ledger.wrongClocks.isEmpty
+    }
+
+    private func doubt(_ text: String, since start: Start) {
+        if isUndisturbed(since: start) { checkers.verdict.report(.wrongCommand, text) }
     }
 
     private func makeTransfer(_ session: SimulatedSession) -> Transfer {
@@ -53,10 +91,9 @@ final class SimulatedBackups {
     }
 
     /// - Returns: the backup's records.
-    private func backUp(to disk: SimulatedDisk, _ session: SimulatedSession, _ admin: Admin) async throws
-        -> [[UInt8]: ShardValue]
+    private func backUp(to disk: SimulatedDisk, isStale: Bool, _ session: SimulatedSession, _ admin: Admin)
+        async throws -> [[UInt8]: ShardValue]
     {
-        let isStale = schedule.random.chance(0.15)
         let begin = cluster.instant()
         let backup = try await Backup(session, makeTransfer(session), staleAllowed: isStale).write(to: "backup") {
             disk
@@ -90,14 +127,20 @@ final class SimulatedBackups {
     }
 
     /// Deletes or overwrites each of the records, restores them, and reads them back.
-    private func restore(_ archive: SurveyedArchive, _ records: [ShardValue], _ session: SimulatedSession) async throws
-    {
+    private func restore(
+        _ archive: SurveyedArchive,
+        _ records: [ShardValue],
+        _ session: SimulatedSession,
+        since start: Start
+    ) async throws {
         let lossCount = cluster.losses.count
         let ifAbsent = schedule.random.chance(0.3)
         var expected = records
+        var deleted: [[UInt8]] = []
         for (index, record) in records.enumerated() {
             if schedule.random.chance(0.5) {
                 _ = try await session.write(DeleteRequest(key: record.key), timeout: session.timeouts.plain)
+                deleted.append(record.key)
             } else {
                 _ = try await session.set(record.key, [0], ttl: nil, ifAbsent: false)
                 if ifAbsent { (expected[index].value, expected[index].ttlMillisecondsRemaining) = ([0], 0) }
@@ -105,12 +148,24 @@ final class SimulatedBackups {
         }
         let restore = Restore(archive, into: session, ifAbsent: ifAbsent)
         if schedule.random.chance(0.3), try await restore.clusterHasKeys(makeTransfer(session)) {
-            _ = try await restore.forecast(makeTransfer(session))
+            let counts = try await restore.forecast(makeTransfer(session))
+            let kept = records.count - deleted.count
+            if counts.overwritten != (ifAbsent ? 0 : kept) || counts.skipped != (ifAbsent ? kept : 0) {
+                doubt("\(kept) of \(records.count) keys have a value, but a dry run counts \(counts)", since: start)
+            }
+            for key in deleted where try await session.hasValue(key) { doubt("a dry run writes a key", since: start) }
         }
-        _ = try await restore.run(makeTransfer(session))
+        let counts = try await restore.run(makeTransfer(session))
+        checkers.verdict.count(.commands)
+        if counts.restored + counts.skipped != records.count {
+            doubt("a restore of \(records.count) keys counts \(counts)", since: start)
+        }
         for record in expected {
             let found = try await session.get(record.key)
             let expires = record.ttlMillisecondsRemaining != 0
+            if expires, abs(found.ttlMillisecondsRemaining - Self.lifeMilliseconds) > 200_000 {
+                doubt("after a restore of a key with an hour to live, a Get returns \(found)", since: start)
+            }
             // A recovery may have cost the restored value, and a value that expires may be gone.
             guard cluster.losses.count == lossCount, found.wasFound || !expires else { continue }
             checkers.verdict.count(.linearizability)

@@ -53,6 +53,8 @@ final class ConsoleConnections: NodeAccess, AddressAccess, RequestSender, @unche
     let task: SimulatedTask
     let chosenNode: String?
     private let onRecovery: ((RecoverRequest, RecoverResponse) -> Void)?
+    /// The operator has yet to confirm the command, so it may only show what it would do.
+    private var isPreview = false
 
     private var cluster: SimulatedCluster { task.cluster }
     var clock: any TaskClock { task }
@@ -64,6 +66,13 @@ final class ConsoleConnections: NodeAccess, AddressAccess, RequestSender, @unche
         self.task = task
         self.chosenNode = chosenNode
         self.onRecovery = onRecovery
+    }
+
+    /// Runs the part of a command that precedes the operator's confirmation.
+    func preview<Value, Failure>(_ body: () async throws(Failure) -> Value) async throws(Failure) -> Value {
+        isPreview = true
+        defer { isPreview = false }
+        return try await body()
     }
 
     func status(of nodes: [String]?) async throws(AdminFailure) -> ClusterStatus {
@@ -102,6 +111,11 @@ final class ConsoleConnections: NodeAccess, AddressAccess, RequestSender, @unche
     func send<Request: RequestMessage>(_ request: Request, to node: String, timeoutMilliseconds: UInt32)
         async throws(RPCError) -> Request.Response
     {
+        if isPreview,
+            (request as? RecoverRequest)?.isConfirmed ?? (request as? RebuildRegistryRequest)?.isConfirmed ?? false
+        {
+            cluster.checkers?.verdict.report(.wrongCommand, "a preview sends \(request)")
+        }
         let result: Result<Request.Response, RPCError>? = await task.wait { resume in
             let timeout = UInt64(timeoutMilliseconds)
             cluster.after(timeout) { resume(.failure(RPCError(.deadlineExceeded, "no answer from \(node)"))) }

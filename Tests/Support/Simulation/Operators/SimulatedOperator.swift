@@ -43,6 +43,9 @@ final class SimulatedOperator {
         placement.resumePlanning()
     }
 
+    /// All replicas serve again, and no command runs.
+    func review() { SimulatedReview(schedule, console, checkers.verdict).run() }
+
     // MARK: Changes
 
     func changeLevel() {
@@ -61,12 +64,27 @@ final class SimulatedOperator {
     func maintain(stop: @escaping (String) -> Void) {
         let name = schedule.target()
         let wait = Duration.milliseconds(schedule.random.number(0...4) * lease)
-        console.run("maintenance of \(name)", mayUseRegistry: true) { [cluster] admin, _ in
+        console.run("maintenance of \(name)", mayUseRegistry: true) { [self] admin, _ in
             let plan = try await admin.plan(without: [name])
             _ = try await admin.change(SettingsChange())
+            let (map, startCount, others) = (
+                cluster.map, cluster.starts.count, cluster.processes.keys.count { $0 != name }
+            )
             let verdict = try await admin.verdict(onStopping: name, wait: wait)
+            if verdict.mayStop, let map, map == cluster.map, startCount == cluster.starts.count {
+                checkStop(of: name, in: map, leaving: others)
+            }
             cluster.log("without \(name), \(plan.summary); \(verdict.text)")
             if verdict.mayStop { stop(name) }
+        }
+    }
+
+    /// A command has allowed a node to stop, while at most so many others ran.
+    private func checkStop(of name: String, in map: ShardMap, leaving others: Int) {
+        checkers.verdict.count(.commands)
+        for shard in map.shards(of: name)
+        where others < min(map.members(of: shard).count - 1, map.minMembers(of: shard)) {
+            checkers.verdict.report(.wrongCommand, "\(name) may stop, but shard \(shard) then has too few members")
         }
     }
 
@@ -108,7 +126,8 @@ final class SimulatedOperator {
                 return
             }
             let recovery = try Recovery(shard: shard, status: await nodes.status(of: nil), admin, nodes)
-            try await recovery.apply(recovery.steps(without: .node(node)), without: .node(node)) { _ in }
+            let steps = try await nodes.preview { try await recovery.steps(without: .node(node)) }
+            try await recovery.apply(steps, without: .node(node)) { _ in }
         }
     }
 
@@ -140,7 +159,7 @@ final class SimulatedOperator {
             let recovery = try Recovery(shard: nil, status: status, admin, nodes)
             if isServed { return try await recovery.acknowledge { _ in } }
             let missing = Set(status.problems.filter { $0.kind == .disksMissing }.flatMap(\.shards))
-            for (loss, steps) in try await recovery.choices() {
+            for (loss, steps) in try await nodes.preview(recovery.choices) {
                 let advised = steps.filter { loss != .disks || missing.contains($0.shard) }
                 try await recovery.apply(advised, without: loss) { _ in }
             }
@@ -157,7 +176,7 @@ final class SimulatedOperator {
 }
 
 extension Recovery {
-    fileprivate init(shard: Int?, status: ClusterStatus, _ admin: Admin, _ nodes: ConsoleConnections) throws {
+    init(shard: Int?, status: ClusterStatus, _ admin: Admin, _ nodes: ConsoleConnections) throws {
         try self.init(shard: shard, status: status, admin, sender: nodes, timeoutMilliseconds: nodes.shortMilliseconds)
     }
 }

@@ -136,13 +136,26 @@ final class SimulatedPlacement {
         console.run(title, mayUseRegistry: true) { [self] admin, _ in
             if let change = try await MapChange(request, admin) {
                 cluster.log("\(title) \(change.undoing == nil ? "repeats a change" : "can be undone")")
-                _ = try await change.apply(wait: wait, published: { _ in }, observed: { _ in })
+                let map = try await change.apply(wait: wait, published: { _ in }, observed: { _ in })
+                if wait > .zero, number == commandCount { checkReadiness(with: map, after: request) }
             } else if request.remove.isEmpty {
                 try await admin.call(request)
             } else {
                 try await NodeRemoval(request, wait: wait, admin).run()
             }
             if wait > .zero, number == commandCount { checkRemoval(of: request.remove) }
+        }
+    }
+
+    /// A command has said that the cluster is ready with this map.
+    private func checkReadiness(with map: ShardMap, after request: ChangePolicyRequest) {
+        verdict.count(.commands)
+        if request.remove.contains(where: map.nodeNames.contains) {
+            verdict.report(.wrongCommand, "\(request) ends with a map of \(map.nodeNames)")
+        }
+        guard schedule.ledger.isCalm, map == cluster.map else { return }
+        for shard in map.shards where !Set(map.members(of: shard)).isSubset(of: cluster.runningMembers(of: shard)) {
+            verdict.report(.wrongCommand, "\(request) ends before shard \(shard) has its members")
         }
     }
 

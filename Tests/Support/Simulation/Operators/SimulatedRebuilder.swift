@@ -72,7 +72,7 @@ final class SimulatedRebuilder {
         attempt = console.run("registry rebuild --without \(without)", node: node) { [self] _, nodes in
             do throws(AdminFailure) {
                 let rebuild = try await RegistryRebuild(without: without, nodes)
-                if previews { _ = try await rebuild.preview() }
+                if previews { _ = try await nodes.preview(rebuild.preview) }
                 _ = try await rebuild.run()
                 nodesWithoutDisk = []
             } catch {
