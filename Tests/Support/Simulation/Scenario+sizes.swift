@@ -68,13 +68,13 @@ extension Scenario {
         var random = SeededRandom.stream(71, of: seed)
         guard shardCount <= 20, random.chance(0.6) else { return }
         func draw(_ size: inout Int, _ tiny: ClosedRange<Int>) { if random.chance(0.5) { size = random.number(tiny) } }
-        // A population has more and larger records.
-        let scale = population == nil ? 1 : 4
+        // A population has more and larger records, and some histories have values of many kilobytes.
+        let scale = load.contents.valueBytesMax > 0 ? 32 : population == nil ? 1 : 4
         var slices = SliceSizes()
         draw(&slices.views, 1...2)
         draw(&slices.pageBytes, 64...512)
         draw(&slices.messageBytes, 512 * scale...2048 * scale)
-        draw(&slices.callPageBytes, 2000...8000)
+        draw(&slices.callPageBytes, 2000 * scale...8000 * scale)
         draw(&slices.changeBytes, 100 * scale...2000 * scale)
         draw(&slices.journalLookups, 1...4)
         draw(&slices.maxScanNanoseconds, 400 * scale...1000 * scale)
