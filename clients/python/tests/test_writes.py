@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import math
 import time
@@ -192,6 +193,35 @@ async def test_a_refusal_of_a_call_in_doubt_leaves_the_doubt(cluster: FakeCluste
             await client.set("key", "value")
     first, last = cluster.requests(Method.SET)
     assert first.call == last.call
+
+
+@pytest.mark.parametrize(("late_answer", "ids"), [("too old", 2), ("done", 1), ("none", 1)])
+async def test_a_call_that_is_too_old_waits_for_its_other_attempts(
+    cluster: FakeCluster, late_answer: str, ids: int
+) -> None:
+    """As just after a power cut: the primary is late, and the attempt through another member is refused first."""
+    is_refused = asyncio.Event()
+
+    async def script(request: Request) -> Answer:
+        if request.message.call.number > 1:
+            return cluster["n1"].execute(request)
+        if request.node != "n1":
+            is_refused.set()
+            return TOO_OLD
+        await is_refused.wait()
+        await asyncio.sleep(0.1)
+        if late_answer == "none":
+            raise Cut
+        return TOO_OLD if late_answer == "too old" else cluster["n1"].execute(request)
+
+    async with cluster, cluster.client(options=patient(attempt_timeout=0.05)) as client:
+        await cluster.connect(client)
+        for node in cluster.nodes.values():
+            node.script = script
+        with pytest.raises(IndeterminateWriteError) if late_answer == "none" else contextlib.nullcontext():
+            await client.increment("key")
+    assert len({request.call for request in cluster.requests(Method.INCREMENT)}) == ids
+    assert len(cluster.results) == (late_answer != "none")
 
 
 async def test_the_code_unknown_is_final(cluster: FakeCluster) -> None:

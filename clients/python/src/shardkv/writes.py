@@ -60,6 +60,8 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         self._replicates = link.cluster.options.replicate and not hold and not has_slack
         self._is_in_doubt = False
         """An attempt ended without a clear answer: the write may have happened."""
+        self._is_too_old = False
+        """The shard has refused the call's id. What follows depends on the attempts that are still in flight."""
         self._direct: list[Attempt] = []
         """The attempts at primaries."""
         self._retry_at = 0.0
@@ -92,6 +94,10 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         return self._is_in_doubt or any(attempt.answer.has_left for attempt in self._in_flight)
 
     def _step(self, now: float) -> Wait | None:
+        if self._is_too_old:
+            if self._may_have_happened and not self._is_in_doubt:
+                return Wait()
+            self._begin_anew()
         if not self._route.has_view and not self._route.is_routed and now < self._view_end:
             return Wait(self._view_end, looks_for_view=True)
         node, incarnation = self._target()
@@ -175,7 +181,8 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         self._is_in_doubt |= error.may_have_executed or error.code is StatusCode.UNKNOWN
         may_pass = error.is_transient or error.may_have_executed or error.code is StatusCode.UNAVAILABLE
         if error.reason is Reason.TOO_OLD:
-            self._begin_anew(error)
+            self._series.adjust(error.server_time_ms, error.call_floor_ms)
+            self._is_too_old = True
         elif error.ends_call or error.code is StatusCode.UNKNOWN or not may_pass:
             raise self._failure(error)
         retry_at = monotonic() + retry_wait(error, self._retries)
@@ -190,9 +197,9 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
             self._retry_at = retry_at
             self._retries += 1
 
-    def _begin_anew(self, error: ReplicaError) -> None:
-        """The shard refuses the call's id. A new one is safe only if no other copy of the call can exist."""
-        self._series.adjust(error.server_time_ms, error.call_floor_ms)
+    def _begin_anew(self) -> None:
+        """Gives the call a new id. That is safe only if no other copy of the call can exist."""
+        self._is_too_old = False
         if self._may_have_happened:
             raise self._failure(NO_ANSWER)
         for attempt in self._in_flight:  # they wait for their connections
