@@ -18,8 +18,13 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
+      # The checkout belongs to another user than the container's, so git would refuse it.
+      - name: Read the revision
+        run: git config --system --add safe.directory "$GITHUB_WORKSPACE" && git rev-parse --verify HEAD
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv
       - run: scripts/package.sh release
+      - name: Check that the program names its commit
+        run: .build/release/shardkv --version | grep "+$(git rev-parse --short=8 HEAD)$"
       - name: Check that the tag names the program's version
         if: github.ref_type == 'tag'
         run: grep "shardkv_${GITHUB_REF_NAME#v}_" release/SHA256SUMS

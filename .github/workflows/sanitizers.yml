@@ -23,7 +23,8 @@ jobs:
         sanitizer: [address, thread]
     steps:
       - uses: actions/checkout@v4
+      # The checkout belongs to another user than the container's, so git would refuse it.
+      - name: Read the revision
+        run: git config --system --add safe.directory "$GITHUB_WORKSPACE" && git rev-parse --verify HEAD
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv python3-dev
-      # The report names the commit, and the checkout belongs to another user than the container's.
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: scripts/test.sh sanitizers ${{ matrix.sanitizer }}

@@ -22,6 +22,9 @@ jobs:
     timeout-minutes: 360
     steps:
       - uses: actions/checkout@v4
+      # The checkout belongs to another user than the container's, so git would refuse it.
+      - name: Read the revision
+        run: git config --system --add safe.directory "$GITHUB_WORKSPACE" && git rev-parse --verify HEAD
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv python3-dev
       # Each run has a million seeds of its own. It prints them, and those of its violations.
       - name: Check histories with new seeds

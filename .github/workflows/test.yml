@@ -27,6 +27,9 @@ jobs:
         command: [scripts/test.sh, scripts/test.sh slow --short]
     steps:
       - uses: actions/checkout@v4
+      # The checkout belongs to another user than the container's, so git would refuse it.
+      - name: Read the revision
+        run: git config --system --add safe.directory "$GITHUB_WORKSPACE" && git rev-parse --verify HEAD
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv python3-dev openssl procps
       - run: ${{ matrix.command }}
 

@@ -208,7 +208,22 @@ provide_server() {
     export SHARDKV_BINARY
 }
 
-revision() { git -C "$repository" describe --always --dirty 2>/dev/null || echo unknown; }
+# revision prints the checkout's commit, or "unknown" in a source archive. It fails if git cannot read the checkout.
+revision() {
+    if [ -e "$repository/.git" ]; then
+        git -C "$repository" describe --always --dirty --exclude '*' || fail "git cannot read the revision; see above"
+    else
+        echo unknown
+    fi
+}
+
+# seed_of_sources prints a number that follows from the files in Sources. So each change of them tries new seeds, and a
+# second run the same ones, with or without git.
+seed_of_sources() {
+    local digest
+    digest=$(cd "$repository" && find Sources -type f -print0 | LC_ALL=C sort -z | xargs -0 cat | sha256sum) || return
+    echo $((16#${digest:0:8}))
+}
 
 provide_prometheus() {
     provide prometheus prometheus

@@ -33,7 +33,12 @@ PAGE_OF = {section: page for page, (_, sections) in PAGES.items() for section in
 
 
 def revision() -> str:
-    """The checkout's commit. It is marked as dirty if anything but documents has changed."""
+    """The checkout's commit. It is marked as dirty if anything but documents has changed.
+
+    It is "unknown" in a source archive. Raises HarnessError in a checkout that git cannot read.
+    """
+    if not (ROOT / ".git").exists():
+        return "unknown"
     changes = call("git", "-C", ROOT, "status", "--porcelain", "--untracked-files=no", "--", ":!docs", ":!*.md")
     return call("git", "-C", ROOT, "rev-parse", "--short", "HEAD").strip() + ("-dirty" if changes else "")
 

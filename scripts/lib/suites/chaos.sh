@@ -17,6 +17,7 @@
 # violations. --pause N is the longest that a caller waits between two calls, in milliseconds. --show-schedule says what
 # would happen, and does nothing.
 
+revision=$(revision)
 install_missing cc:gcc
 [ "$(id -u)" -ne 0 ] || install_missing ip:iproute2 nft:nftables
 provide_etcd
@@ -24,4 +25,4 @@ provide_etcd
 chaos=$(release_build Chaos)
 provide_server
 cd "$caller"
-exec "$chaos" --binary "$SHARDKV_BINARY" --revision "$(revision)" "$@"
+exec "$chaos" --binary "$SHARDKV_BINARY" --revision "$revision" "$@"

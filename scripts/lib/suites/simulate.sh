@@ -22,12 +22,13 @@
 # --coverage comes first. It prints the share of the executable lines of KVRedis, KVRedisPort and KVAdmin that the
 # histories have run. In .build/coverage, files.txt has the share of each file, and lines.txt the count of each line.
 
+revision=$(revision)
 install_missing
 [[ " $* " != *" --unsafe-off"* && " $* " != *" --each-rule "* ]] || export SHARDKV_ABLATIONS=1
 if [ "${1:-}" != --coverage ]; then
     simulate=$(release_build Simulate)
     cd "$caller"
-    exec "$simulate" --revision "$(revision)" "$@"
+    exec "$simulate" --revision "$revision" "$@"
 fi
 
 shift
@@ -36,7 +37,7 @@ folder=$repository/.build/coverage
 simulate=$(release_build Simulate)
 cd "$caller"
 rm -f "$folder"/*.profraw
-check env LLVM_PROFILE_FILE="$folder/%p.profraw" "$simulate" --revision "$(revision)" "$@"
+check env LLVM_PROFILE_FILE="$folder/%p.profraw" "$simulate" --revision "$revision" "$@"
 
 # Only the tools of Swift's own toolchain are sure to read its profiles.
 tools=$(dirname "$(realpath "$(command -v swiftc)")")

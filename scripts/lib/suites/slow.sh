@@ -64,9 +64,7 @@ fi
 step "release build"
 SHARDKV_ABLATIONS=0 "${build_release[@]}" --product shardkv
 
-# The seeds follow from the commit's sources, so each change of them tries new ones, and a second run the same.
-sources=$(git rev-parse HEAD:Sources 2>/dev/null || echo 00000001)
-seed=$((16#${sources:0:8}))
+seed=$(seed_of_sources)
 
 random_histories() {
     SHARDKV_ABLATIONS=0 when_idle "${build_release[@]}" --product Simulate &&
