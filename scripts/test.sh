@@ -16,7 +16,7 @@
 # simulate      random histories of a simulated cluster                     any       release build
 # chaos         random faults of real servers, under load                   2 a run   release build; root for all faults
 # drill         every disaster in turn, with 2 GiB of data                  3 to 50   release build, 10 GiB of memory
-# upgrade       an upgrade and a rollback under the drill's load            20        two release builds
+# upgrade       from the last release and back, under load and faults       20        two release builds, git
 # fuzz          malformed requests and connections                          any       release build
 # sanitizers    memory errors and data races, under load and failovers      30        two builds of its own
 # grpc-faults   generated stubs in Python, Go and C, under faults           5         release build, root
@@ -26,7 +26,7 @@
 # containers    the image, the Compose file and the Helm chart              3         scripts/package.sh, root, Helm
 #
 # The minutes are rough, for two cores, and without the build. SHARDKV_BINARY=PROGRAM tests that program instead of a
-# release build, except in main, slow, simulate, upgrade and sanitizers. docs/testing.md explains the suites.
+# release build, except in main, slow, simulate and sanitizers. docs/testing.md explains the suites.
 set -euo pipefail
 # shellcheck source=scripts/lib/requirements.sh
 source "$(dirname "$(realpath "$0")")/lib/requirements.sh"

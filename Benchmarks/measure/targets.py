@@ -88,7 +88,10 @@ LONG_RUNS = {
         Target("The drill: torn transactions, shared locks, doubled increments", "^(torn|locks|incr)", "result", 0),
         Target("The drill: steps that needed `recover`", "^steps", "result", 0),
     ],
-    "upgrade": [Target("Upgrade and rollback: lost writes and failed calls", "^(lost writes|failed)", "result", 0)],
+    "upgrade": [
+        Target("Upgrade and rollback: lost writes and failed calls", "^(lost writes|failed calls)", "result", 0),
+        Target("Upgrade and rollback: stale reads", "^stale reads", "result", 0),
+    ],
     "simulation": [Target("Simulation: violations in the latest recorded run", "", "violations", 0)],
     "chaos": [Target("Chaos: violations in the latest recorded run", "", "violations", 0)],
 }

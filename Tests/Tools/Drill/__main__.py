@@ -23,7 +23,7 @@ from access import Access, connect_redis
 from drill import Drill
 from harness import HarnessError
 from ledger import REDIS_WRITES
-from load import Load
+from load import OWN_LIBRARY
 
 FULL = {"size": 2 << 30, "clients": 200, "rate": 1000, "seconds": 3.0, "wait_seconds": 300, "window_size": 100_000}
 SMALL = {"size": 32 << 20, "clients": 100, "rate": 600, "seconds": 0.5, "wait_seconds": 120, "window_size": 5000}
@@ -54,10 +54,13 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--durability", choices=["logged", "durable"])
     parser.add_argument("--result", type=Path)
     parser.add_argument("--upgrade-to", type=Path)
+    parser.add_argument("--older-client", type=Path)
     parser.set_defaults(**(SMALL if parser.parse_args().small else FULL))
     options = parser.parse_args()
     if options.result and not options.result.parent.is_dir():
         parser.error(f"--result: there is no directory {options.result.parent}")
+    if bool(options.upgrade_to) != bool(options.older_client):
+        parser.error("--upgrade-to and --older-client need each other; scripts/test.sh upgrade gives both")
     return options
 
 
@@ -84,11 +87,11 @@ def run(drill: Drill) -> None:
             drill.data_bytes = drill.bulk.load(access)
             with connect_redis(drill.cluster) as port:
                 window.load(port, drill.options.window_size)
-            drill.load = first_cluster.enter_context(Load(access, drill.options.clients, drill.options.rate))
+            drill.start_load([drill.options.older_client or OWN_LIBRARY] * 2)
         with_disks = steps.SMALL if drill.options.small else steps.UNDER_LOAD
         actions = steps.WITHOUT_DISKS if drill.options.without_disks else with_disks
         if drill.options.upgrade_to:
-            actions = upgrade.STEPS
+            actions = upgrade.steps(drill)
         if drill.options.turnover:
             actions = turnover.STEPS
         for action in actions:
@@ -104,10 +107,7 @@ def run(drill: Drill) -> None:
     if not drill.ledger.counts[REDIS_WRITES]:
         raise HarnessError("no write through the Redis port was acknowledged; that takes 10 clients or more")
     if drill.options.upgrade_to:
-        failures = drill.ledger.failures
-        drill.measured("failed calls", f"{failures.total():,}", "0", is_met=not failures)
-        if failures:
-            raise HarnessError("\n".join(f"{count} calls have failed: {why}" for why, count in failures.most_common(9)))
+        upgrade.require_reads_at_all_ports(drill)
         return
     for action in [] if drill.options.turnover else steps.AFTERWARDS:
         with step(drill, action.__doc__):

@@ -6,12 +6,22 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import redis
+import redis.asyncio
 from harness import Cluster
 
 from shardkv import Options
 
 LONG_TTL_SECONDS = 24 * 3600
 """Longer than any drill."""
+
+
+class Ports(NamedTuple):
+    """Where one node listens."""
+
+    node: str
+    host: str
+    native: int
+    redis: int
 
 
 class Access(NamedTuple):
@@ -30,6 +40,12 @@ class Access(NamedTuple):
     def batch_options(self) -> Options:
         """For large batches, which wait for a busy server and do not give up."""
         return self.options(timeout=120, attempt_timeout=5, connect_timeout=10, retry_floor=10_000)
+
+    def redis_connection(self) -> redis.asyncio.SSLConnection:
+        """It never retries a command. Set its host and its port before it connects."""
+        return redis.asyncio.SSLConnection(
+            ssl_ca_certs=str(self.authority), password=self.token, socket_timeout=5, socket_connect_timeout=5
+        )
 
 
 def connect_redis(cluster: Cluster, database: int = 0) -> redis.Redis:

@@ -7,7 +7,7 @@ import shutil
 import socket
 import time
 from argparse import Namespace
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import count
 from pathlib import Path
 from time import monotonic
@@ -17,7 +17,7 @@ import window
 from access import Access, connect_redis
 from bulk import Bulk
 from harness import ROOT, Cluster, HarnessError, Node, SimulatedDisk, eventually
-from ledger import Kind, Ledger, Violation, check_audit
+from ledger import Kind, Ledger, Outage, Violation, check_audit
 from load import BANK_NAMES, Load, audit_of, read_accounts
 
 from shardkv import BatchError, Client, ShardKVError, ShardMap
@@ -46,8 +46,6 @@ class Drill:
     load_alone_seconds: float
     """How long one node took to read its disk while the machine was otherwise idle."""
     backup_began_at: float
-    first_format: int
-    """The cluster's format before an upgrade."""
 
     def __init__(self, options: Namespace, backup: Path) -> None:
         self.options, self.backup = options, backup
@@ -67,7 +65,10 @@ class Drill:
         self.logs = LOGS
         """The folder that gets the logs of the latest cluster when that ends."""
         self.disks: dict[str, SimulatedDisk] = {}
+        self.outages: list[Outage] = []
+        """Those of an upgrade, in which no other call may fail."""
         self._samples = count()
+        self._loads = count()
 
     def new_cluster(self, name: str) -> Cluster:
         """The reference cluster, with the departures that the command line asks for."""
@@ -77,9 +78,21 @@ class Drill:
         policy = {"shards": self.options.shards} if self.options.shards else None
         self.logs = LOGS / name
         shutil.rmtree(self.logs, ignore_errors=True)
-        cluster = Cluster(options=options, policy=policy, redis=True, disks=not self.options.without_disks)
-        cluster.callback(_keep_logs, cluster, self.logs)
+        cluster = Cluster(options=options, policy=policy, redis=True, disks=not self.options.without_disks, start=False)
+        with cluster.starting():
+            cluster.callback(_keep_logs, cluster, self.logs)
+            if self.options.upgrade_to:
+                self.disks = {name: SimulatedDisk(node) for name, node in cluster.nodes.items()}
+            cluster.start()
+            cluster.wait_ready()
         return cluster
+
+    def start_load(self, libraries: Sequence[Path]) -> None:
+        """Starts new clients, which are paused, and end with the cluster. Each library gets an equal share of them."""
+        first = next(self._loads) * self.options.clients
+        numbers = range(first, first + self.options.clients)
+        load = Load(Access.to(self.cluster), numbers, self.options.rate, libraries, bool(self.options.upgrade_to))
+        self.load = self.cluster.enter_context(load)
 
     def run_load(self) -> None:
         """Lets the clients work for a moment."""
@@ -150,6 +163,9 @@ class Drill:
         """
         access, keys = Access.to(cluster), self.ledger.keys()
         self.note(self.ledger.check_history())
+        if self.options.upgrade_to:
+            self.note(self.ledger.check_lookups())
+            self.note(self.ledger.check_failures(self.outages))
         with Client(access.url, options=access.batch_options()) as client:
             for first in range(0, len(keys), READ_KEYS):
                 part = keys[first : first + READ_KEYS]

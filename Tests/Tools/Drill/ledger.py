@@ -5,6 +5,7 @@ All times are those of the machine's monotonic clock, which all processes share.
 
 from __future__ import annotations
 
+import bisect
 import enum
 import itertools
 import math
@@ -40,6 +41,17 @@ class Read(NamedTuple):
     returned_at: float
 
 
+class Lookup(NamedTuple):
+    """A read of a session or a counter, whatever it has returned. It must show each write acknowledged before it."""
+
+    key: bytes
+    value: bytes | None
+    began_at: float
+    returned_at: float
+    source: str
+    """Who has answered, such as "the Redis port of n1"."""
+
+
 class Increment(NamedTuple):
     """Adds 1 to a counter."""
 
@@ -70,9 +82,43 @@ class Failure(NamedTuple):
     """A call that has ended with an error. Only planned changes must have none."""
 
     reason: str
+    began_at: float
+    ended_at: float
+    node: str | None = None
+    """The node of a Redis connection. A native client may use any node."""
+    is_too_old: bool = False
+    """It is a write in doubt, and a shard has refused its id as too old."""
+    has_older_client: bool = False
+
+    def cause_among(self, outages: Iterable[Outage]) -> Outage | None:
+        return next((outage for outage in outages if outage.explains(self)), None)
+
+    def describe(self) -> str:
+        caller = "the older client" if self.has_older_client else "a client"
+        return f"{caller}, after {self.ended_at - self.began_at:.2f} s: {self.reason}"
 
 
-Event = Write | Read | Increment | Tenure | Audit | Failure
+class Outage(NamedTuple):
+    """The time in which an injected fault may make calls fail."""
+
+    title: str
+    began_at: float
+    ended_at: float
+    node: str | None = None
+    """The one node that was down; None if all were."""
+    is_cutoff: bool = False
+    """The shards are back, but still refuse ids that may be from before their crash. The Python client of 0.2.0 gives
+    up such a write if another of its attempts is late. Later clients wait for that attempt."""
+
+    def explains(self, failure: Failure) -> bool:
+        """Whether the call was under way during the outage, and had no way around it."""
+        if self.is_cutoff and not (failure.is_too_old and failure.has_older_client):
+            return False
+        overlaps = failure.began_at <= self.ended_at and self.began_at <= failure.ended_at
+        return overlaps and self.node in (None, failure.node)
+
+
+Event = Write | Read | Lookup | Increment | Tenure | Audit | Failure
 
 
 class Kind(enum.Enum):
@@ -83,6 +129,9 @@ class Kind(enum.Enum):
     TORN_TRANSACTION = "torn transactions"
     LOCK_VIOLATION = "locks with two holders, or with tokens out of order"
     PHANTOM = "increments that counted twice"
+    STALE_READ = "stale reads"
+    """A read began after a write was acknowledged, and returned something older."""
+    FAILED_CALL = "failed calls outside the injected faults"
 
 
 class Violation(NamedTuple):
@@ -98,10 +147,13 @@ class Ledger:
         self._tenures: defaultdict[bytes, list[Tenure]] = defaultdict(list)
         self._returned_at: dict[tuple[bytes, int | None], float] = {}
         self._audits: list[Audit] = []
+        self._unchecked_lookups: list[Lookup] = []
         self.counts: Counter[str] = Counter()
         """The acknowledged events by kind, and the writes in doubt."""
-        self.failures: Counter[str] = Counter()
-        """The failed calls by their reason, including the writes in doubt."""
+        self.lookups: Counter[str] = Counter()
+        """The lookups by their source."""
+        self.failures: list[Failure] = []
+        """The failed calls, including the writes in doubt."""
 
     def record(self, events: Iterable[Event]) -> None:
         for event in events:
@@ -113,6 +165,10 @@ class Ledger:
                 case Read():
                     self._returned_at[event.key, event.value_number] = event.returned_at
                     name = "reads of new values"
+                case Lookup():
+                    self._unchecked_lookups.append(event)
+                    self.lookups[event.source] += 1
+                    name = "reads after writes"
                 case Increment():
                     self._increments[event.key].append(event)
                     name = "increments and transfers"
@@ -123,7 +179,7 @@ class Ledger:
                     self._audits.append(event)
                     name = "audits"
                 case Failure():
-                    self.failures[event.reason] += 1
+                    self.failures.append(event)
                     name = "failed calls"
             is_in_doubt = isinstance(event, Write | Increment) and event.acknowledged_at == IN_DOUBT
             self.counts["writes in doubt" if is_in_doubt else name] += 1
@@ -158,8 +214,29 @@ class Ledger:
             violations += _check_tenures(key, sorted(tenures, key=lambda tenure: tenure.began_at))
         return violations
 
+    def check_lookups(self) -> list[Violation]:
+        """Finds the stale reads since the last check. All writes that began before their ends must be recorded."""
+        counters = {key: _Floor(increments) for key, increments in self._increments.items()}
+        violations = []
+        for key, value, began_at, returned_at, source in self._unchecked_lookups:
+            if key in self._writes:
+                if violation := self._check_writes(key, value, returned_at, as_of=began_at):
+                    violations.append(Violation(Kind.STALE_READ, key, f"{source}: {violation.detail}"))
+            elif key in counters and (found := int(value or 0)) < (least := counters[key].before(began_at)):
+                violations.append(Violation(Kind.STALE_READ, key, f"{source}: expected {least} or more, found {found}"))
+        self._unchecked_lookups.clear()
+        return violations
+
+    def check_failures(self, outages: Sequence[Outage]) -> list[Violation]:
+        """Each failed call that no outage explains is a violation. The time of its start stands for a key."""
+        return [
+            Violation(Kind.FAILED_CALL, b"%.9f" % failure.began_at, failure.describe())
+            for failure in self.failures
+            if not failure.cause_among(outages)
+        ]
+
     def _check_writes(self, key: bytes, value: bytes | None, read_at: float, as_of: float) -> Violation | None:
-        writes = self._writes[key]
+        writes = [write for write in self._writes[key] if write.began_at <= read_at]
         acknowledged = [write.acknowledged_at for write in writes]
         returned = [self._returned_at.get((key, write.value_number), math.inf) for write in writes]
         for kind, times in ((Kind.LOST_WRITE, acknowledged), (Kind.UNDONE_READ, returned)):
@@ -194,6 +271,18 @@ class Ledger:
         if value > len(increments):
             return Violation(Kind.PHANTOM, key, f"{len(increments)} increments were sent, and the counter is {value}")
         return None
+
+
+class _Floor:
+    """The least value that a counter can have, by the results of its acknowledged increments."""
+
+    def __init__(self, increments: Iterable[Increment]) -> None:
+        results = sorted((each.acknowledged_at, each.result) for each in increments if each.result is not None)
+        self._times = [time for time, _ in results]
+        self._values = list(itertools.accumulate((result for _, result in results), max, initial=0))
+
+    def before(self, time: float) -> int:
+        return self._values[bisect.bisect_left(self._times, time)]
 
 
 def check_audit(audit: Audit) -> list[Violation]:

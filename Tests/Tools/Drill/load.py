@@ -4,30 +4,36 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import itertools
 import logging
 import multiprocessing
 import os
 import random
 import signal
-from collections.abc import Awaitable, Iterator
+import sys
+from collections.abc import Awaitable, Iterator, Sequence
 from multiprocessing.connection import Connection
+from pathlib import Path
 from time import monotonic
-from typing import Any
+from typing import Any, NamedTuple
 
+import readers
 import values
-from access import LONG_TTL_SECONDS, Access
+from access import LONG_TTL_SECONDS, Access, Ports
 from harness import Cluster, HarnessError
 from ledger import IN_DOUBT, Audit, Event, Failure, Increment, Read, Tenure, Write
 from redis_user import DATABASE, RedisUser
 
-from shardkv import AsyncClient, Do, LockLostError, LockTimeoutError, ShardKVError
+import shardkv
+from shardkv import AsyncClient, Do, LockLostError, LockTimeoutError, Reason, ShardKVError
 from shardkv.operations import Operation
 
-WORKERS = 2
 COUNTERS, LOCKS, BANKS, ACCOUNTS = 16, 8, 16, 10
 LOCK_TTL_SECONDS = 30
 CALL_TIMEOUT_SECONDS = 5
+OWN_LIBRARY = Path(shardkv.__file__).parents[1]
+"""The folder from which this process has imported the Python client."""
 BANK_NAMES = [b"{bank-%d}" % bank for bank in range(BANKS)] + [DATABASE]
 """Hash tags: a bank's keys are in one shard, so that a transaction can span them."""
 
@@ -40,18 +46,46 @@ def audit_of(bank: bytes, balances: list[bytes | None]) -> Audit:
     return Audit(bank, [int(balance or 0) for balance in balances])
 
 
+class _Share(NamedTuple):
+    """One worker's part of the load."""
+
+    numbers: range
+    """Those of its clients. A number decides what a client does, and which sessions are its own."""
+    mean_pause: float
+    library: Path
+    has_older_client: bool
+    has_readers: bool
+
+
 class Load(contextlib.ExitStack):
     """Controls the worker processes. The load is paused at first."""
 
-    def __init__(self, access: Access, clients: int, calls_per_second: float) -> None:
+    def __init__(
+        self,
+        access: Access,
+        numbers: range,
+        calls_per_second: float,
+        libraries: Sequence[Path],
+        has_readers: bool,
+    ) -> None:
+        """Starts a client for each number, and a worker for each library: a folder with the package `shardkv`."""
         super().__init__()
         context = multiprocessing.get_context("spawn")
         self._workers: dict[int, Connection] = {}
-        for first in range(WORKERS):
+        for first, library in enumerate(libraries):
             own, theirs = context.Pipe()
-            arguments = (theirs, access, range(first, clients, WORKERS), clients / calls_per_second)
-            worker = context.Process(target=_work, args=arguments, daemon=True)
+            share = _Share(
+                numbers=numbers[first :: len(libraries)],
+                mean_pause=len(numbers) / calls_per_second,
+                library=library,
+                has_older_client=library != OWN_LIBRARY,
+                has_readers=has_readers,
+            )
+            worker = context.Process(target=_work, args=(theirs, access, share), daemon=True)
+            # A spawned process inherits the search path, and imports everything anew.
+            sys.path.insert(0, str(library))
             worker.start()
+            del sys.path[0]
             theirs.close()
             self.callback(worker.kill)
             assert worker.pid
@@ -59,7 +93,7 @@ class Load(contextlib.ExitStack):
         self._receive()
 
     def resume(self, cluster: Cluster) -> None:
-        self._send([(node.host, node.redis_port) for node in cluster.nodes.values()])
+        self._send([Ports(node.name, node.host, node.port, node.redis_port) for node in cluster.nodes.values()])
 
     def pause(self) -> list[Event]:
         """Waits until no call is under way. Returns what has happened since `resume`."""
@@ -88,36 +122,47 @@ class Load(contextlib.ExitStack):
             raise HarnessError("a process of the load has failed; its error is above") from None
 
 
-def _work(connection: Connection, access: Access, numbers: range, mean_pause: float) -> None:
+def _work(connection: Connection, access: Access, share: _Share) -> None:
     """A worker. The messages that it receives mean "resume" and "pause" in turn."""
+
+    def signed(event: Event) -> Event:
+        is_native_failure = isinstance(event, Failure) and event.node is None
+        return event._replace(has_older_client=share.has_older_client) if is_native_failure else event
 
     async def main() -> None:
         events: list[Event] = []
         async with contextlib.AsyncExitStack() as stack:
             users, redis_users = [], []
-            for number in numbers:
+            for number in share.numbers:
                 if number % 10 >= 8:
                     redis_users.append(RedisUser(number, access, ACCOUNTS, events))
                     continue
                 options = access.options(timeout=CALL_TIMEOUT_SECONDS, replicate=number % 3 == 0)
+                if share.has_older_client:
+                    # That of 0.2.0 finishes no handshake that takes longer, and here many clients share one thread.
+                    options = dataclasses.replace(options, connect_timeout=CALL_TIMEOUT_SECONDS)
                 client = await stack.enter_async_context(AsyncClient(access.url, options=options))
                 # Clients reach the nodes one after the other. All their handshakes at once would stall this process
                 # for longer than the connect timeout, and so be repeated again and again.
                 await client.get_many([b"counter:%d" % each for each in range(COUNTERS)], timeout=60)
                 users.append(User(number, client, events))
             while True:
-                connection.send(events)
+                connection.send([signed(event) for event in events])
                 events.clear()
-                redis_addresses = await asyncio.to_thread(connection.recv)
+                nodes = await asyncio.to_thread(connection.recv)
                 is_paused = asyncio.Event()
                 async with asyncio.TaskGroup() as tasks:
                     for user in users:
-                        tasks.create_task(user.run(is_paused, mean_pause))
+                        tasks.create_task(user.run(is_paused, share.mean_pause))
                     for redis_user in redis_users:
-                        tasks.create_task(redis_user.run(is_paused, mean_pause, redis_addresses))
+                        tasks.create_task(redis_user.run(is_paused, share.mean_pause, nodes))
+                    if share.has_readers:
+                        tasks.create_task(readers.run(client, access, nodes, events, is_paused, share.mean_pause))
                     await asyncio.to_thread(connection.recv)
                     is_paused.set()
 
+    if share.library != OWN_LIBRARY:
+        raise HarnessError(f"the Python client was imported from {OWN_LIBRARY}, and not from {share.library}")
     # The clients warn about each outage, and outages are what the drill is made of.
     logging.getLogger("shardkv").setLevel(logging.ERROR)
     asyncio.run(main())
@@ -155,21 +200,27 @@ class User:
     @contextlib.contextmanager
     def _noting_failure(self) -> Iterator[None]:
         """A failed call that is not in doubt has had no effect. To find a lock taken is no failure."""
+        began_at = monotonic()
         try:
             yield
         except LockTimeoutError:
             pass
         except ShardKVError as error:
-            self._events.append(Failure(repr(error)))
+            self._note_failure(error, began_at)
+
+    def _note_failure(self, error: ShardKVError, began_at: float) -> None:
+        is_too_old = error.is_indeterminate and any(each.reason is Reason.TOO_OLD for each in error.replica_failures)
+        self._events.append(Failure(repr(error), began_at, monotonic(), is_too_old=is_too_old))
 
     async def _outcome(self, write: Awaitable[Any]) -> tuple[Any, float]:
         """The result of a write and the time of its acknowledgement, or else None and IN_DOUBT."""
+        began_at = monotonic()
         try:
             return await write, monotonic()
         except ShardKVError as error:
             if not error.is_indeterminate:
                 raise
-            self._events.append(Failure(repr(error)))
+            self._note_failure(error, began_at)
             return None, IN_DOUBT
 
     async def _log_in(self) -> None:
@@ -227,6 +278,7 @@ class User:
     async def _work_under_lock(self, is_paused: asyncio.Event) -> None:
         """Holds a lock until a few sessions are written. So it keeps the lock through an outage, and beyond it."""
         lock = self._client.lock(b"lock:%d" % self._random.randrange(LOCKS), ttl=LOCK_TTL_SECONDS, wait=1)
+        asked_at = monotonic()
         began_at, was_taken_away = None, False
         try:
             async with lock:
@@ -239,7 +291,7 @@ class User:
                     now = monotonic()
                     held_at = now if lock.is_held else held_at
         except LockLostError as error:
-            self._events.append(Failure(repr(error)))
+            self._note_failure(error, asked_at)
             # The client enters the block with two thirds of the time to live left, or more.
             was_taken_away = began_at is not None and monotonic() < began_at + LOCK_TTL_SECONDS / 2
         if began_at is not None:

@@ -8,10 +8,10 @@ import random
 from time import monotonic
 from typing import Any
 
-import redis.asyncio
+import redis
 import values
 import window
-from access import LONG_TTL_SECONDS, Access
+from access import LONG_TTL_SECONDS, Access, Ports
 from ledger import IN_DOUBT, Event, Failure, Increment, Write
 
 DATABASE = b"{db0}"
@@ -31,28 +31,35 @@ class RedisUser:
         self._accounts = [b"account:%d" % account for account in range(accounts)]
         self._random = random.Random(number)
         self._value_numbers = itertools.count((number + 1) * 10**12)
-        self._connection = redis.asyncio.SSLConnection(
-            ssl_ca_certs=str(access.authority), password=access.token, socket_timeout=5, socket_connect_timeout=5
-        )
+        self._connection = access.redis_connection()
+        self._node = ""
 
-    async def run(self, is_paused: asyncio.Event, mean_pause: float, addresses: list[tuple[str, int]]) -> None:
+    async def run(self, is_paused: asyncio.Event, mean_pause: float, nodes: list[Ports]) -> None:
         while not is_paused.is_set():
+            began_at = monotonic()
             try:
                 # As redis-py's pool does, notice a connection that the server has closed before using it.
                 if self._connection.is_connected and await self._connection.can_read():
                     await self._connection.disconnect(nowait=True)
                 if not self._connection.is_connected:
-                    self._connection.host, self._connection.port = self._random.choice(addresses)
-                    await self._connection.connect()
+                    await self._connect(self._random.choice(nodes))
                 await self._random.choice([self._log_in, self._count, self._transfer, self._move_window])()
             except (redis.ConnectionError, redis.TimeoutError):
                 # No command was sent. A load balancer would choose another node.
                 await self._connection.disconnect(nowait=True)
             except redis.exceptions.TryAgainError as error:
                 # The command was not executed.
-                self._events.append(Failure(f"Redis: {error}"))
+                self._note_failure(error, began_at)
                 await self._connection.disconnect(nowait=True)
             await asyncio.sleep(self._random.uniform(0, 2 * mean_pause))
+
+    async def _connect(self, ports: Ports) -> None:
+        self._node = ports.node
+        self._connection.host, self._connection.port = ports.host, ports.redis
+        await self._connection.connect()
+
+    def _note_failure(self, error: redis.RedisError, began_at: float) -> None:
+        self._events.append(Failure(f"Redis at {self._node}: {error}", began_at, monotonic(), self._node))
 
     async def _log_in(self) -> None:
         number, began_at = next(self._value_numbers), monotonic()
@@ -72,14 +79,15 @@ class RedisUser:
 
     async def _outcome(self, *command: object) -> tuple[Any, float]:
         """The reply to a write and the time of its acknowledgement, or else None and IN_DOUBT."""
+        began_at = monotonic()
         try:
             await self._connection.send_command(*command)
             return await self._connection.read_response(), monotonic()
         except (redis.ConnectionError, redis.TimeoutError) as error:
-            self._events.append(Failure(f"Redis: {error}"))
+            self._note_failure(error, began_at)
             await self._connection.disconnect(nowait=True)
         except redis.ResponseError as error:
             if not str(error).startswith("INDETERMINATE"):
                 raise
-            self._events.append(Failure(f"Redis: {error}"))
+            self._note_failure(error, began_at)
         return None, IN_DOUBT

@@ -14,10 +14,12 @@ from pathlib import Path
 
 from drill import Drill, Figure, ShardsWaitError
 from harness import ROOT, HarnessError, call, end_of_log, server_program
+from harness.results import revision
 from ledger import Kind
 
 LOG_LINES = 48
 """How many lines of all nodes' logs a diagnosis has."""
+ONLY_IN_UPGRADES = (Kind.STALE_READ, Kind.FAILED_CALL)
 
 
 def has_passed(drill: Drill, failure: Exception | None) -> bool:
@@ -26,7 +28,7 @@ def has_passed(drill: Drill, failure: Exception | None) -> bool:
 
 def page(drill: Drill, failure: Exception | None) -> str:
     options, kinds = drill.options, Counter(kind for kind, _ in drill.violations)
-    counts = {kind.value: kinds[kind] for kind in Kind}
+    counts = {kind.value: kinds[kind] for kind in Kind if options.upgrade_to or kind not in ONLY_IN_UPGRADES}
     counts["losses, or replicas that differ, reported by `status`"] = len(drill.reported_problems)
     counts["steps that needed `recover`"] = int(isinstance(failure, ShardsWaitError))
     figures = [Figure(title, f"{count:,}", "0", count == 0) for title, count in counts.items()] + drill.figures
@@ -50,6 +52,7 @@ and clients shared one machine. Violations are counted once for each key."""
             ["step, with its check", "seconds", "new violations"],
             ([title, f"{seconds:.0f}", violations] for title, seconds, violations in drill.steps),
         ),
+        *([_outages(drill)] if drill.outages else []),
         "\n".join(["## Where this comes from", *(f"- {fact}" for fact in _origin(drill))]),
     ]
     return "\n\n".join(parts) + "\n"
@@ -71,21 +74,33 @@ def _table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
     return "\n".join(f"| {' | '.join(map(str, row))} |" for row in [header, ["---"] * len(header), *rows])
 
 
-def _origin(drill: Drill) -> list[str]:
+def _outages(drill: Drill) -> str:
+    counts = Counter(failure.cause_among(drill.outages) for failure in drill.ledger.failures)
+    rows = ([each.title, f"{each.ended_at - each.began_at:.1f}", f"{counts[each]:,}"] for each in drill.outages)
+    return _table(["[injected fault](../testing.md#the-upgrade)", "seconds", "calls that it made fail"], rows)
+
+
+def _revision() -> str:
+    """The drill is a part of CI, and must not lose its verdict to a checkout that git cannot read."""
     try:
-        revision = call("git", "-C", ROOT, "describe", "--always", "--dirty").strip()
+        return revision()
     except HarnessError:
-        revision = "unknown"
+        return "unknown"
+
+
+def _origin(drill: Drill) -> list[str]:
     minutes = sum(seconds for _, seconds, _ in drill.steps) / 60
     is_own_build = server_program() == (ROOT / ".build/release/shardkv").resolve()
     build = "the release build" if is_own_build else "SHARDKV_BINARY"
     command = shlex.join(["scripts/test.sh", "drill", *sys.argv[1:]])
     programs = f"{call(server_program(), '--version').strip()}, {build}"
     if newer := drill.options.upgrade_to:
-        command = command.replace(shlex.quote(str(newer)), "NEW")
-        programs = f"NEW is {call(newer, '--version').strip()}, and the older program is {programs}"
+        own_words = [word for word in sys.argv[1:] if not word.startswith(("--upgrade-to=", "--older-client="))]
+        command = shlex.join(["scripts/test.sh", "upgrade", *own_words])
+        new, old = (call(program, "--version").strip() for program in (newer, server_program()))
+        programs = f"the newer program is {new}; the older program and client are those of {old}"
     return [
         f"`{command}`, {time.strftime('%Y-%m-%d')}, {minutes:.1f} minutes",
-        f"{programs}; revision {revision}",
+        f"{programs}; revision {_revision()}",
         f"{os.cpu_count()} cores, Linux {os.uname().release}; load average {os.getloadavg()[1]:.1f}",
     ]

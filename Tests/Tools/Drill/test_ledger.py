@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from ledger import IN_DOUBT, Audit, Event, Increment, Kind, Ledger, Read, Tenure, Write
+from ledger import IN_DOUBT, Audit, Event, Failure, Increment, Kind, Ledger, Lookup, Outage, Read, Tenure, Write
 from values import LEAST_BYTES, MOST_BYTES, value
 
 KEY, NOW = b"key", 100.0
@@ -74,6 +74,63 @@ def test_a_counter_lies_between_the_acknowledged_increments_and_all() -> None:
 
 def test_a_write_in_doubt_does_not_hide_a_lost_increment() -> None:
     assert violations_in([Increment(KEY, 1, 1), Increment(KEY, 1, 2), Increment(KEY, None, IN_DOUBT)], b"2") == LOST
+
+
+def is_stale(events: list[Event], found: bytes | None, began_at: float) -> bool:
+    ledger = Ledger()
+    ledger.record([Lookup(KEY, found, began_at, began_at + 2, "n1"), *events])
+    return [violation.kind for violation in ledger.check_lookups()] == [Kind.STALE_READ]
+
+
+@pytest.mark.parametrize(
+    ("began_at", "allowed"), [(0.5, [None, 1]), (2, [1]), (9, [1, 2]), (10.5, [1, 2]), (12, [2]), (22, [None])]
+)
+def test_a_read_returns_the_last_acknowledged_value_or_a_concurrent_one(
+    began_at: float, allowed: list[int | None]
+) -> None:
+    writes: list[Event] = [write(1, at=0), write(2, at=10), write(None, at=20)]
+    found = {None: None, 1: value(1), 2: value(2)}
+    assert [number for number in found if not is_stale(writes, found[number], began_at)] == allowed
+
+
+@pytest.mark.parametrize(("began_at", "least"), [(0, 0), (2, 1), (5.5, 3), (9, 3)])
+def test_a_read_of_a_counter_returns_at_least_each_earlier_result(began_at: float, least: int) -> None:
+    increments: list[Event] = [Increment(KEY, 2, 6), Increment(KEY, 1, 1), Increment(KEY, 3, 5)]
+    increments.append(Increment(KEY, None, IN_DOUBT))
+    found = [None, b"1", b"2", b"3", b"4"]
+    assert [each for each in found if is_stale(increments, each, began_at)] == found[:least]
+
+
+@pytest.mark.parametrize(
+    ("began_at", "ended_at", "node", "is_explained"),
+    [
+        (9, 11, "n1", True),
+        (9, 11, "n2", False),
+        (9, 11, None, False),
+        (4, 9, "n1", False),
+        (21, 22, "n1", False),
+        (29, 31, None, True),
+        (39, 44, "n2", True),
+        (24, 29, None, False),
+        (41, 42, None, False),
+    ],
+)
+def test_a_call_may_fail_only_while_all_its_nodes_are_down(
+    began_at: float, ended_at: float, node: str | None, is_explained: bool
+) -> None:
+    ledger = Ledger()
+    ledger.record([Failure("a timeout", began_at, ended_at, node)])
+    violations = ledger.check_failures([Outage("a kill", 10, 20, "n1"), Outage("a power cut", 30, 40)])
+    assert [violation.kind for violation in violations] == ([] if is_explained else [Kind.FAILED_CALL])
+
+
+def test_the_cutoff_explains_only_the_older_clients_refused_ids() -> None:
+    cutoff = Outage("the cutoff", 40, 50, is_cutoff=True)
+    failure = Failure("too old", 41, 42, is_too_old=True, has_older_client=True)
+    assert cutoff.explains(failure)
+    assert not cutoff.explains(failure._replace(is_too_old=False))
+    assert not cutoff.explains(failure._replace(has_older_client=False))
+    assert not cutoff.explains(failure._replace(began_at=51, ended_at=52))
 
 
 def test_balances_add_up() -> None:

@@ -80,7 +80,7 @@ def _failures(drill: Drill) -> Counter[str]:
     """The reasons of all calls of the load that have failed so far."""
     drill.ledger.record(drill.load.pause())
     drill.load.resume(drill.cluster)
-    return drill.ledger.failures.copy()
+    return Counter(failure.reason for failure in drill.ledger.failures)
 
 
 def _return(drill: Drill, when: str, name: str) -> None:

@@ -1,42 +1,99 @@
-"""The steps of the drill that upgrade.sh runs. The cluster begins with the older program, SHARDKV_BINARY."""
+"""The steps of the drill that upgrade.sh runs. docs/testing.md explains them, and which calls may fail.
+
+The cluster begins with the older program, SHARDKV_BINARY, and the load with the older Python client.
+"""
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
+from time import monotonic
 
 from drill import Drill
 from harness import HarnessError, call, eventually, server_program
+from ledger import Outage
+from load import OWN_LIBRARY
+from readers import sources_at
 from steps import Step
+
+REDIAL_SECONDS = 1
+"""The longest pause of a Python client before it dials a node again that has refused a connection."""
+CUTOFF_SECONDS = 10
+"""For how long after a crash of all its replicas a shard refuses call ids that are dated by the clock."""
+
+
+def begin(drill: Drill) -> None:
+    """the older client works with the older servers"""
+    _require_format(drill, _format_of(server_program()))
+
+
+def upgrade_clients(drill: Drill) -> None:
+    """the applications restart, half of them with the newer client"""
+    drill.ledger.record(drill.load.pause())
+    drill.load.close()
+    drill.start_load([drill.options.older_client, OWN_LIBRARY])
+    drill.load.resume(drill.cluster)
 
 
 def upgrade_one(drill: Drill) -> None:
-    """one node is upgraded, and the newer format is refused"""
-    drill.first_format = max(_formats_on_disks(drill))
+    """n1 is upgraded"""
     _restart(drill, drill.options.upgrade_to, "n1")
+
+
+def try_to_raise_the_format(drill: Drill) -> None:
+    """the newer format is refused"""
     try:
         _upgrade_format(drill)
     except HarnessError as error:
         _require("too new for the program of n2" in str(error), f"another refusal: {error}")
     else:
-        raise HarnessError("--upgrade-format has succeeded beside older nodes; the newer program needs a newer format")
+        raise HarnessError("--upgrade-format has succeeded beside older nodes")
+
+
+def kill_two_in_turn(drill: Drill) -> None:
+    """kill -9 of n1, and later of n2"""
+    _kill(drill, "n1")
+    _kill(drill, "n2")
+
+
+def cut_power(drill: Drill) -> None:
+    """a power cut of all hosts"""
+    _cut_power(drill)
 
 
 def upgrade_the_others(drill: Drill) -> None:
-    """the other nodes are upgraded, and keep the older format"""
+    """n2 and n3 are upgraded, and all keep the older format"""
     _restart(drill, drill.options.upgrade_to, "n2", "n3")
-    _require(_formats_on_disks(drill) == {drill.first_format}, "a node has changed its format by itself")
+    _require_format(drill, _format_of(server_program()))
 
 
-def roll_back(drill: Drill) -> None:
-    """all nodes go back to the older program"""
-    _restart(drill, server_program(), *drill.cluster.nodes)
+def roll_one_back(drill: Drill) -> None:
+    """n1 goes back to the older program"""
+    _restart(drill, server_program(), "n1")
 
 
-def upgrade_for_good(drill: Drill) -> None:
-    """all nodes are upgraded again, and the format is raised"""
+def cut_power_during_the_rollback(drill: Drill) -> None:
+    """a power cut of all hosts, after which n2 has the older program too"""
+    # The older package is installed there, so the older program reads what the newer one has left in a crash.
+    drill.cluster.nodes["n2"].program = [server_program()]
+    _cut_power(drill)
+
+
+def roll_the_last_back(drill: Drill) -> None:
+    """n3 goes back to the older program"""
+    _restart(drill, server_program(), "n3")
+
+
+def upgrade_all(drill: Drill) -> None:
+    """all nodes are upgraded again"""
     _restart(drill, drill.options.upgrade_to, *drill.cluster.nodes)
+
+
+def raise_the_format(drill: Drill) -> None:
+    """the format is raised"""
     _upgrade_format(drill)
-    eventually("all disks have the newer format", lambda: min(_formats_on_disks(drill)) > drill.first_format)
+    newer = _format_of(drill.options.upgrade_to)
+    eventually(f"all disks have format {newer}", lambda: _formats_on_disks(drill) == {newer})
 
 
 def try_to_roll_back(drill: Drill) -> None:
@@ -51,13 +108,49 @@ def try_to_roll_back(drill: Drill) -> None:
     cluster.start(node.name)
 
 
+STEPS: list[Step] = [
+    begin,
+    upgrade_clients,
+    upgrade_one,
+    try_to_raise_the_format,
+    kill_two_in_turn,
+    cut_power,
+    upgrade_the_others,
+    roll_one_back,
+    kill_two_in_turn,
+    cut_power_during_the_rollback,
+    roll_the_last_back,
+    upgrade_all,
+    raise_the_format,
+    try_to_roll_back,
+    upgrade_clients,
+    kill_two_in_turn,
+    cut_power,
+]
+ONLY_WITH_A_NEW_FORMAT: list[Step] = [try_to_raise_the_format, raise_the_format, try_to_roll_back]
+
+
+def steps(drill: Drill) -> list[Step]:
+    has_new_format = _format_of(drill.options.upgrade_to) > _format_of(server_program())
+    return [step for step in STEPS if has_new_format or step not in ONLY_WITH_A_NEW_FORMAT]
+
+
+def require_reads_at_all_ports(drill: Drill) -> None:
+    """A reader that gets no answers finds no stale ones."""
+    counts = {source: drill.ledger.lookups[source] for node in drill.cluster.nodes for source in sources_at(node)}
+    source, fewest = min(counts.items(), key=lambda each: each[1])
+    drill.measured("reads after writes, at the port with the fewest", f"{fewest:,}", "1 or more", fewest > 0)
+    _require(fewest > 0, f"{source} has answered no read")
+
+
 def _stop(drill: Drill, name: str) -> None:
     drill.cluster.run("node", "may-stop", name, "--wait", f"{drill.options.wait_seconds}s")
     drill.cluster.stop(name)
 
 
 def _restart(drill: Drill, program: Path, *names: str) -> None:
-    """Restarts nodes in turn with this program, as `shardkv setup install` does."""
+    """Restarts nodes in turn with this program, as `shardkv setup install` does. The operator has that program too."""
+    drill.cluster.program = program
     for name in names:
         _stop(drill, name)
         drill.cluster.nodes[name].program = [program]
@@ -66,9 +159,43 @@ def _restart(drill: Drill, program: Path, *names: str) -> None:
         drill.run_load()
 
 
+def _kill(drill: Drill, name: str) -> None:
+    """The node returns only when the others have taken over all its shards."""
+    title = f"kill -9 of {name}; {_versions(drill)}"
+    began_at = monotonic()
+    drill.cluster.kill(name)
+    drill.wait_until_shards_take_writes()
+    drill.run_load()
+    drill.outages.append(Outage(title, began_at, monotonic(), name))
+    drill.cluster.start(name)
+    drill.cluster.wait_ready(drill.options.wait_seconds)
+    drill.run_load()
+
+
+def _cut_power(drill: Drill) -> None:
+    began_at = monotonic()
+    drill.cut_power()
+    drill.power_on(*drill.cluster.nodes)
+    listening_at = max(map(drill.wait_until_loaded, drill.cluster.nodes.values()))
+    drill.wait_until_shards_take_writes()
+    ended_at = max(monotonic(), listening_at + REDIAL_SECONDS)
+    drill.outages.append(Outage(f"a power cut; then {_versions(drill)}", began_at, ended_at))
+    title = "the cutoff after it, for 0.2.0's client"
+    drill.outages.append(Outage(title, ended_at, ended_at + CUTOFF_SECONDS, is_cutoff=True))
+
+
+def _versions(drill: Drill) -> str:
+    newer = [name for name, node in drill.cluster.nodes.items() if node.program == [drill.options.upgrade_to]]
+    return f"the newer program on {', '.join(newer)}, at format {max(_formats_on_disks(drill))}"
+
+
 def _upgrade_format(drill: Drill) -> None:
-    command = [drill.options.upgrade_to, "settings", "--upgrade-format", "--url", drill.cluster.url, "--node", "n1"]
-    call(*command, environment=drill.cluster.environment)
+    drill.cluster.run("settings", "--upgrade-format", "--node", "n1")
+
+
+def _format_of(program: Path) -> int:
+    """The newest format that a program knows."""
+    return int(re.findall(r"this program's format, (\d+)", call(program, "settings", "--help"))[0])
 
 
 def _formats_on_disks(drill: Drill) -> set[int]:
@@ -76,9 +203,11 @@ def _formats_on_disks(drill: Drill) -> set[int]:
     return {int((node.data / "manifest").read_text().split()[3]) for node in drill.cluster.nodes.values()}
 
 
+def _require_format(drill: Drill, expected: int) -> None:
+    found = _formats_on_disks(drill)
+    _require(found == {expected}, f"the disks have the formats {sorted(found)}, and not only {expected}")
+
+
 def _require(is_true: bool, failure: str) -> None:
     if not is_true:
         raise HarnessError(failure)
-
-
-STEPS: list[Step] = [upgrade_one, upgrade_the_others, roll_back, upgrade_for_good, try_to_roll_back]

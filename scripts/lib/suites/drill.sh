@@ -15,7 +15,6 @@
 #   --rate N             calls a second of all clients together, at most (1000)
 #   --shards N           fewer than the default of `shardkv init` suit a debug build
 #   --durability LEVEL   at `logged` the drill must fail
-#   --upgrade-to PROGRAM instead of the faults, an upgrade and a rollback; the suite `upgrade` builds both
 #
 # The exit code is 1 if the drill fails. A measurement that misses its target is marked in the report, and does not
 # change the exit code. The servers' logs remain in .build/drill.

@@ -1,48 +1,56 @@
-# Rolls the reference cluster from an older program to the present one and back, under the drill's load. Then it
-# upgrades again, and raises the cluster's format. It fails if a call fails, or a write is lost.
+# Rolls the reference cluster from the last release to the present program, back, and forward again, and then raises its
+# format. The drill's load uses the Python clients of both. Nodes are killed and lose their power while their versions
+# are mixed. It fails if a write is lost, a read is stale, or a call fails outside those faults (docs/testing.md).
 #
-#   scripts/test.sh upgrade REVISION [OPTION…]
-#   scripts/test.sh upgrade --programs OLD NEW [OPTION…]
+#   scripts/test.sh upgrade [REVISION] [--programs OLD NEW] [OPTION…]
 #
-# The first form makes two release builds in .build/upgrade: of REVISION, and of the files that git tracks here, with
-# their newest format raised by one. The second takes programs that are built already; NEW must have a newer format.
+# REVISION is the last release by default. Its program is built in .build/upgrade, and its client is taken from there.
+# --programs takes programs that are built already; OLD must be that of REVISION.
 # The options are --small, --size, --clients, --rate, --shards, --threads and --result of the drill.
 
-work=$repository/.build/upgrade
-cd "$caller"
+# The commit of 0.2.0.
+last_release=e5fab58f45e3ea8661227db0f861964625a7a45d
 
-# check_out COMMIT and build NAME share one build folder, so that the second build is a short one.
-check_out() {
-    [ -d "$work/tree" ] || git clone --quiet --shared --no-checkout "$repository" "$work/tree"
-    git -C "$work/tree" checkout --quiet --force --detach "$1"
-}
-build() {
-    local command=(swift build -c release --product shardkv --package-path "$work/tree")
-    "${command[@]}" >&2
-    cp "$("${command[@]}" --show-bin-path)/shardkv" "$work/$1"
-}
-
-case ${1:-} in
---programs)
-    if [ ! -x "${2:-}" ] || [ ! -x "${3:-}" ]; then fail "--programs needs two programs; see --help"; fi
-    old=$(realpath "$2") new=$(realpath "$3")
-    shift 3
-    ;;
-"" | -*) fail "name a revision, or two programs; see --help" ;;
-*)
-    revision=$(git -C "$repository" rev-parse --verify --quiet "$1^{commit}") || fail "git has no revision $1"
+revision=$last_release
+if [[ ${1:--} != -* ]]; then
+    revision=$1
     shift
-    install_missing git:git
-    step "build of $revision"
-    check_out "$revision"
-    build old
-    step "build of the present sources, with a raised format"
-    check_out "$(git -C "$repository" rev-parse HEAD)"
-    git -C "$repository" diff --binary HEAD | git -C "$work/tree" apply --index --allow-empty
-    sed -i 's/static let newest = .*/& + 1/' "$work/tree/Sources/Node/KVDiskLog/DataFormat.swift"
-    build new
+fi
+old=
+if [ "${1:-}" = --programs ]; then
+    cd "$caller"
+    if [ ! -x "${2:-}" ] || [ ! -x "${3:-}" ]; then fail "--programs needs two programs; see --help"; fi
+    old=$(realpath "$2")
+    SHARDKV_BINARY=$(realpath "$3")
+    shift 3
+    cd "$repository"
+fi
+
+[ -e .git ] || fail "the older release comes from git's history, and this folder has none; run this in a clone"
+install_missing git:git
+is_shallow=$(git rev-parse --is-shallow-repository)
+if ! commit=$(git rev-parse --verify --quiet "$revision^{commit}"); then
+    ! $is_shallow || fail "this shallow clone lacks $revision; run: git fetch --unshallow"
+    fail "git has no revision $revision"
+fi
+
+tree=$repository/.build/upgrade
+git init --quiet "$tree"
+git -C "$tree" fetch --quiet --depth 1 "$repository" "$commit"
+git -C "$tree" checkout --quiet --force --detach "$commit"
+
+if [ -z "$old" ]; then
+    step "build of ${commit:0:8}"
+    old=$(repository=$tree release_build shardkv)
+    step "build of the present sources"
+    provide_server
     step
-    old=$work/old new=$work/new
-    ;;
-esac
-SHARDKV_BINARY=$old exec "$repository/scripts/test.sh" drill --upgrade-to "$new" "$@"
+fi
+new=$SHARDKV_BINARY
+version=$("$old" --version)
+[[ $version = *"${commit:0:8}"* ]] || fail "the older program is $version, but the older client that of ${commit:0:8}"
+[ "$("$new" --version)" != "$version" ] || fail "both programs are $version, so there is nothing to upgrade"
+
+cd "$caller"
+SHARDKV_BINARY=$old exec "$repository/scripts/test.sh" drill \
+    --upgrade-to="$new" --older-client="$tree/clients/python/src" "$@"
