@@ -84,7 +84,7 @@ package struct EtcdMonitor: Sendable {
 
     private mutating func ask(_ endpoints: [NodeAddress], _ path: String) async -> Replies {
         for endpoint in endpoints where pools[endpoint] == nil { pools[endpoint] = ConnectionPool() }
-        let posts = endpoints.map { HTTPPost(endpoint: $0, tls: tls, path: path, body: "{}", pool: pools[$0]) }
+        let posts = endpoints.map { HTTPCall(endpoint: $0, tls: tls, path: path, body: "{}", pool: pools[$0]) }
         return await withTaskGroup(of: (NodeAddress, EtcdCall.Reply).self) { group in
             for post in posts {
                 group.addTask { (post.endpoint, await EtcdRegistry.reply(to: post, timeout: Self.timeout)) }

@@ -55,7 +55,7 @@ extension EtcdRegistry {
         }
         defer { ticks.cancel() }
         @Sendable func ask(_ member: Int, _ path: String, _ body: String) async -> EtcdCall.Reply {
-            let post = HTTPPost(endpoint: endpoints[member], tls: tls, path: path, body: body, pool: pools[member]) {
+            let post = HTTPCall(endpoint: endpoints[member], tls: tls, path: path, body: body, pool: pools[member]) {
                 !ticks.isCancelled
             }
             return await Self.reply(to: post, timeout: timeout)
@@ -100,7 +100,7 @@ extension EtcdRegistry {
         }
     }
 
-    static func reply(to post: HTTPPost, timeout: Duration) async -> EtcdCall.Reply {
+    static func reply(to post: HTTPCall, timeout: Duration) async -> EtcdCall.Reply {
         let endpoint = post.endpoint
         let path = post.path
         var content = ByteBuffer()

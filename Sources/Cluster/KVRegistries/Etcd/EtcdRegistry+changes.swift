@@ -56,7 +56,7 @@ extension EtcdRegistry {
 
     private func watch(_ member: Int, _ progress: WatchProgress) async {
         let body = messages.watch(from: progress.revision.load(ordering: .relaxed) + 1)
-        let post = HTTPPost(endpoint: endpoints[member], tls: tls, path: "/v3/watch", body: body)
+        let post = HTTPCall(endpoint: endpoints[member], tls: tls, path: "/v3/watch", body: body)
         var received: [UInt8] = []
         _ = try? await post.send(timeout: nil) { bytes in
             // Each line is a message.

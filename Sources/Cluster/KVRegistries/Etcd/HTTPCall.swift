@@ -4,8 +4,8 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import NIOPosix
 
-/// A POST request over HTTP/1.1. Its errors distinguish a request that was never sent from a response that was lost.
-struct HTTPPost {
+/// A request over HTTP/1.1. Its errors distinguish a request that was never sent from a response that was lost.
+struct HTTPCall {
     enum Failure: Error {
         /// Nothing was sent.
         case unreachable(String)
@@ -15,6 +15,7 @@ struct HTTPPost {
 
     var endpoint: NodeAddress
     var tls: EtcdRegistry.TLS?
+    var method = HTTPMethod.POST
     var path: String
     var body: String
     /// The pool to take a connection from. If nil, the request opens its own connection.
@@ -70,7 +71,7 @@ struct HTTPPost {
         let headers: HTTPHeaders = [
             "Host": "\(endpoint)", "Content-Type": "application/json", "Content-Length": "\(body.utf8.count)",
         ]
-        return HTTPRequestHead(version: .http1_1, method: .POST, uri: path, headers: headers)
+        return HTTPRequestHead(version: .http1_1, method: method, uri: path, headers: headers)
     }
 
     /// The error as a message for the user.
