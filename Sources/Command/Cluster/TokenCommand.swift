@@ -25,7 +25,7 @@ struct TokenCommand: ParsableCommand {
     @Argument(help: "Whose token it is.")
     var name: String
 
-    @Option(help: "read, write, administer, or several with commas; without it, what the name's newest token allows.")
+    @Option(help: "read, write, administer, backup, or several with commas. (default: as the name's newest token)")
     var allow: Permissions?
 
     @Option(

@@ -12,8 +12,8 @@ struct BackupCommand: AsyncParsableCommand {
             snapshot of each shard, so it holds whole transactions, and every write that returned before it began. The \
             directory must be new or empty. shardkv log check verifies a backup, and shows its date and cluster. \
             shardkv status shows the age of the last good backup: one that was finished and copied, with the \
-            permission administer, and is not doubtful. A backup is doubtful with --stale, or while the cluster \
-            reports a loss. With --keep, it then displaces only other doubtful ones.
+            permission backup or administer, and is not doubtful. A backup is doubtful with --stale, or while the \
+            cluster reports a loss. With --keep, it then displaces only other doubtful ones.
 
             The command adapts to the network's speed, and retries through pauses and failovers. After an \
             interruption, run it again: it replaces an unfinished backup of the same cluster.

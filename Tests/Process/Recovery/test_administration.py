@@ -54,6 +54,22 @@ def test_a_token_and_one_address_are_enough() -> None:
         assert json.loads(cluster.run("policy", "--json", "--registry", cluster.etcd.url))["removed"] == ["n3"]
 
 
+def test_a_backups_token_can_only_back_up() -> None:
+    with Cluster(1, policy={"shards": 2, "replicas": 1}, etcd_members=0, start=False) as cluster:
+        assert cluster.credentials
+        token = cluster.folder / "backup.token"
+        token.write_text(cluster.credentials.add_token("nightly", "backup"))
+        cluster.start()
+        cluster.wait_ready()
+        cluster.run("set", "color", "green", "--timeout", "60s")
+        options = ["--token-file", token, "--timeout", "60s"]
+        assert cluster.run("backup", cluster.folder / "backup", *options).startswith("1 records")
+        eventually("the status has the backup", lambda: cluster.status()["last_backup_at_ms"])
+        for words in ("get color", "set color red", "settings --durability memory"):
+            with pytest.raises(HarnessError, match="PERMISSION_DENIED"):
+                cluster.run(*words.split(), *options)
+
+
 def test_tls_works_until_a_command_has_exited() -> None:
     with Cluster(1, policy={"shards": 1, "replicas": 1}, etcd_members=0) as cluster:
         library = cluster.folder / "late_handshake.so"

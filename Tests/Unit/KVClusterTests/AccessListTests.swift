@@ -31,7 +31,7 @@ struct AccessListTests {
         #expect(fault("web read") == "line 2: expected 3 fields, found 2: NAME PERMISSIONS SHA-256")
         #expect(
             fault("web all \(token.digest)")
-                == "line 2: unknown permission in the second word: use read, write or administer"
+                == "line 2: unknown permission in the second word: use read, write, administer or backup"
         )
         #expect(fault("web read \(token.text)") == "line 2: the third word is a token itself: write its SHA-256")
         #expect(fault("web read abc").hasPrefix("line 2: the third word is neither"))
@@ -69,7 +69,7 @@ struct AccessListTests {
 
     @Test(arguments: [
         "read certificate a:", "read certificate prefix=", "read certificate prefix=%2",
-        "administer certificate prefix=a",
+        "administer certificate prefix=a", "backup certificate prefix=a",
     ])
     func aFaultyLimitIsNeverIgnored(line: String) {
         #expect(throws: AccessList.Fault.self) { try AccessList("web " + line) }

@@ -122,13 +122,26 @@ struct AccessTests {
         }
     }
 
-    @Test(arguments: ["write", "write,administer"])
+    @Test(arguments: ["write", "write,backup", "write,administer"])
     func onlyAnAdministratorRaisesVersionsAheadOfTheClock(permissions: String) throws {
         let guarded = try GuardedServer("web \(permissions) certificate")
         guarded.handler.identified(connection: 7, names: ["web"])
         let request = RaiseVersionsRequest(shard: 1, above: Version(view: 1000, count: 0))
         let codes = guarded.send([(.raiseVersions, request.encoded())], connection: 7)
-        #expect(codes == [permissions == "write" ? .permissionDenied : .unavailable])
+        #expect(codes == [permissions == "write,administer" ? .unavailable : .permissionDenied])
+    }
+
+    @Test func aBackupListsShardsAndRecordsOnlyItsTime() throws {
+        let guarded = try GuardedServer("nightly backup certificate")
+        guarded.handler.identified(connection: 7, names: ["nightly"])
+        let may = Self.forKnownCallers.union([.getShardContents, .changeSettings])
+        for (method, name) in Method.all where !Self.forEverybody.contains(method) {
+            #expect(Self.isRefused(guarded.send(method, connection: 7)) == !may.contains(method), "\(name)")
+        }
+        var change = ChangeSettingsRequest(lastBackupMilliseconds: 1)
+        #expect(guarded.send([(.changeSettings, change.encoded())], connection: 7) != [.permissionDenied])
+        change.maxKeyBytes = 100
+        #expect(guarded.send([(.changeSettings, change.encoded())], connection: 7) == [.permissionDenied])
     }
 
     /// A routed request is what a port sends that asks nobody.

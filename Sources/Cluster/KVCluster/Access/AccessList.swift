@@ -41,8 +41,8 @@ package struct AccessList: Sendable, Hashable {
     }
 
     package static let maxTokensPerName = 2
-    package static let limitedAdministrator =
-        "administer affects all keys, so it cannot be limited to prefixes: use a token of its own for it"
+    package static let cannotBeLimited =
+        "administer and backup affect all keys, so they cannot be limited to prefixes: use a token of its own"
 
     private var tokens: [TokenDigest: Credential] = [:]
     private var certificates: [String: [Credential]] = [:]
@@ -76,7 +76,7 @@ package struct AccessList: Sendable, Hashable {
         func fault(_ what: String) -> Fault { Fault(description: "line \(number): \(what)") }
         guard words.count >= 3 else { throw fault("expected 3 fields, found \(words.count): NAME PERMISSIONS SHA-256") }
         guard let permissions = Permissions(words[1]) else {
-            throw fault("unknown permission in the second word: use read, write or administer")
+            throw fault("unknown permission in the second word: use read, write, administer or backup")
         }
         // These error messages never quote the offending word, because it may be a token.
         if AccessToken(words[2]) != nil { throw fault("the third word is a token itself: write its SHA-256") }
@@ -84,7 +84,7 @@ package struct AccessList: Sendable, Hashable {
         guard prefixes.count == words.count - 3 else {
             throw fault("each word after the third must be prefix=TEXT, with %20 for a space and %25 for a %")
         }
-        if !prefixes.isEmpty, permissions.contains(.administer) { throw fault(limitedAdministrator) }
+        if !prefixes.isEmpty, permissions.needAllKeys { throw fault(cannotBeLimited) }
         if words[2] == "certificate" {
             return Credential(name: String(words[0]), permissions: permissions, proof: .certificate, prefixes: prefixes)
         }

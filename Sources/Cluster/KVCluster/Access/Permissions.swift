@@ -10,10 +10,15 @@ package struct Permissions: OptionSet, Sendable, Hashable, CustomStringConvertib
     package static let write = Permissions(rawValue: 2)
     /// Run administrative calls, such as changing settings or recovering shards.
     package static let administer = Permissions(rawValue: 4)
+    /// List whole shards, and record the time of a backup.
+    package static let backup = Permissions(rawValue: 8)
 
     private static let words: [(word: String, permission: Permissions)] = [
-        ("read", .read), ("write", .write), ("administer", .administer),
+        ("read", .read), ("write", .write), ("administer", .administer), ("backup", .backup),
     ]
+
+    /// Whether one of the permissions affects all keys, so that they cannot be limited to prefixes.
+    package var needAllKeys: Bool { !isDisjoint(with: [.administer, .backup]) }
 
     /// Parses a non-empty list such as `read,write`. `write` includes `read`, because a write can return a value, or
     /// test one.

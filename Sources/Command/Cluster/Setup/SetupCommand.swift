@@ -292,7 +292,7 @@ struct SetupCommand: ParsableCommand {
         @OptionGroup var target: Target
         @Argument(help: "Whose certificate it is.", transform: HostName.parse) var name: HostName
 
-        @Option(help: "read, write, administer, or several with commas. A renewal needs none.")
+        @Option(help: "read, write, administer, backup, or several with commas. A renewal needs none.")
         var allow: Permissions?
 
         @OptionGroup var lifetime: Lifetime
@@ -305,7 +305,7 @@ struct SetupCommand: ParsableCommand {
 
     struct Certificates: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Make only certificates, for Kubernetes or a cluster that you configure yourself.",
+            abstract: "Make only certificates, for a cluster that you configure yourself.",
             discussion: """
                 Writes NAME.pem and NAME.key for each name, and ca.pem and ca.key unless the folder has them. A node's \
                 certificate needs the node's name and the addresses that clients use. A client's needs only a name, \

@@ -45,8 +45,8 @@ package struct TokenFile {
         }
         var credential = AccessList.Credential(name: name, permissions: permissions, proof: .token(token))
         credential.prefixes = prefixes ?? known.last?.entry.prefixes ?? []
-        if permissions.contains(.administer), !credential.prefixes.isEmpty {
-            throw CommandFailure(AccessList.limitedAdministrator)
+        if permissions.needAllKeys, !credential.prefixes.isEmpty {
+            throw CommandFailure(AccessList.cannotBeLimited)
         }
         lines.append(Substring(credential.line))
         guard known.count >= AccessList.maxTokensPerName else { return false }

@@ -12,6 +12,7 @@ final class AccessControl: Authenticator {
     enum Verdict {
         case allowed
         /// The caller may use only certain key prefixes, so each key of the request must be checked with `allows`.
+        /// For ChangeSettings it means that the caller may only record a backup.
         case limited
         case denied
     }
@@ -163,10 +164,20 @@ final class AccessControl: Authenticator {
         case .membership: return .denied
         case .anyPermission: return entry.credentials.grant == nil ? .denied : .allowed
         case .permission(let permission):
-            guard entry.credentials.grant?.permissions.contains(permission) == true else { return .denied }
+            guard entry.credentials.grant?.permissions.contains(permission) == true else {
+                return verdictAsBackup(on: method, of: entry)
+            }
             if prefixes(of: entry, for: permission) == nil { return .allowed }
             return method.namesItsKeys ? .limited : .denied
         }
+    }
+
+    /// Decides on a caller that lacks the method's own permission. `backup` allows a part of two others.
+    @inline(never)
+    private func verdictAsBackup(on method: Method, of entry: Entry) -> Verdict {
+        guard entry.credentials.grant?.permissions.contains(.backup) == true else { return .denied }
+        if method == .getShardContents { return .allowed }
+        return method == .changeSettings ? .limited : .denied
     }
 
     /// Whether a caller with the verdict `limited` may use `key`. Permissions are granted by prefix, so true also
@@ -187,7 +198,8 @@ final class AccessControl: Authenticator {
         case .denied: throw denial(of: method, on: connection)
         case .limited:
             let request = try decode()
-            guard allowsKeys(of: request, frame) else { throw denial(of: method, on: connection) }
+            guard isWithinLimits(request, frame) else { throw denial(of: method, on: connection) }
+            if method.isAudited { audit(.administrative, frame, method.name) }
             return request
         case .allowed:
             if method.isAudited { audit(.administrative, frame, method.name) }
@@ -195,8 +207,12 @@ final class AccessControl: Authenticator {
         }
     }
 
-    /// Whether a caller with the verdict `limited` may use all keys that a request names.
-    private func allowsKeys(of request: ColdRequest, _ frame: NodeRequest) -> Bool {
+    /// Whether a caller with the verdict `limited` may make a request: it may use all keys that the request names, or
+    /// the request only records a backup.
+    private func isWithinLimits(_ request: ColdRequest, _ frame: NodeRequest) -> Bool {
+        if case .changeSettings(let change) = request {
+            return change == ChangeSettingsRequest(lastBackupMilliseconds: change.lastBackupMilliseconds)
+        }
         if case .watch(let watch) = request, let feed = Feed(key: watch.key, isPrefix: watch.isPrefix) {
             return feed.databases.contains { frame.caller.mayFollow(feed, in: $0) }
         }
