@@ -11,7 +11,7 @@ struct RegistryCommand: ParsableCommand {
             EXAMPLES
               shardkv registry rebuild
             """,
-        subcommands: [Rebuild.self]
+        subcommands: [Rebuild.self, PrepareEtcd.self]
     )
 
     struct Rebuild: AsyncParsableCommand {

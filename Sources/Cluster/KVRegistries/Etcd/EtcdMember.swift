@@ -2,7 +2,7 @@ package import KVRegistry
 
 /// A member of an etcd cluster, as etcd lists it.
 package struct EtcdPeer: Sendable {
-    fileprivate let id: String
+    let id: String
     /// The member's name, or nil if it was added to a running cluster and has not started yet.
     package let name: String?
     package let peerURL: String?

@@ -37,7 +37,8 @@ struct NodeCommand: ParsableCommand {
                 """
         )
 
-        @Argument(help: ArgumentHelp("The node that is to stop.", valueName: "node")) var name: String
+        @Argument(help: ArgumentHelp("The node that is to stop. (default: this host's name)", valueName: "node"))
+        var name: String?
 
         @Option(parsing: .unconditional, help: "Wait for a yes, and give up after this long without progress.")
         var wait: Duration = .zero
@@ -52,6 +53,7 @@ struct NodeCommand: ParsableCommand {
         }
 
         func run() async throws {
+            let name = name ?? ServerCommand.defaultNode
             let verdict = try await options.withAdmin { try await $0.verdict(onStopping: name, wait: wait) }
             let document = Document(node: name, mayStop: verdict.mayStop, objections: verdict.objections)
             try json.print(document, or: verdict.text)

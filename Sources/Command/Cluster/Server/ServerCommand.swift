@@ -40,6 +40,8 @@ struct ServerCommand: AsyncParsableCommand {
             """
     )
 
+    static var defaultNode: String { NodeServer.Configuration.hostName }
+
     @Option(
         help: "The shard map's file. It is reloaded when it changes. A planned cluster needs none.",
         completion: .file(extensions: ["json"])
@@ -47,7 +49,7 @@ struct ServerCommand: AsyncParsableCommand {
     var shardmap: String?
 
     @Option(help: ArgumentHelp("This node's name, by default the host's.", valueName: "name"))
-    var node = NodeServer.Configuration.hostName
+    var node = ServerCommand.defaultNode
 
     @Option(help: "In a planned cluster: this node's failure domain, such as a rack. (default: its host)")
     var zone: String?
@@ -158,7 +160,7 @@ struct ServerCommand: AsyncParsableCommand {
     var logLevel = Logger.Level.info
 
     func validate() throws {
-        if isSingleNode, node != NodeServer.Configuration.hostName || zone != nil {
+        if isSingleNode, node != Self.defaultNode || zone != nil {
             throw ValidationError("Give --registry to join a planned cluster, or --shardmap FILE")
         }
         if !(1...256).contains(threads) { throw ValidationError("--threads must be 1…256") }
@@ -188,7 +190,9 @@ struct ServerCommand: AsyncParsableCommand {
         OpenFileLimit.raise()
         warnOfOpenFiles(logger)
         var admin: AdminServer?
-        if let adminListen { admin = try await AdminServer.start(at: adminListen, logger: logger) }
+        if let adminListen {
+            admin = try await AdminServer.start(at: adminListen, dataDirectory: dataDir, logger: logger)
+        }
         let server = try await NodeServer.start(configuration(asSingleNode: asSingleNode), logger: logger)
         admin?.show(server)
         do throws(ShutdownFailure) { try await server.run(signals) } catch {

@@ -27,7 +27,8 @@ struct ServerVariables {
     /// A hint for usage errors that lists the variables in use, or nil if there are none.
     var advice: String? { names.isEmpty ? nil : "These variables gave options too: \(names.joined(separator: ", "))" }
 
-    private static var environment: [String] {
+    /// The `NAME=VALUE` entries of this process.
+    static var environment: [String] {
         var entries: [String] = []
         while let entry = environ[entries.count] { entries.append(String(cString: entry)) }
         return entries

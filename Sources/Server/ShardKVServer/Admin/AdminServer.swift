@@ -2,6 +2,7 @@ import Dispatch
 import Glibc
 import KVCluster
 import KVNode
+import KVRegistries
 package import KVSharding
 import KVStatus
 import KVWire
@@ -57,10 +58,15 @@ package final class AdminServer: Sendable {
     private let waiting = Mutex<[String: [@Sendable (Response) -> Void]]>([:])
     private let channels = Mutex<[any Channel]>([])
     private let source = Mutex<Source?>(nil)
+    private let dataDirectory: String?
+
+    init(dataDirectory: String? = nil) { self.dataDirectory = dataDirectory }
 
     /// Binds the address, and starts serving requests.
-    package static func start(at address: NodeAddress, logger: Logger) async throws(StartFailure) -> AdminServer {
-        let admin = AdminServer()
+    package static func start(at address: NodeAddress, dataDirectory: String?, logger: Logger)
+        async throws(StartFailure) -> AdminServer
+    {
+        let admin = AdminServer(dataDirectory: dataDirectory)
         do {
             let channel = try await ServerBootstrap(group: eventLoopGroup)
                 .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
@@ -123,10 +129,18 @@ package final class AdminServer: Sendable {
         }
     }
 
+    /// Whether the node has yet to create its data directory, which it does once it has found its cluster.
+    private var isNewNode: Bool {
+        guard let dataDirectory else { return false }
+        return access(dataDirectory, F_OK) != 0 && errno == ENOENT
+    }
+
     private func reading(for path: String) -> Response {
         let waits = "the node is starting: it reads its disk, or waits for the registry or for the first shard map\n"
         let starting = Response(status: .serviceUnavailable, body: waits)
-        guard let source = source.withLock({ $0 }) else { return starting }
+        guard let source = source.withLock({ $0 }) else {
+            return isNewNode ? Response(status: .serviceUnavailable, body: EtcdAdmission.newNodeText) : starting
+        }
         switch path {
         case "/readyz":
             let reading = source.reading()
