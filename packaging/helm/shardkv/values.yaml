@@ -9,9 +9,12 @@ nodes: 3
 replicas: 3
 shards: 256
 
-# One of the next two is required.
-# A Secret with ca.pem, tokens, and POD.pem and POD.key for each node.
+# The chart generates the next two Secrets unless you name your own. Tools that only run helm template, such as Argo CD,
+# must name both: they would generate new ones each time.
+# A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. docs/containers.md lists the names that it needs.
 tlsSecret: ""
+# A Secret with tokens, the file that shardkv token writes. For backups it also needs backup.token.
+tokensSecret: ""
 # Disables TLS and tokens, so that everyone in the network may read and write.
 insecure: false
 
@@ -41,8 +44,7 @@ clusterDomain: cluster.local
 options: []
 
 backups:
-  # When to take a backup, as in cron: "0 */6 * * *". If it is empty, none is taken. With tlsSecret, that secret needs
-  # backup.token, a token that may read and administer.
+  # When to take a backup, as in cron: "0 */6 * * *". If it is empty, none is taken.
   schedule: ""
   # How many backups stay on the claim RELEASE-backups, which needs room for one more. With a storage class that binds
   # late, the claim is pending until the first backup, and helm --wait waits for that.

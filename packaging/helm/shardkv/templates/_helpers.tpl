@@ -21,6 +21,19 @@ etcd://{{ range until 3 }}{{ if . }},{{ end }}{{ include "shardkv.etcdHost" (lis
 {{- end }}
 {{- end }}
 
+{{/* Is empty if the cluster has neither TLS nor tokens. */}}
+{{- define "shardkv.isSecure" -}}
+{{ if or .Values.tlsSecret (not .Values.insecure) }}true{{ end }}
+{{- end }}
+
+{{- define "shardkv.tlsSecret" -}}
+{{ .Values.tlsSecret | default (printf "%s-certificate" .Release.Name) }}
+{{- end }}
+
+{{- define "shardkv.tokensSecret" -}}
+{{ .Values.tokensSecret | default (printf "%s-tokens" .Release.Name) }}
+{{- end }}
+
 {{- define "shardkv.podSettings" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false

@@ -46,6 +46,8 @@ spec:
         spec:
           {{- include "shardkv.podSettings" . | nindent 10 }}
           restartPolicy: Never
+          # A command that is the first process of its container ignores SIGTERM. An interruption does no harm.
+          terminationGracePeriodSeconds: 1
           containers:
             - name: backup
               image: {{ $backups.image | default .Values.image | quote }}
@@ -56,8 +58,8 @@ spec:
                 - --keep={{ $keep }}
                 - --give-up-after=15m
                 - --nodes={{ range until (int .Values.nodes) }}{{ if . }},{{ end }}{{ $name }}-{{ . }}.{{ $name }}.{{ $domain }}:9000{{ end }}
-                {{- if .Values.tlsSecret }}
-                - --tls-ca=/tls/ca.pem
+                {{- if include "shardkv.isSecure" . }}
+                - --tls-ca=/tls/ca.crt
                 - --token-file=/tls/backup.token
                 {{- end }}
                 {{- with $backups.copy }}
@@ -71,17 +73,22 @@ spec:
               volumeMounts:
                 - {name: backups, mountPath: /backups}
                 - {name: tmp, mountPath: /tmp}
-                {{- if .Values.tlsSecret }}
+                {{- if include "shardkv.isSecure" . }}
                 - {name: tls, mountPath: /tls, readOnly: true}
                 {{- end }}
           volumes:
             - {name: backups, persistentVolumeClaim: {claimName: {{ $name }}-backups}}
             - {name: tmp, emptyDir: {}}
-            {{- if .Values.tlsSecret }}
+            {{- if include "shardkv.isSecure" . }}
             - name: tls
-              secret:
-                secretName: {{ .Values.tlsSecret | quote }}
+              projected:
                 defaultMode: 288
-                items: [{key: ca.pem, path: ca.pem}, {key: backup.token, path: backup.token}]
+                sources:
+                  - secret:
+                      name: {{ include "shardkv.tlsSecret" . | quote }}
+                      items: [{key: ca.crt, path: ca.crt}]
+                  - secret:
+                      name: {{ include "shardkv.tokensSecret" . | quote }}
+                      items: [{key: backup.token, path: backup.token}]
             {{- end }}
 {{- end }}

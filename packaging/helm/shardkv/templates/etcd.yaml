@@ -35,6 +35,18 @@ spec:
   maxUnavailable: 1
   selector: {matchLabels: {{ $labels }}}
 ---
+# The nodes' admin ports. As an argument, this list would restart etcd whenever the number of nodes changes.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  labels: {{ $labels }}
+data:
+  nodes: |
+    {{- range until (int .Values.nodes) }}
+    {{ $.Release.Name }}-{{ . }}.{{ $.Release.Name }}.{{ include "shardkv.domain" $ }}:9100
+    {{- end }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -52,25 +64,46 @@ spec:
     spec:
       {{- include "shardkv.podSettings" . | nindent 6 }}
       {{- include "shardkv.spread" $labels | nindent 6 }}
+      # Enough to hand the leadership over. A member that is still waiting to start ignores SIGTERM.
+      terminationGracePeriodSeconds: 10
+      # This decides whether the member restarts, joins as a new member, or founds etcd, and waits until it may. The
+      # verdict lies on the volume, so a member whose volume is lost cannot start without a new one.
+      initContainers:
+        - name: prepare
+          image: {{ .Values.image | quote }}
+          securityContext: {{ include "shardkv.containerSecurity" . }}
+          args:
+            - registry
+            - prepare-etcd
+            - /data/etcd.yaml
+            - --registry={{ include "shardkv.registry" . }}
+            - --nodes-file=/cluster/nodes
+          env:
+            - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: ETCD_NAME, value: $(POD)}
+            - {name: ETCD_DATA_DIR, value: /data/etcd}
+            - {name: ETCD_LISTEN_CLIENT_URLS, value: "http://0.0.0.0:2379"}
+            - {name: ETCD_LISTEN_PEER_URLS, value: "http://0.0.0.0:2380"}
+            - {name: ETCD_ADVERTISE_CLIENT_URLS, value: "http://{{ $host }}:2379"}
+            - {name: ETCD_INITIAL_ADVERTISE_PEER_URLS, value: "http://{{ $host }}:2380"}
+            - name: ETCD_INITIAL_CLUSTER
+              value: {{ range until 3 }}{{ if . }},{{ end }}{{ $name }}-{{ . }}=http://{{ include "shardkv.etcdHost" (list $ .) }}:2380{{ end }}
+            - {name: ETCD_PRE_VOTE, value: "true"}
+            - {name: ETCD_HEARTBEAT_INTERVAL, value: "50"}
+            - {name: ETCD_ELECTION_TIMEOUT, value: "500"}
+            - {name: ETCD_AUTO_COMPACTION_RETENTION, value: 1h}
+            # These two are defaults of etcd's options, but not of its configuration file.
+            - {name: ETCD_AUTO_COMPACTION_MODE, value: periodic}
+            - {name: ETCD_ENABLE_GRPC_GATEWAY, value: "true"}
+          resources: {{ toJson .Values.etcd.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: cluster, mountPath: /cluster, readOnly: true}
       containers:
         - name: etcd
           image: {{ .Values.etcd.image | quote }}
           securityContext: {{ include "shardkv.containerSecurity" . }}
-          env:
-            - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-          args:
-            - etcd
-            - --name=$(POD)
-            - --data-dir=/data/etcd
-            - --listen-client-urls=http://0.0.0.0:2379
-            - --listen-peer-urls=http://0.0.0.0:2380
-            - --advertise-client-urls=http://{{ $host }}:2379
-            - --initial-advertise-peer-urls=http://{{ $host }}:2380
-            - --initial-cluster={{ range until 3 }}{{ if . }},{{ end }}{{ $name }}-{{ . }}=http://{{ include "shardkv.etcdHost" (list $ .) }}:2380{{ end }}
-            - --pre-vote
-            - --heartbeat-interval=50
-            - --election-timeout=500
-            - --auto-compaction-retention=1h
+          args: [etcd, --config-file=/data/etcd.yaml]
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
@@ -80,6 +113,8 @@ spec:
           resources: {{ toJson .Values.etcd.resources }}
           volumeMounts:
             - {name: data, mountPath: /data}
+      volumes:
+        - {name: cluster, configMap: {name: {{ $name }}}}
   volumeClaimTemplates:
     {{- include "shardkv.claim" (list . .Values.etcd.storage) | nindent 4 }}
 {{- end }}

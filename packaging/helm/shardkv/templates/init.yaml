@@ -12,6 +12,8 @@ template:
   spec:
     {{- include "shardkv.podSettings" . | nindent 4 }}
     restartPolicy: OnFailure
+    # A command that is the first process of its container ignores SIGTERM. An interruption does no harm.
+    terminationGracePeriodSeconds: 1
     containers:
       - name: init
         image: {{ .Values.image | quote }}

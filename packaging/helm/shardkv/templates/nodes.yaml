@@ -1,6 +1,4 @@
-{{- if not (or .Values.tlsSecret .Values.insecure) }}
-{{- fail "set tlsSecret (docs/containers.md), or insecure=true if you trust the network" }}
-{{- end }}
+{{- $isSecure := include "shardkv.isSecure" . }}
 {{- $labels := include "shardkv.labels" (list . "node") }}
 {{- /* An upgrade with --reuse-values lacks the values that an earlier chart did not have. */}}
 {{- $wait := dig "stopWaitSeconds" 300 .Values.AsMap | int }}
@@ -18,6 +16,19 @@ spec:
   ports:
     - {name: native, port: 9000}
     - {name: admin, port: 9100}
+    - {name: grpc, port: 9101}
+    - {name: redis, port: 6379}
+---
+# The address for applications. It leads only to nodes that are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-client
+  labels: {{ $labels }}
+spec:
+  selector: {{ $labels }}
+  ports:
+    - {name: native, port: 9000}
     - {name: grpc, port: 9101}
     - {name: redis, port: 6379}
 ---
@@ -47,7 +58,7 @@ spec:
     spec:
       {{- include "shardkv.podSettings" . | nindent 6 }}
       {{- include "shardkv.spread" $labels | nindent 6 }}
-      # This covers the wait for /may-stop, the drain, and the final flush.
+      # This covers the wait for may-stop, the drain, and the final flush.
       terminationGracePeriodSeconds: {{ add $wait $drain 60 }}
       containers:
         - name: shardkv
@@ -56,6 +67,13 @@ spec:
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: SHARDKV_SERVER_ZONE, valueFrom: {fieldRef: {fieldPath: {{ .Values.zoneField | quote }}}}}
+            {{- if $isSecure }}
+            # Commands in this container present the node's certificate, which allows everything.
+            - {name: SHARDKV_TLS_CA, value: /tls/ca.crt}
+            - {name: SHARDKV_TLS_CERTIFICATE, value: /tls/tls.crt}
+            - {name: SHARDKV_TLS_KEY, value: /tls/tls.key}
+            - {name: SHARDKV_TLS_SERVER_NAME, value: $(POD)}
+            {{- end }}
           args:
             - server
             - --node=$(POD)
@@ -65,12 +83,15 @@ spec:
             - --grpc-listen=0.0.0.0:9101
             - --redis-listen=0.0.0.0:6379
             - --drain-timeout={{ $drain }}s
-            {{- if .Values.tlsSecret }}
-            - --tls-certificate=/tls/$(POD).pem
-            - --tls-key=/tls/$(POD).key
-            - --tls-ca=/tls/ca.pem
-            - --tokens=/tls/tokens
+            {{- if $isSecure }}
+            - --listen=none
+            - --tls-listen=0.0.0.0:9000
+            - --tls-certificate=/tls/tls.crt
+            - --tls-key=/tls/tls.key
+            - --tls-ca=/tls/ca.crt
+            - --tokens=/tokens/tokens
             {{- else }}
+            - --listen=0.0.0.0:9000
             - --insecure
             {{- end }}
             {{- range .Values.options }}
@@ -87,7 +108,14 @@ spec:
             timeoutSeconds: 2
           lifecycle:
             preStop:
-              httpGet: {path: "/may-stop?wait={{ $wait }}", port: admin}
+              # It asks by the name of the Service. An uninstall deletes that first, so no pod then waits for the others.
+              exec:
+                command:
+                  - shardkv
+                  - node
+                  - may-stop
+                  - --wait={{ $wait }}s
+                  - --nodes={{ .Release.Name }}.{{ include "shardkv.domain" . }}:9000
           livenessProbe:
             httpGet: {path: /healthz, port: admin}
             timeoutSeconds: 5
@@ -95,10 +123,16 @@ spec:
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: data, mountPath: /data}
-            {{- if .Values.tlsSecret }}
+            {{- if $isSecure }}
             - {name: tls, mountPath: /tls, readOnly: true}
+            - {name: tokens, mountPath: /tokens, readOnly: true}
       volumes:
-        - {name: tls, secret: {secretName: {{ .Values.tlsSecret | quote }}, defaultMode: 288}}
+        - {name: tls, secret: {secretName: {{ include "shardkv.tlsSecret" . | quote }}, defaultMode: 288}}
+        - name: tokens
+          secret:
+            secretName: {{ include "shardkv.tokensSecret" . | quote }}
+            defaultMode: 288
+            items: [{key: tokens, path: tokens}]
             {{- end }}
   volumeClaimTemplates:
     {{- include "shardkv.claim" (list . .Values.storage) | nindent 4 }}
