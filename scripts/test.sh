@@ -23,7 +23,7 @@
 # page          the dashboard, in headless Chromium                         2         release build
 # setup         the manual's commands, on hosts with systemd and SSH        5         release build, root
 # package       each part of a release, in a fresh root                     3         scripts/package.sh, root
-# containers    the image, the Compose file and the Helm chart              3         scripts/package.sh, root, Helm
+# containers    docs/containers.md, on a real kubelet and under load        20        scripts/package.sh, root
 #
 # The minutes are rough, for two cores, and without the build. SHARDKV_BINARY=PROGRAM tests that program instead of a
 # release build, except in main, slow, simulate and sanitizers. docs/testing.md explains the suites.

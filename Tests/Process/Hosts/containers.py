@@ -1,300 +1,432 @@
-"""The image under runc, as the Compose file and the Helm chart describe it. scripts/test.sh containers runs it.
-
-This program stands in for the Docker engine and the kubelet: it gives each container an address, names, volumes and
-limits. The machine's own etcd stands in for etcd's image.
-"""
+"""Runs the commands of docs/containers.md, as they stand there, on a kubelet. scripts/test.sh containers runs it."""
 
 import argparse
 import base64
 import json
 import os
 import re
-import signal
+import shutil
 import socket
 import subprocess
+import sys
 import time
 from pathlib import Path
 
-from harness import ROOT, Etcd, Network, Process, call, etcd_program, eventually, fetch, make_certificates
+from harness import ROOT, HarnessError, Process, call, etcd_program, eventually, fetch
+from kubelet import Kubernetes, enter_namespaces
 from pages import save_page
+from service_load import ServiceLoad
 
-CHART = ROOT / "packaging/helm/shardkv"
-USER = 65532
-passed = []
-
-
-def report(part, what):
-    passed.append([part, what])
-    print(f"{part}: {what}", flush=True)
-
-
-def run(*words):
-    return call(*words, timeout=300)
-
-
-class Engine:
-    def __init__(self, network, archive):
-        self.network, self.folder = network, network.folder_or_temporary(None)
-        self.folder.chmod(0o755)
-        self.hosts = self.folder / "hosts"
-        self.hosts.write_text("127.0.0.1 localhost\n")
-        run("mount", "--bind", self.hosts, "/etc/hosts")
-        layout, self.bundle = self.folder / "layout", self.folder / "bundle"
-        layout.mkdir()
-        run("tar", "-C", layout, "-xf", archive)
-        self.image = json.loads((layout / "manifest.json").read_text())[0]["RepoTags"][0]
-        run("umoci", "unpack", "--image", f"{layout}:{self.image.split(':')[1]}", self.bundle)
-        self.runc = ["runc", "--root", self.folder / "runc"]
-        self.launches, self.processes = {}, {}
-
-    def add_host(self, name, *aliases):
-        with self.hosts.open("a") as file:
-            print(self.network.add_host(name), *aliases, name, file=file)
-
-    def launch(self, name, *words, host=None):
-        return self.network.enter_context(Process(*self.network.on(host), *words, log=self.folder / f"{name}.log"))
-
-    def volume(self, name):
-        path = self.folder / f"volume-{name}"
-        path.mkdir(exist_ok=True)
-        os.chown(path, USER, USER)
-        return path
-
-    def create(self, name, image, arguments, variables, mounts, memory=None):
-        """Starts a container at the host of its name. `mounts` are the sources by their targets."""
-        if "etcd" in image:
-            options = [word.replace("=/data", f"={mounts['/data']}") for word in arguments[1:]]
-            self.launches[name] = lambda: self.launch(name, etcd_program(), *options, host=name)
-            return self.start(name)
-        assert image == self.image, f"{name} names {image}, and the image is {self.image}"
-        config = json.loads((self.bundle / "config.json").read_text())
-        process, linux = config["process"], config["linux"]
-        process.update(terminal=False, args=process["args"][:1] + (arguments or process["args"][1:]), capabilities={})
-        process["env"] += [f"{key}={value}" for key, value in variables.items()]
-        process.pop("rlimits", None)
-        config.update(hostname=name, root={"path": str(self.bundle / "rootfs"), "readonly": True})
-        config["mounts"] = [mount for mount in config["mounts"] if mount["destination"] not in mounts] + [
-            {"destination": target, "type": "bind", "source": str(source), "options": ["bind"]}
-            for target, source in {**mounts, "/etc/hosts": self.hosts}.items()
-        ]
-        next(space for space in linux["namespaces"] if space["type"] == "network")["path"] = self.network.namespace(name)
-        linux["resources"] = {"memory": {"limit": memory}} if memory else {}
-        bundle = self.folder / f"bundle-{name}"
-        bundle.mkdir()
-        (bundle / "config.json").write_text(json.dumps(config))
-        self.launches[name] = lambda: self.launch(name, *self.runc, "run", "--bundle", bundle, self._id(name))
-        self.start(name)
-
-    def start(self, name):
-        self.processes[name] = self.launches[name]()
-        self.network.callback(subprocess.run, [*self.runc, "delete", "--force", self._id(name)], capture_output=True)
-
-    def finish(self, name):
-        """Waits for a job, and starts it again after a failure."""
-
-        def has_succeeded():
-            if self.processes[name].finish() == 0:
-                return True
-            self.start(name)
-            return False
-
-        eventually(f"{name} succeeds", has_succeeded, pause=0.5)
-
-    def stop(self, *names, by="TERM"):
-        """Returns the exit codes."""
-        for name in names:
-            run(*self.runc, "kill", self._id(name), by)
-        return [self.processes[name].finish(60) for name in names]
-
-    def execute(self, name, *words):
-        return run(*self.runc, "exec", self._id(name), "shardkv", *words).strip()
-
-    def _id(self, name):
-        return f"{self.folder.name}-{name}"
+PAGE = (ROOT / "docs/containers.md").read_text()
+CHART = "packaging/helm/shardkv"
+RELEASE_0_2_0 = "e5fab58f"
+ETCD_IMAGE = re.search(r"image: (\S+etcd\S+)", (ROOT / CHART / "values.yaml").read_text())[1]
+INSTALLED_IMAGE = re.search(r"helm install .* image=([^\s,]+)", PAGE)[1]
+NEXT_IMAGE = "registry.example/shardkv:next"
+OLD_IMAGE = "registry.example/shardkv:old"
+NODES = ["kv-0", "kv-1", "kv-2"]
+MEMBERS = ["kv-etcd-0", "kv-etcd-1", "kv-etcd-2"]
+PATIENT = 900
 
 
-def try_cluster(part, engine, nodes, client, memory, ready_path):
-    def shardkv(*words):
-        return engine.execute(nodes[0], *words, *client)
-
-    def admin(node, path):
-        return fetch(f"http://{engine.network.addresses[node]}:9100{path}", timeout=10).decode()
-
-    def wait_ready():
-        for node in nodes:
-            eventually(f"{node} is ready", lambda node=node: admin(node, ready_path), seconds=300)
-        shardkv("status", "--wait-ready=120")
-
-    wait_ready()
-    shardkv("set", "color", "green", "--timeout=30s")
-    assert admin(nodes[0], "/may-stop?wait=60") == f"{nodes[0]} may stop\n"
-    report(part, "three nodes form a cluster without a map file, as a user other than root, on a read-only root")
-    limits = re.findall(r"\nshardkv_memory_budget_bytes (\S+)", admin(nodes[0], "/metrics"))
-    assert sum(map(float, limits)) == memory * 3 / 4, limits
-    report(part, f"a node takes three quarters of its container's {memory >> 20} MiB")
-    engine.stop(nodes[1], by="KILL")
-    shardkv("set", "color", "blue", "--timeout=30s")
-    engine.start(nodes[1])
-    wait_ready()
-    report(part, "writes go on while a node is killed, and it becomes ready again")
-    assert engine.stop(*nodes) == [0, 0, 0]
-    for node in nodes:
-        engine.start(node)
-    wait_ready()
-    assert shardkv("get", "color") == "blue"
-    report(part, "SIGTERM ends all nodes with code 0, and they start again with their data")
-    engine.stop(*nodes, by="KILL")
+def blocks(heading, language=""):
+    """The blocks in a section of the page. Those without a language have commands."""
+    section = PAGE.split(f"# {heading}\n")[1].split("\n#")[0]
+    return [text for kind, text in re.findall(r"(?ms)^```(\w*)\n(.*?)^```", section) if kind == language]
 
 
-def try_dockerfile(engine):
+def wait(what, attempt):
+    return eventually(what, attempt, seconds=PATIENT, pause=3)
+
+
+class Operator:
+    """Has a folder with the chart, a shell, and the image's program as `shardkv`."""
+
+    def __init__(self, kubernetes, archive):
+        self.kubernetes = kubernetes
+        self.folder = kubernetes.folder / "operator"
+        self.followed = set()
+        self.passed = []
+        shutil.copytree(ROOT / CHART, self.folder / CHART)
+        self.run(f"mkdir layout; tar -C layout -xf {archive}")
+        self.image = json.loads((self.folder / "layout/manifest.json").read_text())[0]["RepoTags"][0]
+        self.run(f"umoci unpack --image layout:{self.image.split(':')[1]} bundle")
+        os.environ["PATH"] = f"{self.folder}/bundle/rootfs/opt/shardkv/bin:{os.environ['PATH']}"
+        kubernetes.load_image(archive, INSTALLED_IMAGE, NEXT_IMAGE)
+        kubernetes.make_image(ETCD_IMAGE, etcd_program(), ["etcd"])
+
+    def run(self, script):
+        """Returns the output. Each command must succeed."""
+        with Process("bash", "-e", "-o", "pipefail", "-c", f"cd {self.folder}\n{script}") as shell:
+            if shell.finish(2 * PATIENT) != 0:
+                raise HarnessError(f"this has failed:\n{script}\n{shell.output[-2000:]}{shell.errors[-2000:]}")
+            return shell.output
+
+    def refusal(self, script):
+        """The message of a script that must fail."""
+        try:
+            output = self.run(script)
+        except HarnessError as error:
+            return str(error).partition(script)[2]
+        raise AssertionError(f"{script} has succeeded: {output}")
+
+    def follow(self, heading, index=0):
+        script = blocks(heading)[index]
+        self.followed.add(script)
+        return self.run(script)
+
+    def report(self, part, what):
+        self.passed.append([part, what])
+        print(f"{time.strftime('%T')} {part}: {what}", flush=True)
+
+    def get(self, kind, name=""):
+        return self.kubernetes.api(f"/api/v1/namespaces/default/{kind}/{name}")
+
+    def secret(self, name):
+        return {key: base64.b64decode(text).decode() for key, text in self.get("secrets", name)["data"].items()}
+
+    def pod_ids(self, names):
+        return {self.get("pods", name)["metadata"]["uid"] for name in names}
+
+    def status(self):
+        """Waits until the cluster is ready."""
+        return wait("a ready cluster", lambda: json.loads(self.run("kubectl exec kv-0 -- shardkv status --json")))
+
+    def members(self):
+        """The id of etcd's cluster, and its members' ids by their names."""
+        address = self.get("pods", "kv-etcd-0")["status"]["podIP"]
+        answer = json.loads(fetch(f"http://{address}:2379/v3/cluster/member/list", b"{}"))
+        return answer["header"]["cluster_id"], {each.get("name"): each["ID"] for each in answer["members"]}
+
+    def erase(self):
+        self.follow("Uninstall", 0)
+        self.follow("Uninstall", 1)
+        wait("no claim", lambda: not self.get("persistentvolumeclaims")["items"])
+
+
+# Docker and Compose
+
+
+def start_pod(operator, name, image, arguments, variables):
+    """Starts a container that the others find by its name, as in a network of Compose."""
+    container = {
+        "name": name,
+        "image": INSTALLED_IMAGE if image == operator.image else image,
+        "args": arguments,
+        "env": [{"name": key, "value": value} for key, value in variables.items()],
+        "securityContext": {"readOnlyRootFilesystem": True},
+        "volumeMounts": [{"name": "data", "mountPath": "/data"}],
+    }
+    metadata = {"name": name, "labels": {"container": name}}
+    pod = {"containers": [container], "restartPolicy": "OnFailure", "volumes": [{"name": "data", "emptyDir": {}}]}
+    service = {"clusterIP": "None", "selector": metadata["labels"], "publishNotReadyAddresses": True}
+    operator.kubernetes.api("/api/v1/namespaces/docker/services", {"metadata": metadata, "spec": service})
+    wait(
+        "a pod", lambda: operator.kubernetes.api("/api/v1/namespaces/docker/pods", {"metadata": metadata, "spec": pod})
+    )
+
+
+def execute(operator, heading):
+    """Runs the section's `docker exec` in the pod of that name, as soon as it has started."""
+    name, command = re.search(r"docker (?:compose )?exec (\S+) (.*)", blocks(heading)[0]).groups()
+    wait(command, lambda: operator.run(f"kubectl -n docker exec {name} -- {command}; echo done"))
+
+
+def try_docker(operator):
     text = (ROOT / "packaging/container/Dockerfile").read_text()
-    process = json.loads((engine.bundle / "config.json").read_text())["process"]
-    assert sum(map(json.loads, re.findall(r"^(?:ENTRYPOINT|CMD) (.*)", text, re.MULTILINE)), []) == process["args"]
-    assert set(re.findall(r"^ENV ((?!PATH).*)", text, re.MULTILINE)) <= set(process["env"])
-    assert f"USER {process['user']['uid']}:" in text and f"VERSION={engine.image.split(':')[1]}\n" in text
-    report("Dockerfile", "it names the same command, user, variables and version as the image")
+    process = json.loads((operator.folder / "bundle/config.json").read_text())["process"]
+    entry_point, command = map(json.loads, re.findall(r"(?m)^(?:ENTRYPOINT|CMD) (.*)", text))
+    assert entry_point + command == process["args"]
+    assert set(re.findall(r"(?m)^ENV ((?!PATH).*)", text)) <= set(process["env"])
+    assert f"USER {process['user']['uid']}:" in text and f"VERSION={operator.image.split(':')[1]}\n" in text
+    operator.report("Dockerfile", "it names the same command, user, variables and version as the image")
 
-
-def try_alone(engine):
-    engine.add_host("alone")
-    arguments = re.search(r"docker run .* (server .*)", (ROOT / "docs/containers.md").read_text())[1].split()
-    variables = {"SHARDKV_SERVER_REDIS_LISTEN": "0.0.0.0:6379"}
-    engine.create("alone", engine.image, arguments, variables, {"/data": engine.volume("alone")})
-    eventually("a first write", lambda: engine.execute("alone", "set", "color", "red") is not None)
-    with socket.create_connection((engine.network.addresses["alone"], 6379), timeout=60) as connection:
+    operator.run("kubectl create namespace docker")
+    image, arguments = re.search(r"docker run .* (\S+) (server .*)", blocks("One node")[0]).groups()
+    start_pod(operator, "kv", image, arguments.split(), {"SHARDKV_SERVER_REDIS_LISTEN": "0.0.0.0:6379"})
+    execute(operator, "One node")
+    address = operator.kubernetes.api("/api/v1/namespaces/docker/pods/kv")["status"]["podIP"]
+    with socket.create_connection((address, 6379), timeout=60) as connection:
         connection.sendall(b"EVAL return(cjson.decode(ARGV[1])[1]) 0 [42]\r\n")
         assert (reply := connection.makefile("rb").readline()) == b":42\r\n", reply
-    report("image", "a Lua script runs in its confined worker")
-    assert engine.execute("alone", "get", "color") == "red" and engine.stop("alone") == [0]
-    report("image", "the documented command runs one node, which `shardkv set` and `get` find")
+    operator.report("one node", "it takes a write, and runs a Lua script in its confined worker")
 
-
-def try_compose(engine):
     file = ROOT / "packaging/container/compose.yaml"
-    services = json.loads(run("docker-compose", "--file", file, "config", "--format=json"))["services"]
-    report("Compose", "`docker-compose config` accepts the file")
-    for name in services:
-        engine.add_host(name)
-    for name, service in services.items():
-        mounts = {volume["target"]: engine.volume(volume["source"]) for volume in service.get("volumes", [])}
-        memory = int(service.get("mem_limit", 0))
-        engine.create(name, service["image"], service.get("command"), service.get("environment", {}), mounts, memory)
-    engine.finish("init")
-    try_cluster("Compose", engine, ["n1", "n2", "n3"], ["--nodes=n1:9000"], int(services["n1"]["mem_limit"]), "/readyz")
+    for name, service in json.loads(call("docker-compose", "-f", file, "config", "--format=json"))["services"].items():
+        start_pod(operator, name, service["image"], service.get("command"), service.get("environment", {}))
+    execute(operator, "Three nodes with Compose")
+    operator.report("Compose", "its services form a ready cluster, on read-only roots")
+    operator.run("kubectl -n docker delete pods --all")
 
 
-def start_kubernetes(engine):
-    """An API server and the controllers that make pods."""
-    folder, network = engine.folder, engine.network
-    etcd = network.enter_context(Etcd(1, folder=folder, network=network))
-    run("openssl", "genrsa", "-out", folder / "accounts.key")
-    (folder / "users").write_text("secret,admin,admin,system:masters\n")
-    engine.launch(
-        "kube-apiserver",
-        "kube-apiserver",
-        f"--etcd-servers=http://{etcd.addresses['e1']}",
-        f"--advertise-address={network.OWN_ADDRESS}",
-        f"--cert-dir={folder / 'kubernetes-certificates'}",
-        f"--token-auth-file={folder / 'users'}",
-        f"--service-account-key-file={folder / 'accounts.key'}",
-        f"--service-account-signing-key-file={folder / 'accounts.key'}",
-        "--service-account-issuer=test",
-        "--service-cluster-ip-range=10.78.0.0/24",
+# The chart
+
+
+def install(operator):
+    output = operator.follow("Install")
+    notes = "\n".join(re.findall(r"(?m)^  (kubectl .*)", output))
+    assert operator.run(notes).endswith("green"), notes
+    operator.report("install", "the pods are admitted as `restricted`, and the page and the notes lead to a write")
+
+
+def connect(operator, load):
+    operator.follow("Connect an application", 0)
+    assert "green" in operator.follow("Connect an application", 1)
+    operator.follow("Connect an application", 2)
+    token = (operator.folder / "shop.token").read_text().strip()
+    wait("the nodes know the new token", lambda: load.connect(token).ask("SET", "shop", "open"))
+    assert sorted(load.endpoints()) == NODES
+    return "a forwarded port, a new token, and Redis with the Service's name in the certificate work"
+
+
+def upgrade(operator, _):
+    before = operator.pod_ids(NODES + MEMBERS), operator.members()
+    operator.follow("Upgrade")
+    assert not before[0] & operator.pod_ids(NODES + MEMBERS) and operator.members() == before[1]
+    return "all six pods are new"
+
+
+def resize(operator, load):
+    before = operator.pod_ids(NODES + MEMBERS)
+    operator.follow("Add and remove nodes", 0)
+    wait("five endpoints", lambda: len(load.endpoints()) == 5)
+
+    def holders():
+        shard_map = json.loads(operator.run("kubectl exec kv-0 -- shardkv shardmap get"))
+        return {node for nodes in shard_map["shards"].values() for node in nodes}
+
+    wait("five nodes have shards", lambda: len(holders()) == 5)
+    operator.follow("Add and remove nodes", 1)
+    assert sorted(load.endpoints()) == NODES and operator.pod_ids(NODES + MEMBERS) == before
+    return "3 → 5 → 3 nodes, and no other pod restarts"
+
+
+def back_up(operator, _):
+    operator.follow("Back up and restore", 0)
+    wait("the status has the backup", lambda: operator.status()["last_backup_at_ms"])
+    (operator.folder / "backup.token").write_text(operator.secret("kv-tokens")["backup.token"])
+    url = f"shardkv://{operator.get('pods', 'kv-0')['status']['podIP']}:9000?routed=true"
+    options = f"--url '{url}' --tls-ca ca.crt --tls-server-name kv-client --token-file backup.token --timeout 60s"
+    for command in ("set color red", "settings --durability memory", "policy --replicas 1"):
+        message = operator.refusal(f"shardkv {command} {options}")
+        assert "PERMISSION_DENIED" in message, message
+    operator.run("kubectl exec kv-0 -- shardkv delete color --timeout 60s")
+    operator.follow("Back up and restore", 1)
+    assert operator.run("kubectl exec kv-0 -- shardkv get color") == "green"
+    return "the CronJob's backup restores a key, and its token changes nothing"
+
+
+def lose_volume_of_node(operator, _):
+    before = operator.get("persistentvolumeclaims", "data-kv-1")["spec"]["volumeName"]
+    operator.follow("When a node loses its volume")
+    assert operator.get("persistentvolumeclaims", "data-kv-1")["spec"]["volumeName"] != before
+    return "the node copies its shards to a new volume"
+
+
+def lose_volume_of_member(operator, _):
+    heading = "When a member of etcd loses its volume"
+    cluster, before = operator.members()
+    assert operator.follow(heading).endswith(blocks(heading, "text")[0].splitlines()[-1] + "\n")
+    same_cluster, after = operator.members()
+    assert same_cluster == cluster and sorted(after) == MEMBERS
+    assert [name for name in MEMBERS if after[name] != before[name]] == ["kv-etcd-1"]
+    wait(
+        "a drain may evict a member",
+        lambda: "1" in operator.run("kubectl get pdb kv-etcd -o jsonpath='{.status.disruptionsAllowed}'"),
     )
-    os.environ.update(KUBECONFIG=str(folder / "kubeconfig"), KUBECACHEDIR=str(folder / "cache"), NO_PROXY="*")
-    for words in (
-        "set-cluster test --server=https://127.0.0.1:6443 --insecure-skip-tls-verify",
-        "set-credentials test --token=secret",
-        "set-context test --cluster=test --user=test --namespace=store",
-        "use-context test",
-    ):
-        run("kubectl", "config", *words.split())
-    eventually("the API server", lambda: run("kubectl", "get", "--raw=/readyz"), seconds=300, pause=0.5)
-    options = ["--controllers=statefulset,job,serviceaccount", "--leader-elect=false", "--secure-port=0"]
-    engine.launch("kube-controller-manager", "kube-controller-manager", f"--kubeconfig={folder}/kubeconfig", *options)
-    run("kubectl", "create", "namespace", "store")
-    run("kubectl", "label", "namespace", "store", "pod-security.kubernetes.io/enforce=restricted")
+    return "it rejoins the same etcd as a new member"
 
 
-def run_pod(engine, pod):
-    name, spec = pod["metadata"]["name"], pod["spec"]
-    (container,) = spec["containers"]
-    fields = {"metadata.name": name, "spec.nodeName": f"host-of-{name}"}
-    variables = {each["name"]: fields[each["valueFrom"]["fieldRef"]["fieldPath"]] for each in container.get("env", [])}
-    arguments = [re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], word) for word in container["args"]]
-    sources = {}
-    for volume in spec.get("volumes", []):
-        sources[volume["name"]] = engine.volume(f"{name}-{volume['name']}")
-        if "secret" in volume:
-            secret = json.loads(run("kubectl", "get", "secret", volume["secret"]["secretName"], "-o=json"))
-            for file, text in secret["data"].items():
-                path = sources[volume["name"]] / file
-                path.write_bytes(base64.b64decode(text))
-                os.chown(path, 0, spec["securityContext"]["fsGroup"])
-                path.chmod(volume["secret"]["defaultMode"])
-    mounts = {mount["mountPath"]: sources[mount["name"]] for mount in container.get("volumeMounts", [])}
-    memory = container["resources"].get("limits", {}).get("memory")
-    engine.create(name, container["image"], arguments, variables, mounts, memory and int(memory[:-2]) << 30)
+def lose_quorum(operator, load):
+    heading = "When etcd loses two volumes, or all"
+    cluster, _ = operator.members()
+    for names in (MEMBERS[:2], MEMBERS):
+        operator.run(f"kubectl delete pvc data-{' data-'.join(names)} --wait=false")
+        # All at once, and at once, so that no member is replaced while the others still run.
+        operator.run(f"kubectl delete pod {' '.join(names)} --now")
+        for name in names:
+            logs = f"kubectl logs {name} -c prepare"
+            wait(f"{name} waits", lambda: blocks(heading, "text")[0] in operator.run(logs))  # noqa: B023
+        load.check()
+        assert all(operator.get("pods", name)["status"]["phase"] == "Pending" for name in names)
+    assert "rebuilt" in operator.follow(heading)
+    assert operator.members()[0] != cluster
+    return "the empty members wait while the nodes serve, until the page's commands rebuild the registry"
 
 
-def try_chart(engine):
-    folder = engine.folder
-    start_kubernetes(engine)
-    nodes = [f"kv-{number}" for number in range(3)]
-    certificates = folder / "certificates"
-    program = engine.bundle / "rootfs/opt/shardkv/lib/shardkv/shardkv"
-    make_certificates(certificates, *(f"{n}@{n}.kv.store.svc.cluster.local" for n in nodes), program=program)
-    token = run(program, "token", "admin", "--allow=read,write,administer", f"--file={certificates}/tokens").strip()
-    files = ["ca.pem", "tokens", *(f"{node}.{kind}" for node in nodes for kind in ("pem", "key"))]
-    run("kubectl", "create", "secret", "generic", "kv-tls", *(f"--from-file={certificates / file}" for file in files))
-    run("helm", "lint", "--strict", CHART, "--set=insecure=true")
-    run("helm", "install", "own", CHART, "--dry-run=server", "--set=insecure=true,registry=etcd://etcd:2379")
-    backups = "--set=tlsSecret=kv-tls,backups.schedule=@daily,backups.copy=true,backups.image=tools,backups.secret=s"
-    call("kubectl", "apply", "--dry-run=server", "-f", "-", given=run("helm", "template", "scheduled", CHART, backups))
-    run("helm", "install", "kv", CHART, "--set=tlsSecret=kv-tls,shards=16")
+def delete_all_pods(operator, _):
+    before = operator.pod_ids(NODES + MEMBERS)
+    operator.follow("When all pods stop at once")
+    operator.run("kubectl rollout status statefulset/kv-etcd")
+    assert not before & operator.pod_ids(NODES + MEMBERS)
+    return "they return by themselves"
 
-    def all_pods():
-        pods = json.loads(run("kubectl", "get", "pods", "-o=json"))["items"]
-        return len(pods) == 7 and {pod["metadata"]["name"]: pod for pod in pods}
 
-    pods = eventually("the controllers make seven pods", all_pods, pause=0.5)
-    version = json.loads(run("kubectl", "get", "--raw=/version"))["gitVersion"]
-    report("Helm", f"Kubernetes {version} installs the chart with TLS, and admits its seven pods as `restricted`")
-    for name, pod in pods.items():
-        engine.add_host(name, f"{name}.{pod['spec'].get('subdomain', 'job')}.store.svc.cluster.local")
-    for pod in pods.values():
-        run_pod(engine, pod)
-    engine.finish(next(name for name in pods if "init" in name))
-    (engine.volume("kv-0-data") / "token").write_text(token)
-    client = ["--nodes=kv-0.kv.store.svc.cluster.local:9000", "--tls-ca=/tls/ca.pem", "--token-file=/data/token"]
-    probe = pods["kv-0"]["spec"]["containers"][0]["readinessProbe"]["httpGet"]["path"]
-    try_cluster("Helm", engine, nodes, client, 2 << 30, probe)
-    values = "nodes=4,image=shardkv:next,nodeSelector.disk=ssd,podAnnotations.team=a,imagePullSecrets[0].name=pull"
-    run("helm", "upgrade", "kv", CHART, "--reuse-values", f"--set={values},tolerations[0].operator=Exists")
-    pod = json.loads(eventually("a fourth pod", lambda: run("kubectl", "get", "pod", "kv-3", "-o=json")))
-    assert pod["spec"]["nodeSelector"] == {"disk": "ssd"} and pod["metadata"]["annotations"]["team"] == "a"
-    assert pod["spec"]["imagePullSecrets"] == [{"name": "pull"}] and {"operator": "Exists"} in pod["spec"]["tolerations"]
-    report("Helm", "an upgrade to four nodes and another image makes a fourth pod, with the new scheduling values")
+def hold_back_a_stop(operator, load):
+    """With kv-0 frozen, kv-2 must keep running, and neither may be an endpoint."""
+    frozen = call("pgrep", "--full", "--", "server --node=kv-0").split()
+    call("kill", "-STOP", *frozen)
+    wait("kv-0 is not ready", lambda: "kv-0" not in load.endpoints())
+    before = operator.pod_ids(["kv-2"])
+    operator.run("kubectl delete pod kv-2 --wait=false")
+    wait("kv-2 asks whether it may stop", lambda: call("pgrep", "--full", "shardkv node may-stop"))
+    wait("only kv-1 is an endpoint", lambda: list(load.endpoints()) == ["kv-1"])
+    load.wait_for_writes()
+    assert operator.pod_ids(["kv-2"]) == before and call("pgrep", "--full", "--", "server --node=kv-2")
+    # The liveness probe may have replaced the process by now.
+    subprocess.run(["kill", "-CONT", *frozen], capture_output=True)
+    wait("kv-2 is replaced", lambda: operator.pod_ids(["kv-2"]) != before)
+    operator.run("kubectl rollout status statefulset/kv")
+    return "while one node hangs, another one delays its stop, and the Service has neither"
+
+
+def reinstall(operator, _):
+    began = time.monotonic()
+    operator.follow("Uninstall", 0)
+    wait("no pod", lambda: not operator.get("pods")["items"])
+    seconds = time.monotonic() - began
+    operator.follow("Install")
+    return f"the pods are gone after {seconds:.0f} s, and the same install brings the data back"
+
+
+STEPS = {
+    "applications": connect,
+    "rolling update": upgrade,
+    "more and fewer nodes": resize,
+    "backups": back_up,
+    "a node's volume": lose_volume_of_node,
+    "one volume of etcd": lose_volume_of_member,
+    "two and three volumes of etcd": lose_quorum,
+    "all pods deleted": delete_all_pods,
+    "stop hook": hold_back_a_stop,
+    "uninstall": reinstall,
+}
+
+
+def try_chart(operator):
+    operator.run(f"helm lint --strict {CHART}")
+    for values in ("insecure=true,registry=etcd://etcd:2379", "backups.copy=true,backups.image=tools,backups.secret=s"):
+        operator.run(
+            f"helm template kv {CHART} --set backups.schedule=@daily,{values} | kubectl apply --dry-run=server -f -"
+        )
+    install(operator)
+
+    def secrets():
+        tokens = {key: text for key, text in operator.secret("kv-tokens").items() if key != "tokens"}
+        return operator.secret("kv-ca"), operator.secret("kv-certificate"), tokens
+
+    _, certificate, tokens = generated = secrets()
+    with ServiceLoad(operator.kubernetes, certificate["ca.crt"], tokens["app.token"]) as load:
+        for part, step in STEPS.items():
+            outcome = step(operator, load)
+            operator.status()
+            operator.report(part, f"{outcome}; {load.check()}")
+        load.connect((operator.folder / "shop.token").read_text().strip())
+    assert secrets() == generated
+    operator.report("secrets", "the generated ones and the added token have outlasted the upgrades and the uninstall")
+    operator.erase()
+    assert not operator.get("secrets")["items"]
+
+
+def try_certificate(operator):
+    """cert-manager's defaults are an RSA key in PKCS #1, and an empty subject."""
+    heading = "Your own certificate and tokens"
+    (resource,) = blocks(heading, "yaml")
+    names = re.search(r"dnsNames: \[(.*)\]", resource)[1].replace('"', "").split(", ")
+    operator.run(f"""
+        mkdir issued; cd issued
+        openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -subj /CN=issuer -out ca.crt \
+            -addext keyUsage=critical,keyCertSign
+        openssl genrsa -traditional -out tls.key
+        openssl req -x509 -CA ca.crt -CAkey ca.key -key tls.key -subj / -out tls.crt \
+            -addext basicConstraints=critical,CA:FALSE -addext keyUsage=critical,digitalSignature \
+            -addext extendedKeyUsage=serverAuth,clientAuth -addext 'subjectAltName=critical,DNS:{",DNS:".join(names)}'
+        kubectl create secret generic {re.search(r"secretName: (.*)", resource)[1]} --type kubernetes.io/tls \
+            --from-file tls.crt --from-file tls.key --from-file ca.crt
+    """)
+    operator.follow(heading)
+    authority = (operator.folder / "issued/ca.crt").read_text()
+    with ServiceLoad(operator.kubernetes, authority, operator.secret("kv-tokens")["app.token"]) as load:
+        operator.status()
+        operator.report("own certificate", f"a standard TLS secret works; {load.check()}")
+    operator.erase()
+
+
+def try_upgrade(operator, archive):
+    """Installs 0.2.0 as its own page said."""
+    operator.kubernetes.load_image(archive, OLD_IMAGE)
+    operator.run(f"""
+        mkdir old; git -C {ROOT} archive {RELEASE_0_2_0} {CHART} | tar -x -C old
+        domain=kv.default.svc.cluster.local
+        shardkv setup certificates certs kv-0@kv-0.$domain kv-1@kv-1.$domain kv-2@kv-2.$domain
+        shardkv token web --allow read,write --file old/tokens >web.token
+        kubectl create secret generic kv-tls --from-file=old/tokens \
+            $(printf -- '--from-file=%s ' certs/ca.pem certs/kv-*)
+        helm install kv old/{CHART} --set image={OLD_IMAGE},tlsSecret=kv-tls,shards=8,resources.requests.cpu=100m
+        kubectl rollout status statefulset/kv
+        kubectl rollout status statefulset/kv-etcd
+    """)
+    for values, missing in (("--reuse-values", "needs tls.crt"), ("--set shards=8", "set tlsSecret")):
+        assert missing in operator.refusal(f"helm upgrade kv {CHART} {values}")
+    members = operator.members()
+    authority, token = ((operator.folder / name).read_text().strip() for name in ("certs/ca.pem", "web.token"))
+    with ServiceLoad(
+        operator.kubernetes, authority, token, service="kv", name="{pod}.kv.default.svc.cluster.local"
+    ) as load:
+        operator.follow("Upgrade from 0.2.0")
+        operator.status()
+        assert operator.members() == members
+        operator.report("upgrade from 0.2.0", f"the old CA and token still work; {load.check()}")
+        operator.run(
+            "helm rollback kv; kubectl rollout status statefulset/kv; kubectl rollout status statefulset/kv-etcd"
+        )
+        operator.report("rollback to 0.2.0", load.check())
+    operator.erase()
+
+
+def describe_failure():
+    script = """
+        kubectl get pods,pvc --all-namespaces
+        kubectl get events --field-selector type=Warning | tail -n 20
+        for pod in $(kubectl get pods -o name); do kubectl logs $pod --all-containers --prefix --tail 8; done
+    """
+    subprocess.run(["bash", "-c", script], stdout=sys.stderr)
 
 
 def main():
-    parser = argparse.ArgumentParser()
+    parser = argparse.ArgumentParser(prog="scripts/test.sh containers")
     parser.add_argument("image", type=Path)
+    parser.add_argument("--only", type=lambda text: text.split(","))
+    parser.add_argument("--old-image", type=lambda path: Path(path).resolve())
     parser.add_argument("--save", action="store_true")
     arguments = parser.parse_args()
-    if os.environ.get("SHARDKV_OWN_NETWORK") != "1":
-        raise SystemExit("run scripts/test.sh containers: this needs private mounts, to replace /etc/hosts")
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    parts = {"docker": try_docker, "chart": try_chart, "certificate": try_certificate}
+    if arguments.old_image:
+        parts["upgrade"] = lambda operator: try_upgrade(operator, arguments.old_image)
+    if not set(arguments.only or []) <= set(parts):
+        parser.error(f"--only takes {', '.join(parts)}; upgrade needs --old-image")
+    enter_namespaces()
     began = time.monotonic()
-    with Network() as network:
-        engine = Engine(network, arguments.image)
-        for step in (try_dockerfile, try_alone, try_compose, try_chart):
-            step(engine)
+    with Kubernetes() as kubernetes:
+        try:
+            operator = Operator(kubernetes, arguments.image)
+            operator.run("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")
+            version = kubernetes.api("/version")["gitVersion"]
+            for name in arguments.only or parts:
+                parts[name](operator)
+        except Exception:
+            describe_failure()
+            raise
+    if not arguments.only:
+        headings = re.findall(r"(?m)^### (.*)", PAGE)
+        left_out = {name for name in headings if not set(blocks(name)) <= operator.followed}
+        assert left_out <= (set() if arguments.old_image else {"Upgrade from 0.2.0"}), f"not run: {left_out}"
     if arguments.save:
-        text = f"""`scripts/test.sh containers --save` ran these steps in {time.monotonic() - began:.0f} s, and wrote
-            this page. The image's archive has {arguments.image.stat().st_size / 1e6:.0f} MB.
+        text = f"""`scripts/test.sh containers --save` ran these steps on Kubernetes {version} in
+            {(time.monotonic() - began) / 60:.0f} minutes, and wrote this page.
             [Containers](../containers.md#what-is-tested) says what the test leaves out."""
-        save_page("containers", "The image under runc", text, ["part", "what held"], passed)
+        save_page("containers", "Containers on a real kubelet", text, ["part", "what held"], operator.passed)
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -1,13 +1,14 @@
-# Runs the image with runc: alone, as the Compose file describes it, and as the pods that a real Kubernetes API server
-# makes of the Helm chart. Needs root, and a few minutes.
+# Runs the commands of docs/containers.md on a real Kubernetes with one kubelet, under load. Needs root, and about 20
+# minutes. Kubernetes runs in its rootless mode, in namespaces of its own, and can change no setting of this machine.
 #
-#   scripts/test.sh containers [IMAGE.tar] [--save]
+#   scripts/test.sh containers [IMAGE.tar] [--only PART,…] [--old-image IMAGE.tar] [--save]
 #
-# Without an image it takes the one in .build/package: run scripts/package.sh first. --save writes
+# Without an image it takes the one in .build/package: run scripts/package.sh first. The parts are docker, chart,
+# certificate and upgrade. The last one runs only with --old-image, the image of release 0.2.0. --save writes
 # docs/results/tests.md#containers.
 #
-# PATH must have docker-compose (version 2 or later), helm, kubectl, kube-apiserver and kube-controller-manager. Debian
-# lacks them. conda-forge has them as docker-compose, kubernetes-helm, kubernetes-client and kubernetes-server.
+# Debian lacks Kubernetes, Helm and CoreDNS. The first run installs them from conda-forge into .build/tools, which needs
+# micromamba on the PATH.
 
 images=(.build/package/*.image.tar)
 if [[ $# -gt 0 && $1 != --* ]]; then
@@ -16,9 +17,28 @@ if [[ $# -gt 0 && $1 != --* ]]; then
 fi
 [ -f "${images[-1]}" ] || fail "there is no image ${images[-1]}: run scripts/package.sh"
 image=$(realpath "${images[-1]}")
-for program in docker-compose helm kubectl kube-apiserver kube-controller-manager; do
-    command -v $program >/dev/null || fail "$program is missing; see --help"
-done
-install_missing /usr/sbin/runc:runc umoci:umoci ip:iproute2 openssl:openssl
+
+install_missing umoci:umoci ip:iproute2 openssl:openssl
 provide_etcd
-with_own_network python3 Tests/Process/Hosts/containers.py "$image" "$@"
+tools=$repository/.build/tools/kubernetes
+if [ ! -x "$tools/bin/kubelet" ]; then
+    command -v micromamba >/dev/null || fail "micromamba is missing; see --help"
+    micromamba create --quiet --yes --prefix "$tools" --channel conda-forge kubernetes-{server,node,client}=1.34 \
+        kubernetes-helm coredns docker-compose >&2
+fi
+# These packages are only unpacked, because installing containerd would start it as a service.
+if [ ! -d "$tools/debian" ]; then
+    rm -rf "$tools/unpacking"
+    mkdir "$tools/unpacking"
+    (
+        cd "$tools/unpacking" || exit
+        packages=(containerd runc containernetworking-plugins busybox-static)
+        apt-get download -q "${packages[@]}" || { as_root apt-get update -q && apt-get download -q "${packages[@]}"; }
+        for package in ./*.deb; do dpkg -x "$package" .; done
+    ) >&2
+    mv "$tools/unpacking" "$tools/debian"
+fi
+
+cd "$caller" || exit
+as_root env PATH="$PATH:/usr/sbin" PYTHONPATH="$repository/Tests/Support" PYTHONDONTWRITEBYTECODE=1 \
+    python3 "$repository/Tests/Process/Hosts/containers.py" "$image" "$@"
