@@ -7,6 +7,7 @@ struct JSONOptionTests {
     /// These print progress, a shard map or records (which are JSON), the shell's replies, or another program's output.
     private static let withoutData: Set = [
         "server", "init", "lock", "shell", "shardmap make", "shardmap get", "shardmap publish", "setup", "export",
+        "registry prepare-etcd",
     ]
 
     private func check(_ command: any ParsableCommand.Type, path: [String]) {
