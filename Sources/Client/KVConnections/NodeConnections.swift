@@ -298,13 +298,17 @@ package final class NodeConnections: RequestSender {
 
     /// Whether an unreachable node may be tried through a gateway. That is not allowed if the node's address is known
     /// to be right, because then the node itself has failed and the caller should fail over. An address counts as right
-    /// if it is one of the gateways, or if it has worked before and some node is still connected directly.
+    /// if it is one of the gateways, or if it has worked before and some node is still connected directly. But if no
+    /// node is, all may have moved, so a gateway that has no node's address is worth a try.
     private func mayFallBack(_ name: String) -> Bool {
         let given = options.gateways.addresses
         if options.gateways.isForced { return true }
         return state.withLock { state in
-            guard let node = state.nodes[name], !given.values.contains(node.endpoint) else { return false }
-            return !node.wasReached || !state.nodes.contains { given[$0.key] == nil && $0.value.openConnection != nil }
+            guard let node = state.nodes[name] else { return false }
+            let isAnyConnected = state.nodes.contains { given[$0.key] == nil && $0.value.openConnection != nil }
+            guard given.values.contains(node.endpoint) else { return !node.wasReached || !isAnyConnected }
+            if isAnyConnected || node.lastError == nil { return false }
+            return given.values.contains { !state.endpoints.values.contains($0) }
         }
     }
 
