@@ -37,7 +37,13 @@ struct Load {
         }
         try await withThrowingDiscardingTaskGroup { [contents] group in
             func start(_ caller: @escaping @Sendable (SeededRandom) async throws -> Void) {
-                group.addTask { [seed = seeds.next()] in try await caller(SeededRandom(seed: seed)) }
+                group.addTask { [seed = seeds.next()] in
+                    do { try await caller(SeededRandom(seed: seed)) } catch {
+                        // The error cancels the other callers, which would go on without their pauses.
+                        recorder.isLoaded = false
+                        throw error
+                    }
+                }
             }
             for index in clients.indices {
                 for number in 1...Self.callersPerClient {
