@@ -94,6 +94,14 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     return result;
 }
 
+// OpenSSL checks the dates of certificates by this.
+time_t time(time_t *copy) {
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    if (copy) *copy = now.tv_sec;
+    return now.tv_sec;
+}
+
 int timerfd_create(clockid_t clock, int flags) {
     int timer = REAL(timerfd_create)(clock, flags);
     if (clock == CLOCK_BOOTTIME) boot_timer = timer;
