@@ -24,6 +24,21 @@ extension ProcessTests {
             #expect(result.exitCode == 0, "\(result.text) \(result.errors)")
         }
 
+        /// Each list happens to one cluster, in turn.
+        @Test(
+            .enabled(if: isOn, "SHARDKV_CHAOS is not 1"),
+            arguments: [
+                ["days-pass", "clock-breaks-tls", "no-new-connections", "dead-connections", "return-after-turnover"],
+                ["new-address", "rolled-back-disk", "lost-registry"],
+                ["better-disk-returns-late", "restored-registry", "registry-lost-twice"],
+            ]
+        )
+        func theReferenceClusterOutlivesIncidents(kinds: [String]) async throws {
+            let faults = kinds.flatMap { ["--fault", $0] }
+            let result = try await chaos(faults + ["--seconds", "0", "--sieges", "\(kinds.count)", "--seed", "1"])
+            #expect(result.exitCode == 0, "\(result.text) \(result.errors)")
+        }
+
         @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
         func otherClustersAreLinearizable() async throws {
             let result = try await chaos("--varied", "--seconds", "6", "--sieges", "0", "--seed", "4", "--runs", "2")

@@ -78,6 +78,8 @@ package final class Cluster: Sendable {
     private let ports: [String: Int]
     private let folder: Folder
     private let processes = Mutex<[String: RunningProcess]>([:])
+    /// The nodes that use the second addresses of their machines.
+    private let moved = Mutex<Set<String>>([])
 
     /// Chooses the ports and writes the files. It starts neither etcd nor a server.
     package init(_ options: Options = Options()) throws {
@@ -95,8 +97,7 @@ package final class Cluster: Sendable {
                 withIntermediateDirectories: true
             )
         }
-        let subjects = names.map { "\($0)@\(options.hosts?.addresses[$0] ?? "127.0.0.1")" } + ["operator"]
-        let certificates = options.isSecure ? try TestCertificates(subjects) : nil
+        let certificates = options.isSecure ? try TestCertificates(Self.subjects(names, on: options.hosts)) : nil
         if case .etcd(let members) = options.registry {
             etcd = try Etcd(
                 members: Array(nodes.prefix(members)),
@@ -129,6 +130,10 @@ package final class Cluster: Sendable {
         try await cluster.start()
         try await cluster.waitReady()
         return cluster
+    }
+
+    private static func subjects(_ nodes: [String], on hosts: Hosts?) -> [String] {
+        nodes.map { "\($0)@\(hosts?.allAddresses(of: $0).joined(separator: ",") ?? "127.0.0.1")" } + ["operator"]
     }
 
     private static func makeToken(_ binary: String, in folder: Folder) throws -> String {
@@ -182,7 +187,24 @@ package final class Cluster: Sendable {
     /// Where others reach a node, as `host:port`.
     package func address(_ node: String) -> String { "\(host(node)):\(publicPort(node))" }
 
-    private func host(_ node: String) -> String { options.hosts?.addresses[node] ?? "127.0.0.1" }
+    /// All addresses at which a node may run, as `host:port`.
+    package func possibleAddresses(_ node: String) -> [String] {
+        (options.hosts?.allAddresses(of: node) ?? [host(node)]).map { "\($0):\(publicPort(node))" }
+    }
+
+    /// Gives a node the other address of its machine, from its next start on. Its member of etcd stays where it is.
+    package func move(_ node: String) { moved.withLock { $0.formSymmetricDifference([node]) } }
+
+    /// Replaces the files of all certificates. No process may start meanwhile.
+    package func renewCertificates(days: Int) throws {
+        try certificates?.make(Self.subjects(nodes + options.spares, on: options.hosts), days: days)
+    }
+
+    private func host(_ node: String) -> String {
+        guard let hosts = options.hosts else { return "127.0.0.1" }
+        return (moved.withLock { $0.contains(node) } ? hosts.secondAddresses : hosts.addresses)[node]!
+    }
+
     private func publicPort(_ node: String) -> Int { proxies[node]?.port ?? port(node) }
 
     /// A shard map in its original form, in which shard i belongs to the nodes with the numbers `shards[i - 1]`.

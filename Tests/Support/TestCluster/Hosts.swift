@@ -6,6 +6,8 @@ package final class Hosts: Sendable {
     package static let clients = "clients"
 
     let addresses: [String: String]
+    /// Each machine also has this address, to which its node can move.
+    let secondAddresses: [String: String]
     /// For each machine and for the switch, a process that keeps its namespace alive.
     private let holders: [String: Child]
     private let device: String
@@ -17,7 +19,11 @@ package final class Hosts: Sendable {
         self.log = log
         device = "net\(subnet)"
         let machines = names + [Self.clients]
-        addresses = Dictionary(uniqueKeysWithValues: machines.enumerated().map { ($1, "10.78.\(subnet).\($0 + 1)") })
+        func assignAddresses(from first: Int) -> [String: String] {
+            Dictionary(uniqueKeysWithValues: machines.enumerated().map { ($1, "10.78.\(subnet).\(first + $0)") })
+        }
+        addresses = assignAddresses(from: 1)
+        secondAddresses = assignAddresses(from: 101)
         holders = try Dictionary(
             uniqueKeysWithValues: (names + ["switch"]).map {
                 ($0, try Child(["unshare", "--net", "sleep", "infinity"], log: log))
@@ -39,12 +45,14 @@ package final class Hosts: Sendable {
         }
         try await run(commands, on: "switch")
         for name in machines {
-            let address = "ip address add \(addresses[name]!)/24 dev \(device)"
-            try await run([address, "ip link set \(device) up", "ip link set lo up"], on: name)
+            let additions = allAddresses(of: name).map { "ip address add \($0)/24 dev \(device)" }
+            try await run(additions + ["ip link set \(device) up", "ip link set lo up"], on: name)
         }
     }
 
     deinit { for holder in holders.values { holder.end() } }
+
+    func allAddresses(of name: String) -> [String] { [addresses[name]!, secondAddresses[name]!] }
 
     /// The words that run a command on a machine.
     func enter(_ name: String) -> [String] {
@@ -53,12 +61,11 @@ package final class Hosts: Sendable {
 
     /// The machines drop these packets on their arrival while `body` runs. Several such faults may overlap.
     package func dropping(_ packets: [Packets], during body: () async throws -> Void) async throws {
-        let table = "inet fault\(UInt64.random(in: 0...UInt64.max))"
-        let rules = packets.map { packets in
-            let (from, to, action) = (
-                set(packets.from), set(packets.to), packets.resets ? "reject with tcp reset" : "drop"
-            )
-            return "add rule \(table) cuts ip saddr \(from) ip daddr \(to) \(packets.condition) \(action)"
+        let mark = UInt32.random(in: 1...UInt32.max)
+        let table = "inet fault\(mark)"
+        let rules = packets.flatMap { packets in
+            let rule = "add rule \(table) cuts ip saddr \(set(packets.from)) ip daddr \(set(packets.to))"
+            return packets.action.statements(mark: mark).map { "\(rule) \(packets.condition) \($0)" }
         }
         let script = ["add table \(table)", "add chain \(table) cuts { type filter hook input priority 0; }"] + rules
         func runEverywhere(_ command: String) async throws {
@@ -80,7 +87,7 @@ package final class Hosts: Sendable {
         try await run(["tc qdisc delete dev \(device) root"], on: name)
     }
 
-    private func set(_ names: [String]) -> String { "{ \(names.map { addresses[$0]! }.joined(separator: ", ")) }" }
+    private func set(_ names: [String]) -> String { "{ \(names.flatMap(allAddresses).joined(separator: ", ")) }" }
 
     private func run(_ commands: [String], on name: String) async throws {
         let shell = try Child(enter(name) + ["sh", "-ec", commands.joined(separator: "\n")], log: log)
@@ -95,18 +102,35 @@ package final class Hosts: Sendable {
 
 /// The packets from some machines to others.
 package struct Packets {
+    package enum Action {
+        /// Their sender gets no error.
+        case drop
+        /// Their sender gets a TCP reset.
+        case reset
+        /// Only the packets of connections that were open before are dropped, as by a firewall that has lost its state.
+        case forget
+
+        /// Returns the ends of rules of `nft`.
+        /// - Parameter mark: tells the connections that have opened during this fault from all others.
+        fileprivate func statements(mark: UInt32) -> [String] {
+            switch self {
+            case .drop: ["drop"]
+            case .reset: ["reject with tcp reset"]
+            case .forget: ["tcp flags & syn == syn ct mark set \(mark)", "ct mark != \(mark) drop"]
+            }
+        }
+    }
+
     var from: [String]
     var to: [String]
     var condition: String
-    var resets: Bool
+    var action: Action
 
-    /// - Parameters:
-    ///   - condition: in the language of `nft`; empty = all packets.
-    ///   - resets: their sender gets a TCP reset. Otherwise it gets no error.
-    package init(from: [String], to: [String], condition: String = "", resets: Bool = false) {
+    /// - Parameter condition: in the language of `nft`; empty = all packets.
+    package init(from: [String], to: [String], condition: String = "", action: Action = .drop) {
         self.from = from
         self.to = to
         self.condition = condition
-        self.resets = resets
+        self.action = action
     }
 }

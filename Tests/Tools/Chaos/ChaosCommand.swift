@@ -12,7 +12,7 @@ struct ScenarioOptions: ParsableArguments {
     @Option(help: "How long the storm of each run lasts; 0 leaves it out.")
     var seconds = 12
 
-    @Option(help: "How many rounds of each run have one faulty node or link. In the last one a machine is lost.")
+    @Option(help: "How many rounds of each run have one fault or incident. In the last one a machine is lost.")
     var sieges = 2
 
     @Option(help: "Only this kind of fault; may be repeated.")
@@ -180,7 +180,7 @@ struct ChaosCommand: AsyncParsableCommand {
         if runs > 1 {
             var own = ChaosTotals()
             own.add(report)
-            tell("seed \(plan.seed), \(cluster.recorder.now / 1_000_000) s: \(own.line)")
+            tell("seed \(plan.seed), \(cluster.calendar.elapsed.components.seconds) s: \(own.line)")
         }
         return report
     }
@@ -193,8 +193,7 @@ struct ChaosCommand: AsyncParsableCommand {
         let target = URL(filePath: output).appending(path: "seed-\(seed)")
         try? FileManager.default.removeItem(at: target)
         try FileManager.default.createDirectory(atPath: output, withIntermediateDirectories: true)
-        // Unlike Foundation, cp keeps the holes and the links of the disks' files.
-        try await Child(["cp", "-a", directory.path, target.path], log: directory.appendingPathExtension("log")).wait()
+        try await copyDirectory(directory.path, to: target.path)
         tell("history, schedule and logs: \(target.path)")
         tell("again: scripts/test.sh chaos --seed \(seed) \(options)")
     }

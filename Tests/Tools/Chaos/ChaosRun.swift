@@ -25,17 +25,18 @@ struct ChaosRun {
     }
 
     func run() async -> ChaosReport {
-        let watch = Task { await cluster.views.run() }
         let supervisor = Task { try await cluster.supervise() }
         var failures: [String] = []
         do {
+            try cluster.views.start()
             try await cluster.boot()
             try await cluster.waitUntilReady("at the start")
+            if cluster.scenario.isNearlyFull { try await Sessions(cluster: cluster).fill() }
             try await runRounds()
         } catch { failures.append("\(error)") }
-        watch.cancel()
+        await cluster.views.stop()
         supervisor.cancel()
-        _ = await (watch.value, supervisor.result)
+        _ = await supervisor.result
         try? await cluster.stop(cluster.runningNodes, etcd: cluster.nodes)
         return ChaosReport(
             cluster.scenario,
@@ -50,6 +51,13 @@ struct ChaosRun {
         let events = try await observer.client.watch(prefix: "", from: .existing)
         let watcher = Task { try await observer.follow(events) }
         defer { watcher.cancel() }
+        let resident = Resident(cluster)
+        if cluster.scenario.has({ $0 == .daysPass }) {
+            // The nodes' open connections have the first certificates, which expire after 30 days.
+            try cluster.base.renewCertificates(days: ClusterCalendar.maxDays + 30)
+            resident.start()
+        }
+        defer { resident.stop() }
         var quietAt = ContinuousClock.now
         for (index, round) in cluster.scenario.rounds.enumerated() {
             if round.stormMilliseconds == nil, round.faults[0].kind.showsInStatus {
@@ -58,7 +66,8 @@ struct ChaosRun {
             recorder.note("round \(index + 1): \(round)")
             let load = Load(cluster: cluster, sums: sums, observer: observer, round: index + 1)
             quietAt = try await run(round, under: load) + Self.linkMemory
-            if round.stormMilliseconds != nil { try await checkConvergence(observer) }
+            if round.stormMilliseconds != nil || round.isIncident { try await checkConvergence(observer) }
+            if round.isIncident, let lost = round.lost { try await lose(lost) }
         }
         await observer.client.close()
         try await readAll()
@@ -84,21 +93,22 @@ struct ChaosRun {
         async let faults: Void = injector.run()
         if let milliseconds = round.stormMilliseconds {
             try await Task.sleep(for: .milliseconds(milliseconds))
+        } else if round.isIncident {
+            try await faults
         } else {
             // The faults outlast the calls that they hit first, so that their end cannot save those.
             try await endure(round, seconds: (round.cutsEtcd ? Self.outageSeconds + timeout : 0) + timeout + 1)
         }
-        if let lost = round.lost {
+        let lost = round.isIncident ? nil : round.lost
+        if let lost {
             recorder.isLoaded = false
             try await calls
-            cluster.views.protectAll(but: nil)
-            recorder.note("\(lost) is permanently lost")
-            try await cluster.stop([lost], etcd: [lost])
+            try await lose(lost)
         }
         injector.end()
         try await faults
         let end = ContinuousClock.now
-        if round.lost == nil {
+        if lost == nil {
             // The load covers the return of the nodes, but not the minute for which some stay away.
             _ = try await cluster.status(waitingFor: 5)
             recorder.isLoaded = false
@@ -110,6 +120,12 @@ struct ChaosRun {
         return end
     }
 
+    private func lose(_ machine: String) async throws {
+        cluster.views.protectAll(but: nil)
+        recorder.note("\(machine) is permanently lost")
+        try await cluster.stop([machine], etcd: [machine])
+    }
+
     /// Lets the operator act at a random moment, and checks what `status` says at the end.
     private func endure(_ round: Round, seconds: Int) async throws {
         let (fault, start) = (round.faults[0], ContinuousClock.now)
@@ -119,12 +135,7 @@ struct ChaosRun {
             try await person.followAdvice(mayChangeMap: false)
         }()
         try await Task.sleep(until: start + .seconds(seconds) - .milliseconds(500))
-        let status = try await person.look()
-        let isRepaired = cluster.scenario.shape.replacesNodes && cluster.views.isWhole
-        for complaint in status.complaints(about: fault, isRepaired: isRepaired) {
-            recorder.report(.diagnosis, complaint)
-        }
-        for promise in [Promise.diagnosis, .membership] { recorder.count(checked: promise) }
+        try await person.checkDiagnosis(of: fault)
         try await advised
         if round.lost != nil { try await person.followAdvice(mayChangeMap: true) }
         try await Task.sleep(until: start + .seconds(seconds))

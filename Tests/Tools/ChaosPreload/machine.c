@@ -10,6 +10,9 @@
 //
 // CHAOS_CLOCK_PERCENT is the rate of CLOCK_BOOTTIME, by which a server counts its leases and times to live.
 //
+// CHAOS_CALENDAR may name a file with one int64_t: the seconds that CLOCK_REALTIME and CLOCK_BOOTTIME have skipped, as
+// when the machine sleeps. All servers of a cluster share that file, so their clocks skip at the same moment.
+//
 // The journal outlives the process, so a kill loses nothing. For a power cut the runner applies it. The library
 // replaces the calls that Sources/Node/KVDiskLog/FileDisk.swift makes; a new call there needs a replacement here.
 #define _GNU_SOURCE
@@ -50,6 +53,7 @@ struct undo {
 };
 
 static const volatile struct settings *settings;
+static const volatile int64_t *skipped_seconds = &(const int64_t){0};
 static int (*real_clock)(clockid_t, struct timespec *);
 static int64_t clock_percent = 100;
 static _Atomic int boot_timer = -1; // Dispatch's one timer of CLOCK_BOOTTIME, on which Swift's tasks sleep
@@ -67,6 +71,12 @@ static void require(bool condition, const char *action) {
 __attribute__((constructor)) static void set_up(void) {
     real_clock = REAL(clock_gettime);
     if (getenv("CHAOS_CLOCK_PERCENT")) clock_percent = atoi(getenv("CHAOS_CLOCK_PERCENT"));
+    if (getenv("CHAOS_CALENDAR")) {
+        int calendar = open(getenv("CHAOS_CALENDAR"), O_RDONLY | O_CLOEXEC);
+        skipped_seconds = mmap(NULL, sizeof *skipped_seconds, PROT_READ, MAP_SHARED, calendar, 0);
+        require(skipped_seconds != MAP_FAILED, "open CHAOS_CALENDAR");
+        close(calendar);
+    }
     const char *path = getenv("CHAOS_MACHINE");
     require(path && realpath(path, data) && strlen(data) + sizeof "/data" <= sizeof data, "find CHAOS_MACHINE");
     int machine = open(data, O_RDONLY | O_CLOEXEC);
@@ -91,6 +101,7 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     int result = real_clock(clock, time);
     if (result == 0 && clock == CLOCK_REALTIME) time->tv_sec += settings->clock_offset_seconds;
     if (result == 0 && clock == CLOCK_BOOTTIME) *time = scaled(*time, clock_percent, 100);
+    if (result == 0 && (clock == CLOCK_REALTIME || clock == CLOCK_BOOTTIME)) time->tv_sec += *skipped_seconds;
     return result;
 }
 
@@ -111,7 +122,12 @@ int timerfd_create(clockid_t clock, int flags) {
 // The kernel knows only the real clock.
 int timerfd_settime(int timer, int flags, const struct itimerspec *setting, struct itimerspec *old) {
     struct itimerspec real = *setting;
-    if (timer == boot_timer) real.it_value = scaled(real.it_value, 100, clock_percent);
+    bool is_armed = real.it_value.tv_sec != 0 || real.it_value.tv_nsec != 0;
+    if (timer == boot_timer && is_armed) {
+        if (flags & TFD_TIMER_ABSTIME) real.it_value.tv_sec -= *skipped_seconds;
+        if (real.it_value.tv_sec < 0) real.it_value = (struct timespec){.tv_nsec = 1};
+        real.it_value = scaled(real.it_value, 100, clock_percent);
+    }
     return (int)syscall(SYS_timerfd_settime, timer, flags, &real, old);
 }
 

@@ -55,7 +55,8 @@ struct Intruder {
 
     /// The victim's write must neither be refused for the intruder's, nor get its result.
     private func stealID(_ random: inout SeededRandom) async {
-        let (tag, now) = (random.next(), UInt64(Date().timeIntervalSince1970 * 1000))
+        let tag = random.next()
+        let now = UInt64(Date().timeIntervalSince1970 * 1000) + 1000 * UInt64(cluster.calendar.skippedSeconds)
         var stolen = SetRequest(key: "\(Self.prefix){\(tag)}".bytes, value: [1], ttlMilliseconds: 60_000)
         if random.chance(0.5) {
             stolen.call = CallID(client: tag, number: 1, firstOpen: 1, began: now)

@@ -11,6 +11,8 @@ struct StatusText {
         lines = output.split(separator: "\n").prefix { !$0.hasPrefix("NODE") }.map(String.init)
     }
 
+    func says(_ text: String) -> Bool { lines.contains { $0.contains(text) } }
+
     /// The commands that it advises and that change the cluster, without the program's name.
     var commands: [[String]] {
         let command = /shardkv ((?:recover|node (?:replace|remove))(?: (?:--[a-z-]+|n?\d+|NEW|HOST:PORT))+)/
@@ -41,6 +43,13 @@ struct StatusText {
 
 /// A person who does whatever `status` advises, and confirms every question.
 final class Operator: Sendable {
+    static let rebuildAdvice = "run shardkv registry rebuild"
+    /// Within this time `status` must show a lasting fault. It needs longest for new connections that fail: about 7 s.
+    private static let noticeTime = Duration.seconds(30)
+    /// Each node checks the registry every 3 s, and a call to it may take 5 s.
+    private static let registryCheckTime = Duration.seconds(8)
+    private static let repairTime = Duration.seconds(180)
+
     private let cluster: ChaosCluster
     /// The command that changes the map. It waits until the shards have moved, so the operator leaves it running.
     private let mapChange = Mutex<RunningProcess?>(nil)
@@ -51,6 +60,59 @@ final class Operator: Sendable {
         let text = StatusText(try await cluster.run(["status"]).text)
         cluster.recorder.note("status: \(text.lines.joined(separator: " / "))")
         return text
+    }
+
+    /// Reports what is wrong with the text of `status` while a fault hits one node or link.
+    func checkDiagnosis(of fault: Fault) async throws {
+        let status = try await look()
+        let isRepaired = cluster.scenario.shape.replacesNodes && cluster.views.isWhole
+        for complaint in status.complaints(about: fault, isRepaired: isRepaired) {
+            cluster.recorder.report(.diagnosis, complaint)
+        }
+        for promise in [Promise.diagnosis, .membership] { cluster.recorder.count(checked: promise) }
+    }
+
+    /// Waits until `status` has this text, and reports it if that does not happen.
+    func expect(_ text: String) async throws {
+        let deadline = ContinuousClock.now + Self.noticeTime
+        cluster.recorder.count(checked: .diagnosis)
+        while true {
+            let isLast = ContinuousClock.now > deadline
+            if try await look().says(text) { return }
+            if isLast { return cluster.recorder.report(.diagnosis, "status does not say \"\(text)\"") }
+            try await Task.sleep(for: .seconds(1))
+        }
+    }
+
+    /// Runs `registry rebuild` whenever `status` advises it, until it succeeds, or the nodes find the registry sound.
+    /// Other faults may prevent that for a while.
+    func repairRegistry() async throws {
+        let start = ContinuousClock.now
+        while ContinuousClock.now < start + Self.repairTime {
+            let hasNoticed = ContinuousClock.now > start + Self.registryCheckTime
+            if try await look().says(Self.rebuildAdvice) {
+                if try await run(["registry", "rebuild", "--yes"]).exitCode == 0 { return }
+            } else if hasNoticed, try await cluster.status(waitingFor: 1).exitCode == 0 {
+                return
+            }
+            try await Task.sleep(for: .milliseconds(500))
+        }
+        throw ChaosError("the registry cannot be rebuilt: \(try await look().lines)")
+    }
+
+    /// Brings back the writes that a returning node has saved, by the commands that `status` names.
+    func restoreSavedWrites() async throws {
+        // Without this option, a long path would be left out.
+        let status = StatusText(try await cluster.run(["status", "--all"]).text)
+        let patterns = status.lines.flatMap { $0.matches(of: /shardkv restore (\S+) on its machine/) }.map(\.1)
+        for pattern in Set(patterns) {
+            let directories = try await RunningProcess(["-c", "ls -d \(pattern)"], executable: "sh").finish().text
+                .split(separator: "\n").map(String.init)
+            let restore = try await run(["restore", "--yes"] + directories)
+            if restore.exitCode != 0 { throw ChaosError("the saved writes cannot be restored: \(restore.text)") }
+            for directory in directories { try FileManager.default.removeItem(atPath: directory) }
+        }
+        try await followAdvice(mayChangeMap: false)
     }
 
     /// - Parameter mayChangeMap: it may also remove a node, or replace it with the spare; it does that once.
@@ -89,8 +151,10 @@ final class Operator: Sendable {
         }
     }
 
+    private func run(_ words: [String]) async throws -> Finished { try await start(words).finish() }
+
     private func start(_ words: [String]) throws -> RunningProcess {
-        cluster.recorder.note("the operator runs: shardkv \(words.joined(separator: " "))")
+        cluster.recorder.note("the operator runs: shardkv \(words.joined(separator: " ").prefix(200))")
         cluster.recorder.count("operator's commands")
         return try cluster.base.command(words, isLogged: true)
     }

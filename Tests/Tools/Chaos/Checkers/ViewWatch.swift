@@ -1,5 +1,6 @@
 internal import KVCluster
 internal import KVHistory
+internal import KVRegistries
 internal import KVRegistry
 internal import KVSharding
 internal import Synchronization
@@ -18,13 +19,15 @@ final class ViewWatch: Sendable {
         var promise: (suspects: [String], views: [Int: ShardView])?
     }
 
-    private let registry: any Registry
+    private let location: String
     private let shape: Shape
     private let recorder: Recorder
     private let state = Mutex(State())
+    private let follower = Mutex<Task<Void, Never>?>(nil)
 
-    init(_ registry: any Registry, _ shape: Shape, _ recorder: Recorder) {
-        self.registry = registry
+    /// - Parameter location: of the registry, as for `--registry`.
+    init(_ location: String, _ shape: Shape, _ recorder: Recorder) {
+        self.location = location
         self.shape = shape
         self.recorder = recorder
     }
@@ -40,6 +43,11 @@ final class ViewWatch: Sendable {
         }
     }
 
+    /// Whether no shard has this node as a member.
+    func hasDropped(_ node: String) -> Bool {
+        state.withLock { !$0.views.values.contains { $0.members.contains { $0.node == node } } }
+    }
+
     func noteEnd(of node: String) { state.withLock { $0.ends[node] = recorder.now } }
 
     /// - Parameter suspects: from now on, only one of these may leave a shard. Nil ends that promise.
@@ -47,8 +55,21 @@ final class ViewWatch: Sendable {
         state.withLock { state in state.promise = suspects.map { ($0, state.views) } }
     }
 
-    /// Runs until its task is cancelled.
-    func run() async {
+    /// Reads the views until `stop()`. It opens the registry anew, so that it finds the generation of a rebuild.
+    func start() throws {
+        let registry = GenerationalRegistry(try openRegistry(location))
+        follower.withLock { $0 = Task { await follow(registry) } }
+    }
+
+    func stop() async {
+        let task = follower.withLock { $0.take() }
+        task?.cancel()
+        await task?.value
+    }
+
+    private func follow(_ registry: GenerationalRegistry) async {
+        // Until its first read, the registry would show the entries of generation 0.
+        while !Task.isCancelled, (try? await registry.read()) == nil { try? await Task.sleep(for: .milliseconds(100)) }
         for await snapshot in registry.changes(since: 0) {
             var changes: [String: [Int]] = [:]
             for entry in snapshot.entries {

@@ -1,7 +1,5 @@
 internal import Foundation
 internal import KVHistory
-internal import KVRegistries
-internal import KVRegistry
 internal import KVSharding
 internal import ShardKV
 internal import Synchronization
@@ -18,7 +16,8 @@ final class ChaosCluster: Sendable {
 
     let scenario: Scenario
     let setup: Setup
-    let recorder = Recorder()
+    let calendar: ClusterCalendar
+    let recorder: Recorder
     let views: ViewWatch
     /// The network, or nil if there is no root and all processes share the loopback device.
     let hosts: Hosts?
@@ -39,6 +38,8 @@ final class ChaosCluster: Sendable {
         let (shape, machines) = (scenario.shape, scenario.shape.nodes + [Self.spare])
         self.scenario = scenario
         self.setup = setup
+        calendar = try ClusterCalendar(path: directory.appending(path: "calendar").path)
+        recorder = Recorder(calendar)
         hosts = setup.isRoot ? try await Hosts(machines, subnet: subnet, directory: directory) : nil
         var options = Cluster.Options()
         options.nodeCount = shape.nodes.count
@@ -49,6 +50,7 @@ final class ChaosCluster: Sendable {
         options.hasDisks = shape.hasDisks
         options.isSecure = shape.isSecure
         options.serverOptions = ["--threads", "\(scenario.threads)"] + setup.serverOptions
+        if scenario.isNearlyFull { options.serverOptions += Sessions.serverOptions }
         options.hosts = hosts
         options.binary = setup.binary
         options.directory = directory
@@ -62,10 +64,10 @@ final class ChaosCluster: Sendable {
         var servers: [String: ServerProcess] = [:]
         for node in machines {
             let percent = scenario.clockPercent(of: node)
-            servers[node] = try ServerProcess(node: node, of: base, clockPercent: percent, setup)
+            servers[node] = try ServerProcess(node: node, of: base, clockPercent: percent, calendar, setup)
         }
         self.servers = servers
-        views = ViewWatch(try openRegistry(base.etcd?.observerLocation ?? base.registry!), shape, recorder)
+        views = ViewWatch(base.etcd?.observerLocation ?? base.registry!, shape, recorder)
     }
 
     var nodes: [String] { scenario.shape.nodes }
@@ -128,6 +130,21 @@ final class ChaosCluster: Sendable {
         for node in nodes { try await server(node).waitForEnd() }
     }
 
+    /// Kills these processes, and their disks lose what was not flushed. In one power cut of three, some of those
+    /// sectors have reached the disks.
+    func switchOff(_ nodes: [String], etcd members: [String] = [], _ random: inout SeededRandom) async throws {
+        let tearing = random.chance(0.3) ? random.next() : nil
+        try await stop(nodes, etcd: members)
+        guard scenario.shape.hasDisks else { return }
+        for node in nodes { try server(node).machine.dropUnflushed(tearing: tearing) }
+    }
+
+    func pause(_ nodes: [String], during body: () async throws -> Void) async throws {
+        for node in nodes { server(node).setPaused(true) }
+        defer { for node in nodes { server(node).setPaused(false) } }
+        try await body()
+    }
+
     // MARK: The map's file
 
     func publishNextMap() throws {
@@ -159,8 +176,11 @@ final class ChaosCluster: Sendable {
     /// - Parameter number: half of the clients read the map's file, if there is one. The others know only addresses.
     func makeClient(_ number: Int = 0, seconds: Int, token: String? = nil) throws -> ShardKVClient {
         let readsFile = number % 2 == 0 && scenario.shape.series != nil
+        // A client cannot follow if all nodes move at once, so it needs what a DNS name would tell it.
+        let mayMove = scenario.has { $0 == .newAddress || $0.losesRegistry }
+        let addresses = mayMove ? nodes.flatMap(base.possibleAddresses) : nodes.map(base.address)
         var configuration = ShardKVClient.Configuration(
-            shardMap: readsFile ? .file(path: base.mapPath) : .servers(nodes.map(base.address))
+            shardMap: readsFile ? .file(path: base.mapPath) : .servers(addresses)
         )
         configuration.timeout = .seconds(seconds)
         configuration.hedging = number == 1
@@ -180,7 +200,10 @@ final class ChaosCluster: Sendable {
         while true {
             let status = try await status(waitingFor: setup.skipsFlushes ? 1 : 10)
             // Nodes may seem ready for a moment, before they learn that they were dropped.
-            if status.exitCode == 0, views.isWhole { return recorder.note("ready \(moment)") }
+            if status.exitCode == 0, views.isWhole {
+                calendar.isHeld = false
+                return recorder.note("ready \(moment)")
+            }
             if ContinuousClock.now > deadline { throw ChaosError("not ready \(moment): \(status.text)") }
             try await Task.sleep(for: .milliseconds(300))
         }

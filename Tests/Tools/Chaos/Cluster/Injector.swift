@@ -15,12 +15,15 @@ final class Injector: Sendable {
         self.cluster = cluster
     }
 
-    /// Returns after `end()`, when everything is undone.
+    /// Returns after `end()`, or after the round's incident, when everything is undone.
     func run() async throws {
         let start = ContinuousClock.now
         try await withThrowingTaskGroup { group in
             for faults in Dictionary(grouping: round.faults, by: \.kind.lane).values {
-                group.addTask { for fault in faults { try await self.inject(fault, after: start) } }
+                group.addTask {
+                    defer { if self.round.isIncident, faults[0].kind.isIncident { self.end() } }
+                    for fault in faults { try await self.inject(fault, after: start) }
+                }
             }
             try await group.waitForAll()
         }
@@ -50,7 +53,7 @@ final class Injector: Sendable {
     }
 }
 
-private func wait(while condition: () -> Bool) async throws {
+func wait(while condition: () -> Bool) async throws {
     while condition() { try await Task.sleep(for: .milliseconds(20)) }
 }
 
@@ -68,6 +71,7 @@ private struct Injection {
     }
 
     private var server: ServerProcess { cluster.server(fault.node) }
+    private var incident: Incident { Incident(fault: fault, cluster: cluster, lasts: lasts) }
     /// The node, or all nodes if the fault is wide.
     private var targets: [String] { fault.isWide ? cluster.runningNodes : [fault.node] }
     private var packets: [Packets] { fault.packets(among: cluster.nodes + [ChaosCluster.spare]) }
@@ -84,10 +88,10 @@ private struct Injection {
         case .powerCutOfAll: try await cutPower(of: cluster.runningNodes, etcd: fault.isWide ? cluster.nodes : [])
         case .flippedBits, .readErrors, .replacedDisk, .wrongClockAtBoot: try await bootWithFault()
 
-        case .pause: try await pause(targets, during: hold)
+        case .pause: try await cluster.pause(targets, during: hold)
         case .pausesInTurn:
             for node in inTurn {
-                try await pause([node], during: sleep(300...1500))
+                try await cluster.pause([node], during: sleep(300...1500))
                 try await sleep(100...700)()
             }
         case .shortStalls: try await stall()
@@ -130,6 +134,16 @@ private struct Injection {
 
         case .costlyRequests: try await CostlyCaller(cluster: cluster).run(&random, while: lasts)
         case .hostileToken: try await Intruder(cluster).run(&random, while: lasts)
+
+        case .daysPass: try await incident.skipDays(&random)
+        case .clockBreaksTLS: try await incident.invalidateCertificates(&random)
+        case .noNewConnections: try await cluster.hosts?.dropping(packets, during: incident.workWithOpenConnections)
+        case .deadConnections: try await cluster.hosts?.dropping(packets, during: incident.replaceConnections)
+        case .returnAfterTurnover: try await incident.returnAfterTurnover()
+        case .newAddress: try await incident.move(&random)
+        case .rolledBackDisk: try await incident.rollBackDisk(&random)
+        case .betterDiskReturnsLate: try await incident.returnWithBetterDisk(&random)
+        case .lostRegistry, .restoredRegistry, .registryLostTwice: try await incident.loseRegistry(&random)
         }
     }
 
@@ -165,22 +179,14 @@ private struct Injection {
     }
 
     private mutating func cutPower(of nodes: [String], etcd members: [String] = []) async throws {
-        try await switchOff(nodes, etcd: members)
+        try await cluster.switchOff(nodes, etcd: members, &random)
         try await hold()
         try cluster.start(nodes, etcd: members)
     }
 
-    /// In one power cut of three, some of the sectors that were not flushed have reached the disks.
-    private mutating func switchOff(_ nodes: [String], etcd members: [String] = []) async throws {
-        let tearing = random.chance(0.3) ? random.next() : nil
-        try await cluster.stop(nodes, etcd: members)
-        guard cluster.scenario.shape.hasDisks else { return }
-        for node in nodes { try cluster.server(node).machine.dropUnflushed(tearing: tearing) }
-    }
-
     private mutating func bootWithFault() async throws {
         let nodes = targets
-        try await switchOff(nodes)
+        try await cluster.switchOff(nodes, &random)
         switch fault.kind {
         case .flippedBits: try server.machine.flipBits(&random)
         case .replacedDisk: try server.machine.replaceDisk()
@@ -194,12 +200,6 @@ private struct Injection {
         try server.set(fault.kind == .readErrors ? .unreadablePage : .clockOffsetSeconds, to: 0)
     }
 
-    private func pause(_ nodes: [String], during body: () async throws -> Void) async throws {
-        for node in nodes { cluster.server(node).setPaused(true) }
-        defer { for node in nodes { cluster.server(node).setPaused(false) } }
-        try await body()
-    }
-
     private mutating func stall() async throws {
         try await withThrowingDiscardingTaskGroup { group in
             for node in cluster.nodes {
@@ -207,7 +207,7 @@ private struct Injection {
                     var random = SeededRandom(seed: seed)
                     while lasts() {
                         let milliseconds = random.number(20...200)
-                        try await pause([node]) { try await Task.sleep(for: .milliseconds(milliseconds)) }
+                        try await cluster.pause([node]) { try await Task.sleep(for: .milliseconds(milliseconds)) }
                         try await Task.sleep(for: .milliseconds(random.number(2 * milliseconds...3 * milliseconds)))
                     }
                 }

@@ -24,14 +24,17 @@ struct Machine {
     let environment: [String: String]
     private let journal: URL
     private let settings: URL
+    private let snapshot: URL
 
     /// - Parameter clockPercent: the rate of the monotonic clock; 100 is the right one.
-    init(directory: URL, clockPercent: Int, _ setup: Setup) throws {
+    init(directory: URL, clockPercent: Int, _ calendar: ClusterCalendar, _ setup: Setup) throws {
         data = directory.appending(path: "data")
         journal = directory.appending(path: "journal")
         settings = directory.appending(path: "settings")
+        snapshot = directory.appending(path: "snapshot")
         var variables = ["LD_PRELOAD": setup.library, "CHAOS_MACHINE": directory.path]
         variables["CHAOS_CLOCK_PERCENT"] = "\(clockPercent)"
+        variables["CHAOS_CALENDAR"] = calendar.path
         if setup.skipsFlushes { variables["CHAOS_NO_FLUSH"] = "1" }
         environment = variables
         try FileManager.default.createDirectory(at: journal, withIntermediateDirectories: true)
@@ -55,6 +58,27 @@ struct Machine {
     /// Puts an empty disk in its place. The server must have ended.
     func replaceDisk() throws {
         try Data().write(to: journal.appending(path: "names"))
+        try dropUnflushed(tearing: nil)
+    }
+
+    /// Copies the data directory, as a snapshot of a frozen file system does. The server must be paused.
+    func takeSnapshot() async throws {
+        try? FileManager.default.removeItem(at: snapshot)
+        try await copyDirectory(data.path, to: snapshot.path)
+    }
+
+    /// Puts the last snapshot in the disk's place. All of it counts as flushed. The server must have ended.
+    func restoreSnapshot() throws {
+        let files = FileManager.default
+        var names = ""
+        for name in try files.contentsOfDirectory(atPath: snapshot.path) {
+            let file = snapshot.appending(path: name)
+            var status = stat()
+            guard stat(file.path, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { continue }
+            try files.moveItem(at: file, to: journal.appending(path: "\(status.st_ino)"))
+            names += "\(status.st_ino) \(name)\n"
+        }
+        try Data(names.utf8).write(to: journal.appending(path: "names"))
         try dropUnflushed(tearing: nil)
     }
 
@@ -111,4 +135,10 @@ struct Machine {
         try file.close()
         try FileManager.default.removeItem(at: undoPath)
     }
+}
+
+/// Unlike Foundation, this keeps the holes and the links of a disk's files.
+func copyDirectory(_ source: String, to target: String) async throws {
+    let copy = try await RunningProcess(["-a", source, target], executable: "cp").finish()
+    if copy.exitCode != 0 { throw ChaosError("can't copy \(source): \(copy.errors)") }
 }

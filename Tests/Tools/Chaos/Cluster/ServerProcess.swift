@@ -20,12 +20,12 @@ final class ServerProcess: Sendable {
     private let cluster: Cluster
     private let state = Mutex(State())
 
-    init(node: String, of cluster: Cluster, clockPercent: Int, _ setup: Setup) throws {
+    init(node: String, of cluster: Cluster, clockPercent: Int, _ calendar: ClusterCalendar, _ setup: Setup) throws {
         self.node = node
         self.cluster = cluster
         redisPort = try freePorts(1)[0]
         let directory = URL(filePath: cluster.dataPath(node)).deletingLastPathComponent()
-        machine = try Machine(directory: directory, clockPercent: clockPercent, setup)
+        machine = try Machine(directory: directory, clockPercent: clockPercent, calendar, setup)
     }
 
     var host: String { String(cluster.address(node).prefix { $0 != ":" }) }

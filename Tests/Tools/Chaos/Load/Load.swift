@@ -82,7 +82,8 @@ struct CostlyCaller {
         let client = try cluster.makeClient(seconds: 1)
         while lasts() {
             let key = "\(Observer.ignoredPrefix)large\(random.number(1...8))"
-            let value = [UInt8](repeating: 1, count: random.number(100_000...2_000_000))
+            let size = random.number(100_000...2_000_000) / (cluster.scenario.isNearlyFull ? 10 : 1)
+            let value = [UInt8](repeating: 1, count: size)
             _ = try? await client.set(key, value, ttl: .seconds(2))
             _ = try? await client.get(key)
             let script = "local sum = 0 for i = 1, \(random.number(100_000...5_000_000)) do sum = sum + i end"

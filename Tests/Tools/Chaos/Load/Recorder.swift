@@ -3,8 +3,9 @@ internal import ShardKV
 internal import Synchronization
 
 /// A promise of docs/consistency.md. `diagnosis` is that of `status`: it names the faulty node, and blames no other.
+/// `retention` says that a script or a session stays while it is in use.
 enum Promise: String, CaseIterable {
-    case linearizability, durability, progress, membership, diagnosis, isolation, convergence
+    case linearizability, durability, progress, membership, diagnosis, retention, isolation, convergence
 }
 
 /// Collects the history and the checkers' findings while a run happens.
@@ -34,10 +35,12 @@ final class Recorder: Sendable {
     }
 
     private let state = Mutex(State())
-    private let started = ContinuousClock.now
+    let calendar: ClusterCalendar
 
-    /// Microseconds since the run's begin.
-    var now: UInt64 { UInt64((ContinuousClock.now - started) / .microseconds(1)) }
+    init(_ calendar: ClusterCalendar) { self.calendar = calendar }
+
+    /// Microseconds since the run's begin, with the days that have been skipped.
+    var now: UInt64 { calendar.now }
     var record: Record { state.withLock { $0.record } }
 
     /// Whether the callers are to go on.
@@ -66,6 +69,16 @@ final class Recorder: Sendable {
     func add(_ loss: Loss) { state.withLock { $0.record.history.losses.append(loss) } }
     func observe(_ change: (inout Observations) -> Void) { state.withLock { change(&$0.record.observations) } }
 
+    /// Removes the versions from the calls that have ended since this time, because a restore has given their values
+    /// new ones.
+    func forgetVersions(since time: UInt64) {
+        state.withLock { state in
+            for (index, operation) in state.record.history.operations.enumerated() where operation.span.end >= time {
+                state.record.history.operations[index].version = 0
+            }
+        }
+    }
+
     func remember(_ entry: Entry, of key: [UInt8]) {
         state.withLock { $0.values[key, default: [:]][entry.version] = Contents.summary(of: entry.value) }
     }
@@ -90,13 +103,14 @@ final class Recorder: Sendable {
         state.withLock { $0.promisedSince = $0.promisedSince.map { _ in time } }
     }
 
-    /// Checks a call that has ended.
+    /// Checks a call that has ended. One that was under way when the clocks skipped has outlived its timeout.
     /// - Parameter error: the call's error, or nil if it succeeded.
     func add(call error: ShardKVError?, begunAt begin: UInt64) {
-        guard let since = state.withLock({ $0.promisedSince }), begin >= since else { return }
+        let end = now
+        guard let since = state.withLock({ $0.promisedSince }), begin >= max(since, calendar.lastSkip) else { return }
         count(checked: .progress)
         if let error { return report(.progress, "a call that began at \(begin) µs failed: \(error)") }
-        let milliseconds = Int(now - begin) / 1000
+        let milliseconds = Int(end - begin) / 1000
         state.withLock { $0.record.longestCallMilliseconds = max($0.record.longestCallMilliseconds, milliseconds) }
     }
 

@@ -69,7 +69,8 @@ struct LockOwner {
                 let begin = recorder.now
                 var end: UInt64?
                 // A lock that is held now was held at every earlier moment of the tenure.
-                while case let now = recorder.now, lock.isHeld {
+                // The client's own clock does not skip with the others, so it cannot know that this ends its lock.
+                while case let now = recorder.now, lock.isHeld, recorder.calendar.lastSkip <= requestedAt {
                     end = now
                     if now > begin + microseconds || !recorder.isLoaded { break }
                     try? await Task.sleep(for: .milliseconds(10))
@@ -85,8 +86,10 @@ struct LockOwner {
 
 /// Scans and watches all keys whose writes the history has.
 struct Observer {
-    /// The history lacks the keys that begin with this, and the database of `CostlyCaller`.
+    /// The history lacks the keys that begin with this, and two databases of the Redis port.
     static let ignoredPrefix = "unrecorded."
+    private static let ignoredPrefixes =
+        [ignoredPrefix.bytes] + [CostlyCaller.database, RedisClient.database].map { RedisPartition(whole: $0).tag }
 
     let client: ShardKVClient
     let recorder: Recorder
@@ -103,7 +106,7 @@ struct Observer {
     }
 
     private static func isRecorded(_ key: [UInt8]) -> Bool {
-        !key.starts(with: ignoredPrefix.utf8) && !key.starts(with: RedisPartition(whole: CostlyCaller.database).tag)
+        !ignoredPrefixes.contains { key.starts(with: $0) }
     }
 
     /// - Returns: the versions of the values that do not expire.

@@ -78,6 +78,31 @@ struct Fault: CustomStringConvertible {
         case costlyRequests = "costly-requests"
         /// A token for another prefix uses the keys and the call ids of the other callers.
         case hostileToken = "hostile-token"
+
+        // The rest are incidents: faults of a cluster that has run for long, each a procedure of several steps.
+
+        /// All clocks skip days, again and again, while the clients stay connected.
+        case daysPass = "days-pass"
+        /// A wall clock is so wrong that its node finds no certificate valid.
+        case clockBreaksTLS = "clock-breaks-tls"
+        /// Only open connections work between a node and the others; wide: between all nodes, and then that one dies.
+        case noNewConnections = "no-new-connections"
+        /// A node's open connections lose all packets, but new ones work; wide: also those of clients and to etcd.
+        case deadConnections = "dead-connections"
+        /// A node of a nearly full cluster returns after all sessions have been replaced; wide: it was only paused.
+        case returnAfterTurnover = "return-after-turnover"
+        /// A node returns at another address; wide: all do, after a power cut.
+        case newAddress = "new-address"
+        /// A node comes back from a power cut with an older snapshot of its disk; wide: all nodes had that power cut.
+        case rolledBackDisk = "rolled-back-disk"
+        /// etcd comes back empty; wide: all nodes restart meanwhile, with root at other addresses.
+        case lostRegistry = "lost-registry"
+        /// A disk is rolled back, and the only one with the later writes returns after the shards have resumed.
+        case betterDiskReturnsLate = "better-disk-returns-late"
+        /// As `lostRegistry`, but etcd comes back from an older snapshot.
+        case restoredRegistry = "restored-registry"
+        /// Both of those in either order, with or without a rebuild in between.
+        case registryLostTwice = "registry-lost-twice"
     }
 
     /// Faults of one lane wait for each other. Those of different lanes overlap.
@@ -92,7 +117,7 @@ struct Fault: CustomStringConvertible {
     let seed: UInt64
     /// When it begins, in milliseconds since the start of its round.
     var start = 0
-    /// How long it lasts, or nil if it lasts as long as its round.
+    /// How long it lasts, or nil if it lasts as long as its round. An incident then ends its round.
     var milliseconds: Int?
 
     /// Half of the nodes that are cut off, but still have clients, lose etcd too. Such a node cannot learn that it was
@@ -110,6 +135,11 @@ struct Fault: CustomStringConvertible {
     var suspects: [String]? {
         switch kind {
         case .shortStalls, .costlyRequests, .hostileToken, .etcdCompaction, .etcdCut: []
+        case .daysPass: []
+        case .noNewConnections: isWide ? [node] : []
+        case .lostRegistry: isWide ? nil : []
+        case .clockBreaksTLS, .returnAfterTurnover: [node]
+        case .betterDiskReturnsLate: nil
         case .bridge, .oneWayLink: [node, other]
         case .stopsInTurn, .powerCutOfAll, .pausesInTurn, .slowLink, .mapChange, .badMap, .etcdPause, .etcdKill: nil
         default: isWide && kind.lane != .links ? nil : [node]
@@ -132,8 +162,9 @@ struct Fault: CustomStringConvertible {
         let everybody = peers + [Hosts.clients]
         let toNode = "tcp dport \(Cluster.standardPort)"
         let ofNodes = [toNode, "tcp sport \(Cluster.standardPort)"]
+        let action: Packets.Action = kind == .refusal ? .reset : kind == .deadConnections ? .forget : .drop
         func sent(from: [String], to: [String], _ conditions: [String]) -> [Packets] {
-            conditions.map { Packets(from: from, to: to, condition: $0, resets: kind == .refusal) }
+            conditions.map { Packets(from: from, to: to, condition: $0, action: action) }
         }
         func between(_ others: [String], _ conditions: [String]) -> [Packets] {
             sent(from: [node], to: others, conditions) + sent(from: others, to: [node], conditions)
@@ -156,6 +187,12 @@ struct Fault: CustomStringConvertible {
         case .sendsNoLargePackets: return sent(from: [node], to: others, ofNodes.map { "\($0) ip length > 1400" })
         case .clientCut: return between([Hosts.clients], ofNodes)
         case .machineDies: return between(everybody, [""])
+        case .noNewConnections:
+            let openings = ["\(toNode) tcp flags & (syn | ack) == syn"]
+            return isWide ? sent(from: nodes, to: nodes, openings) : between(peers, openings)
+        case .deadConnections:
+            let ofEtcd = ["tcp dport \(Etcd.standardPort)", "tcp sport \(Etcd.standardPort)"]
+            return between(others, ofNodes + (isWide ? ofEtcd : []))
         default: return []
         }
     }
@@ -165,30 +202,42 @@ extension Fault.Kind {
     var lane: Fault.Lane {
         switch self {
         case .kill, .cleanStop, .stopsInTurn, .secondProcess, .machineDies, .powerCut, .powerCutOfAll, .flippedBits,
-            .readErrors, .replacedDisk, .wrongClockAtBoot:
+            .readErrors, .replacedDisk, .wrongClockAtBoot, .returnAfterTurnover, .newAddress, .rolledBackDisk,
+            .betterDiskReturnsLate:
             .processes
         case .pause, .pausesInTurn, .throttled, .shortStalls: .pauses
         case .cutOff, .sendsNothing, .receivesNothing, .bridge, .oneWayLink, .cannotDial, .cannotBeDialled, .loss,
-            .losesLargePackets, .sendsNoLargePackets, .flapping, .clientCut, .refusal, .slowLink:
+            .losesLargePackets, .sendsNoLargePackets, .flapping, .clientCut, .refusal, .slowLink, .noNewConnections,
+            .deadConnections:
             .links
         case .fullDisk, .slowFlushes, .stalledFlushes: .disks
-        case .clockJump: .clocks
+        case .clockJump, .daysPass, .clockBreaksTLS: .clocks
         case .mapChange, .badMap: .maps
-        case .etcdCut, .etcdPause, .etcdKill, .etcdCompaction: .etcd
+        case .etcdCut, .etcdPause, .etcdKill, .etcdCompaction, .lostRegistry, .restoredRegistry, .registryLostTwice:
+            .etcd
         case .costlyRequests, .hostileToken: .callers
         }
     }
 
-    var needsRoot: Bool { lane == .links || [.machineDies, .throttled, .etcdCut].contains(self) }
+    var needsRoot: Bool { lane == .links || [.machineDies, .throttled, .etcdCut, .newAddress].contains(self) }
+    var isIncident: Bool { Self.allCases.drop { $0 != .daysPass }.contains(self) }
+    /// It takes longer than a storm, and other faults would keep it from having its effect.
+    var needsOwnRound: Bool { [.clockBreaksTLS, .returnAfterTurnover, .betterDiskReturnsLate].contains(self) }
+    var losesRegistry: Bool { [.lostRegistry, .restoredRegistry, .registryLostTwice].contains(self) }
     /// The disk loses data that it had flushed.
-    var harmsDisk: Bool { [.flippedBits, .readErrors, .replacedDisk].contains(self) }
-    var movesClock: Bool { self == .clockJump || self == .wrongClockAtBoot }
+    var harmsDisk: Bool {
+        [.flippedBits, .readErrors, .replacedDisk, .rolledBackDisk, .betterDiskReturnsLate].contains(self)
+    }
+    /// One node's wall clock is wrong.
+    var movesClock: Bool { [.clockJump, .wrongClockAtBoot, .clockBreaksTLS].contains(self) }
     /// The first line of `status` must name the suspects.
     var showsInStatus: Bool {
-        self == .machineDies || lane == .links && ![.clientCut, .refusal, .slowLink].contains(self)
+        self == .machineDies || lane == .links && !isIncident && ![.clientCut, .refusal, .slowLink].contains(self)
     }
     /// The node works part of the time, so `status` may find nothing wrong.
     var isIntermittent: Bool { self == .loss || self == .flapping }
     /// It consists of many steps, and so needs more time than others.
-    var isRepeated: Bool { lane == .callers || [.stopsInTurn, .pausesInTurn, .shortStalls, .flapping].contains(self) }
+    var isRepeated: Bool {
+        lane == .callers || [.stopsInTurn, .pausesInTurn, .shortStalls, .flapping, .daysPass].contains(self)
+    }
 }

@@ -5,8 +5,11 @@ struct Round: CustomStringConvertible {
     let faults: [Fault]
     /// How long the faults of a storm come and go. It is nil if they all last until their effects have been checked.
     let stormMilliseconds: Int?
-    /// The node whose machine is permanently lost just before the faults end.
+    /// The node whose machine is permanently lost just before the faults end, or just after an incident.
     var lost: String?
+
+    /// The first fault is an incident, and the round lasts until that is over and the cluster is ready.
+    var isIncident: Bool { stormMilliseconds == nil && faults[0].kind.isIncident }
 
     /// The nodes of which one is faulty, or nil if several are. All others must stay members.
     var suspects: [String]? {

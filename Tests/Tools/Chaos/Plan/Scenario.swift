@@ -33,9 +33,13 @@ struct Shape: CustomStringConvertible {
 
     func allows(_ kind: Fault.Kind) -> Bool {
         switch kind {
-        case .flippedBits, .readErrors, .replacedDisk: hasDisks && isRedundant
+        case .flippedBits, .readErrors, .replacedDisk, .rolledBackDisk: hasDisks && isRedundant
+        case .returnAfterTurnover, .betterDiskReturnsLate: hasDisks && isRedundant && nodes.count == 3
         case .clockJump, .wrongClockAtBoot: isRedundant
-        case .powerCut, .powerCutOfAll, .fullDisk, .slowFlushes, .stalledFlushes: hasDisks
+        case .clockBreaksTLS: isRedundant && isSecure
+        case .newAddress: hasDisks && series == nil
+        case .lostRegistry, .restoredRegistry, .registryLostTwice: hasDisks && hasEtcd
+        case .powerCut, .powerCutOfAll, .fullDisk, .slowFlushes, .stalledFlushes, .daysPass: hasDisks
         case .etcdCut, .etcdPause, .etcdKill, .etcdCompaction: hasEtcd
         case .badMap: series != nil
         case .hostileToken: isSecure
@@ -54,7 +58,7 @@ struct Shape: CustomStringConvertible {
 
 /// The plan of a run. The seed decides all of it, except when the system runs each process.
 ///
-/// Every run stays within the tolerated faults: only one disk loses data, and only one node's wall clock is wrong.
+/// In every run only one disk loses data, and only one node's wall clock is wrong.
 struct Scenario {
     /// The rates of a monotonic clock that the promises allow: the slowest, the fastest, and the right one.
     private static let clockPercents = [97, 103, 100]
@@ -63,8 +67,7 @@ struct Scenario {
     private(set) var shape: Shape
     private(set) var rounds: [Round] = []
     let keyCount: Int
-    /// Values of up to 4 KiB do not fit into one packet, and those of up to 40 kB not into one TLS record.
-    let valueBytesMax: Int
+    private let prefersLargeValues: Bool
     /// A storm ends a process only while the cluster is ready. Clusters with disks do not need that.
     let isCareful: Bool
     private let harmedDisk: String
@@ -75,13 +78,17 @@ struct Scenario {
     var replicatesWrites: Bool { seed % 2 == 1 }
     /// The event loops of each server: two in every third run.
     var threads: Int { seed % 3 == 0 ? 2 : 1 }
+    /// The nodes have little memory, and sessions fill over two thirds of it throughout the run.
+    var isNearlyFull: Bool { has { $0 == .returnAfterTurnover } }
+    /// Values of up to 4 KiB do not fit into one packet, and those of up to 40 kB not into one TLS record.
+    var valueBytesMax: Int { prefersLargeValues && !isNearlyFull ? 40_000 : 4096 }
 
     init(seed: UInt64, _ options: ScenarioOptions, isRoot: Bool) {
         var random = SeededRandom.stream(1, of: seed)
         let shape = options.varied ? Shape.varied(isRoot: isRoot, &random) : Shape()
         (self.seed, self.shape) = (seed, shape)
         keyCount = random.number(3...30)
-        valueBytesMax = random.chance(0.2) ? 40_000 : 4096
+        prefersLargeValues = random.chance(0.2)
         isCareful = random.chance(0.7) && !shape.hasDisks
         harmedDisk = shape.nodes.randomElement(using: &random)!
         wrongClock = shape.nodes.randomElement(using: &random)!
@@ -99,11 +106,16 @@ struct Scenario {
         if options.seconds > 0 {
             // These numbers are apart from the others, so that a lack of root only takes faults away.
             var swarms = SeededRandom.stream(2, of: seed)
-            let drawn = Fault.Kind.allCases.filter { swarms.chance($0 == .powerCutOfAll ? 0.7 : 0.35) }
+            let drawn = Fault.Kind.allCases.filter { swarms.chance(Self.chanceInStorm(of: $0)) }
             let swarm = options.fault.isEmpty ? kinds.filter(drawn.contains) : kinds
-            let storm = drawStorm(of: swarm, milliseconds: 1000 * options.seconds)
+            let storm = drawStorm(of: Self.overlapping(swarm), milliseconds: 1000 * options.seconds)
             rounds.insert(storm, at: max(0, count - 1))
         }
+    }
+
+    /// Whether any round has such a fault.
+    func has(_ isWanted: (Fault.Kind) -> Bool) -> Bool {
+        rounds.contains { $0.faults.map(\.kind).contains(where: isWanted) }
     }
 
     /// The rate of a node's monotonic clock. One node has the slowest, and one the fastest. The others have any.
@@ -119,14 +131,28 @@ struct Scenario {
         let maps = (shape.series?.maps ?? []).enumerated().map { index, owners in
             "map \(index + 1): \(owners.map { $0.joined(separator: ",") }.joined(separator: " | "))"
         }
-        let traits = "\(threads) threads\(replicatesWrites ? ", replicating clients" : "")"
+        let traits =
+            "\(threads) threads\(replicatesWrites ? ", replicating clients" : "")"
+            + (isNearlyFull ? ", nearly full" : "")
         let clocks = shape.nodes.map { "\($0) \(clockPercent(of: $0)) %" }.joined(separator: ", ")
         return ["seed \(seed): \(shape), \(traits)", "clock rates: \(clocks)"] + maps + rounds.flatMap(\.lines)
     }
 
+    private static func chanceInStorm(of kind: Fault.Kind) -> Double {
+        if kind.losesRegistry { return 0.08 }
+        return kind == .powerCutOfAll ? 0.7 : kind.isIncident ? 0.2 : 0.35
+    }
+
+    /// Returns those of the kinds that one storm can have. A node without an intact disk, or a new one, cannot take
+    /// part in a rebuild of the registry: an operator must decide to go on without it, and `Operator` does not.
+    private static func overlapping(_ kinds: [Fault.Kind]) -> [Fault.Kind] {
+        let needsRebuild = kinds.contains(where: \.losesRegistry)
+        return kinds.filter { !$0.needsOwnRound && !(needsRebuild && ($0.harmsDisk || $0 == .mapChange)) }
+    }
+
     private func isCheckedAlone(_ kind: Fault.Kind) -> Bool {
-        Round(faults: [Fault(kind: kind, node: "", other: "", isWide: false, seed: 0)], stormMilliseconds: nil)
-            .promisesProgress
+        let fault = Fault(kind: kind, node: "", other: "", isWide: false, seed: 0)
+        return kind.isIncident || Round(faults: [fault], stormMilliseconds: nil).promisesProgress
     }
 
     private mutating func draw(_ kind: Fault.Kind, on node: String? = nil, mayBeWide: Bool) -> Fault {
@@ -139,6 +165,7 @@ struct Scenario {
     /// One node or link is faulty for longer than a call may take. Half of these rounds add a fault that is tolerated
     /// beside it, and a third begin without etcd.
     private mutating func drawSiege(_ kind: Fault.Kind, among kinds: [Fault.Kind]) -> Round {
+        if kind.isIncident { return drawIncident(kind, among: kinds) }
         let main = draw(kind, mayBeWide: kind.lane == .links)
         let companions = kinds.filter { other in
             other.lane != kind.lane
@@ -153,6 +180,16 @@ struct Scenario {
         if random.chance(0.33), kinds.contains(.etcdCut), main.suspects != nil {
             faults.append(draw(.etcdCut, on: main.node, mayBeWide: false))
             faults[faults.count - 1].milliseconds = 5000
+        }
+        return Round(faults: faults, stormMilliseconds: nil)
+    }
+
+    /// An incident ends with a ready cluster, so half of these rounds add a fault that leaves all nodes healthy.
+    private mutating func drawIncident(_ kind: Fault.Kind, among kinds: [Fault.Kind]) -> Round {
+        var faults = [draw(kind, mayBeWide: true)]
+        let companions = kinds.filter { $0 == .shortStalls || $0.lane == .callers }
+        if random.chance(0.5), let other = companions.randomElement(using: &random) {
+            faults.append(draw(other, mayBeWide: false))
         }
         return Round(faults: faults, stormMilliseconds: nil)
     }
