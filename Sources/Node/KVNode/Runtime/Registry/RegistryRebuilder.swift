@@ -119,10 +119,10 @@ final class RegistryRebuilder: Sendable {
         _ completion: @escaping @Sendable (Round) -> Void
     ) {
         // This node calls itself too, if it has to find out whether it has moved.
-        let remembered = membership.read { $0.addresses }
-        let others = given.filter { $0.value != remembered[$0.key] }
-        collect(from: names, generation: 0, callsItself: others[node.name] != nil) { [self] first in
-            let retried = others.filter { first.reports[$0.key] == nil }
+        let mayHaveMoved = given[node.name].map { own in membership.read { $0.addresses[node.name] != own } } ?? false
+        collect(from: names, generation: 0, callsItself: mayHaveMoved) { [self] first in
+            // Also those whose address this node knows: it may have heard of that from a peer, and still dial the old.
+            let retried = given.filter { first.reports[$0.key] == nil }
             collect(from: Set(retried.keys), at: retried, generation: 0, callsItself: true) { [self] second in
                 var round = first
                 round.reports.merge(second.reports) { $1 }
