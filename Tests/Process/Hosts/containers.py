@@ -377,10 +377,10 @@ def try_upgrade(operator, archive):
         operator.status()
         assert operator.members() == members
         operator.report("upgrade from 0.2.0", f"the old CA and token still work; {load.check()}")
-        operator.run(
-            "helm rollback kv; kubectl rollout status statefulset/kv; kubectl rollout status statefulset/kv-etcd"
-        )
-        operator.report("rollback to 0.2.0", load.check())
+        for part, revision in (("back to 0.2.0", 1), ("forward again", 2)):
+            operator.run(f"helm rollback kv {revision}")
+            operator.run("kubectl rollout status statefulset/kv; kubectl rollout status statefulset/kv-etcd")
+            operator.report(part, load.check())
     operator.erase()
 
 
