@@ -10,7 +10,7 @@ final class FaultLedger {
         case node(String)
         /// The far end of a faulty node's broken link. No node can tell which of the two ends is at fault.
         case linkEnd(String)
-        /// A node that loses messages at random. By chance that may show on only one of its links.
+        /// A node that loses messages at random, or new connections. By chance that may show on only one of its links.
         case lossyNode(String)
         /// The registry, the whole network, or several nodes at once.
         case cluster
@@ -69,6 +69,9 @@ final class FaultLedger {
         if firstLosses[link] == nil { firstLosses[link] = cluster.now }
         lastLosses[link] = max(cluster.awake + delay, lastLosses[link] ?? 0)
     }
+
+    /// From now on only later losses tell which of the node's links are broken.
+    func forgetLosses(of node: String) { firstLosses = firstLosses.filter { $0.key.from != node && $0.key.to != node } }
 
     func noteHarm(toDiskOf node: String) { harmedDisks.insert(node) }
 

@@ -65,7 +65,9 @@ final class NetworkFaults {
         cluster.log("no new connections on \(links.map { "\($0.from)>\($0.to)" })")
         if schedule.random.chance(0.8) { cluster.connections?.closeIdle(on: links) }
         for link in links { cluster.connections?.blocks[link, default: 0] += 1 }
-        schedule.hold([.node(node)], for: 4 * lease + schedule.duration()) { [cluster] in
+        // A node that has just started may have all connections with one neighbor, and too few with the other.
+        schedule.ledger.forgetLosses(of: node)
+        schedule.hold([.node(node), .lossyNode(node)], for: 4 * lease + schedule.duration()) { [cluster] in
             cluster.log("a fault of the new connections of \(node) ends")
             for link in links { cluster.connections?.blocks[link]? -= 1 }
         }
