@@ -118,6 +118,12 @@ package final class SimulatedLoop: @unchecked Sendable {
         }
     }
 
+    /// The client half-closes a connection, which ends the waits of its requests.
+    func hangUp(_ number: UInt64) {
+        handler.stoppedSending(connection: number)
+        planPass()
+    }
+
     private func native(_ number: UInt64) -> NativeConnection {
         if let connection = natives[number] { return connection }
         let connection = NativeConnection(number: number, limit: Self.configuration.requestLimit)

@@ -16,6 +16,8 @@ final class SimulatedWatcher {
     private var pauseMilliseconds: Int
     /// It sleeps through a standstill, and so outlasts the tombstones.
     private let sleeps: Bool
+    /// While faults last it stays with a node that fails it, and so is there when that node returns.
+    private var isLoyal: Bool
     private var copy: [[UInt8]: WatchResponse.Change] = [:]
     /// The changes of the load's keys that it was told of, and when. A delete has the value that it has removed.
     private var told: [(change: WatchResponse.Change, at: UInt64)] = []
@@ -31,13 +33,18 @@ final class SimulatedWatcher {
         startedAt = cluster.awake
         beganAt = cluster.now
         listingSince = cluster.instant()
-        random = SeededRandom.stream(13, of: scenario.seed)
+        var random = SeededRandom.stream(13, of: scenario.seed)
         let isPrefix = random.chance(0.75)
         request = WatchRequest(key: scenario.key(0).dropLast(isPrefix ? 1 : 0), isPrefix: isPrefix, withExisting: true)
-        node = scenario.nodes.randomElement(using: &random)!
-        hopChance = [0, 0.1, 1].randomElement(using: &random)!
+        let anyNode = scenario.nodes.randomElement(using: &random)!
+        let hopChance = [0, 0.1, 1].randomElement(using: &random)!
         pauseMilliseconds = [5, 50, 500].randomElement(using: &random)!
         sleeps = random.chance(0.5)
+        let isLoyal = hopChance == 0 && random.chance(0.7)
+        node = isLoyal ? scenario.victim : anyNode
+        self.hopChance = hopChance
+        self.isLoyal = isLoyal
+        self.random = random
     }
 
     func poll() {
@@ -50,7 +57,7 @@ final class SimulatedWatcher {
                 take(response)
                 if !response.isExistingComplete { pause = min(pause, 5) }
             } else {
-                node = scenario.nodes.randomElement(using: &random)!
+                if !isLoyal { node = scenario.nodes.randomElement(using: &random)! }
                 pause += 20
             }
             cluster.after(pause + (sleeps ? scenario.rest(after: cluster.awake - startedAt) : 0), poll)
@@ -143,6 +150,7 @@ final class SimulatedWatcher {
         checkers.verdict.count(.watches)
         // An answer may have only a few changes.
         pauseMilliseconds = min(pauseMilliseconds, 50)
+        isLoyal = false
         var keys = Set(differences())
         for _ in 1...60 where !keys.isEmpty {
             cluster.run(milliseconds: 250)

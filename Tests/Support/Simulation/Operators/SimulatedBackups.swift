@@ -56,6 +56,7 @@ final class SimulatedBackups {
             try await collections?.write()
             let disk = SimulatedDisk(seed: schedule.random.next())
             let isStale = schedule.random.chance(0.15)
+            nodes.interruptsSnapshot = schedule.random.chance(0.3)
             do {
                 let records = try await backUp(to: disk, isStale: isStale, session, admin)
                 _ = try await session.write(DeleteRequest(key: neighbor), timeout: session.timeouts.plain)
@@ -117,7 +118,9 @@ final class SimulatedBackups {
             case .record(let record):
                 var value = ShardValue(key: Array(record.key), value: Array(record.value), version: record.version)
                 value.ttlMillisecondsRemaining = record.deadline == 0 ? 0 : 1
-                records[value.key] = value
+                if records.updateValue(value, forKey: value.key) == nil { break }
+                let name = String(decoding: value.key, as: UTF8.self)
+                checkers.verdict.report(.wrongCommand, "a backup has \(name) twice")
             case .shard(let shard, .isErased): records = records.filter { cluster.shard(of: $0.key) != shard }
             default: break
             }

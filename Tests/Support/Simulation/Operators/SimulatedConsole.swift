@@ -55,6 +55,8 @@ final class ConsoleConnections: NodeAccess, AddressAccess, RequestSender, @unche
     private let onRecovery: ((RecoverRequest, RecoverResponse) -> Void)?
     /// The operator has yet to confirm the command, so it may only show what it would do.
     private var isPreview = false
+    /// Whether the next snapshot with several records fails after its first page.
+    var interruptsSnapshot = false
 
     private var cluster: SimulatedCluster { task.cluster }
     var clock: any TaskClock { task }

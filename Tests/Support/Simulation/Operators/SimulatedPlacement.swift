@@ -84,7 +84,7 @@ final class SimulatedPlacement {
         switch schedule.random.number(1...10) {
         case 1...3: scenario.nodes.last { cluster.processes[$0] == nil }.map(cluster.start)
         case 4 where removed != nil: changeNodes(ChangePolicyRequest(add: [removed!]))
-        case 4, 5: changeNodes(ChangePolicyRequest(remove: [name]))
+        case 4, 5: changeNodes(ChangePolicyRequest(remove: [absentNode ?? name]))
         case 6 where scenario.reach == .everything:
             let replicas = cluster.policy?.replicas == 3 ? 2 : 3
             changePolicy(ChangePolicyRequest(replicas: replicas), "--replicas \(replicas)")
@@ -165,6 +165,18 @@ final class SimulatedPlacement {
             for member in view.members where names.contains(member.node) {
                 verdict.report(.wrongAnswer, "\(member.node) is removed, but is still a member of shard \(shard)")
             }
+        }
+        // A node that is down is no member anyway. Its replicas must have found other nodes.
+        for name in names where cluster.policy?.removed.contains(name) == true && cluster.registry.lost == nil {
+            guard let shards = cluster.map?.shards(of: name), !shards.isEmpty else { continue }
+            verdict.report(.wrongCommand, "\(name) is removed, but the map still gives it the shards \(shards)")
+        }
+    }
+
+    /// A node of the map that its shards have dropped, which an operator is likely to remove.
+    private var absentNode: String? {
+        cluster.map?.nodeNames.first { name in
+            !cluster.views.values.contains { $0.member(name) != nil }
         }
     }
 

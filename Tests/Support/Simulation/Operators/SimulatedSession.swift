@@ -75,9 +75,21 @@ struct SimulatedSession: TransferSession {
     func send<Request: RequestMessage>(_ request: Request, to node: String, timeout: Duration)
         async throws(ShardKVError) -> Request.Response
     {
-        try await call(timeout) { time throws(CallFailure) in
+        let request = nodes.interruptsSnapshot ? interrupting(request) : request
+        return try await call(timeout) { time throws(CallFailure) in
             try await client.send(request, to: node, timeoutMilliseconds: time)
         }
+    }
+
+    /// Makes a snapshot's first page tiny, and spoils the token of its second, as a restart of its node would.
+    private func interrupting<Request: RequestMessage>(_ request: Request) -> Request {
+        guard var page = request as? GetShardContentsRequest, page.snapshot else { return request }
+        page.maxPageBytes = 1
+        if !page.pageToken.isEmpty {
+            page.pageToken = [0]
+            nodes.interruptsSnapshot = false
+        }
+        return page as! Request
     }
 
     func send<Request: RequestMessage>(_ request: Request, toShard shard: Int, timeout: Duration)

@@ -220,9 +220,9 @@ final class RedisDataCaller {
         return Dictionary(grouping: steps.keys, by: RedisSteps.tag).sorted { $0.key < $1.key }.map { audit($0.value) }
     }
 
-    /// Reads the values in one transaction. Even after a loss, the two trees of a sorted set must agree.
+    /// Reads the values and deadlines in one transaction. Even after a loss, the two trees of a sorted set must agree.
     private func audit(_ keys: [String]) -> Part {
-        let reads = keys.flatMap { key -> [RedisStep] in
+        let values = keys.flatMap { key -> [RedisStep] in
             switch key.dropLast().last {
             case "h": [.unordered(["HGETALL", key], groupSize: 2) { $0[key].fields.flatMap { [$0.key, $0.value] } }]
             case "t": [.unordered(["SMEMBERS", key]) { Array($0[key].scores.keys) }]
@@ -235,6 +235,7 @@ final class RedisDataCaller {
             default: [.on(["GET", key]) { [$0.string ?? "_"] }]
             }
         }
+        let reads = values + (steps.usesDeadlines ? keys.map { steps.deadlineQuery($0) } : [])
         return Part(commands: [["MULTI"]] + reads.map(\.words) + [["EXEC"]]) { [self] replies in
             let last = replies[replies.count - 1]
             for index in last.elements.indices where reads[index].words[0] == "ZSCAN" {

@@ -64,6 +64,7 @@ struct RedisSteps {
     mutating func next() -> RedisStep {
         let letter = pick(letters)
         if random.chance(0.12) { return keyStep(letter) }
+        if usesDeadlines, random.chance(0.15) { return expire(key(letter)) }
         if random.chance(0.05) { return serverStep() }
         if random.chance(0.05) { return mistake(letter) }
         if random.chance(0.03) { return databaseStep() }
@@ -176,24 +177,27 @@ struct RedisSteps {
             return .on(pick([["PEXPIRE", key, "-1"], ["EXPIREAT", key, "1"]])) {
                 exchange(&$0, with: Value()).exists.asReply
             }
-        default:
-            let (deadline, option) = (pick(Self.deadlines), pick([[], [], ["NX"], ["XX"], ["GT"], ["LT"]]))
-            return RedisStep([deadline.command, key, deadline.amount] + option) { model, reply in
-                var isRefused = !model[key].exists || option == ["XX"] || option == ["GT"]
-                if let old = model[key].deadline {
-                    isRefused = option == ["NX"] || option == [deadline.kind > old ? "LT" : "GT"]
-                    // The order of two such deadlines depends on the clocks.
-                    if option == ["GT"] || option == ["LT"], old == deadline.kind || model.now == nil {
-                        isRefused = reply == 0.asReply
-                    }
-                }
-                if !isRefused { model[key].deadline = deadline.kind }
-                return (!isRefused).asReply
-            }
+        default: return expire(key)
         }
     }
 
-    private mutating func deadlineQuery(_ key: String) -> RedisStep {
+    private mutating func expire(_ key: String) -> RedisStep {
+        let (deadline, option) = (pick(Self.deadlines), pick([[], [], ["NX"], ["XX"], ["GT"], ["LT"]]))
+        return RedisStep([deadline.command, key, deadline.amount] + option) { model, reply in
+            var isRefused = !model[key].exists || option == ["XX"] || option == ["GT"]
+            if let old = model[key].deadline {
+                isRefused = option == ["NX"] || option == [deadline.kind > old ? "LT" : "GT"]
+                // The order of two such deadlines depends on the clocks.
+                if option == ["GT"] || option == ["LT"], old == deadline.kind || model.now == nil {
+                    isRefused = reply == 0.asReply
+                }
+            }
+            if !isRefused { model[key].deadline = deadline.kind }
+            return (!isRefused).asReply
+        }
+    }
+
+    mutating func deadlineQuery(_ key: String) -> RedisStep {
         let command = pick(["TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"])
         return RedisStep([command, key]) { model, reply in
             guard let deadline = model[key].deadline else { return (model[key].exists ? -1 : -2).asReply }
