@@ -66,6 +66,7 @@ package final class SimulatedLoop: @unchecked Sendable {
     var random: SeededRandom
     private var natives: [UInt64: NativeConnection] = [:]
     private var ports: [UInt64: PortConnection] = [:]
+    private var isDraining = false
     /// When it runs its next pass, by the steady clock.
     private var nextPass = MonotonicTime.max
 
@@ -201,6 +202,7 @@ package final class SimulatedLoop: @unchecked Sendable {
             authenticator: handler.authenticator,
             configuration: Self.configuration
         )
+        if isDraining { session.beginDraining() }
         ports[number] = PortConnection(session, peer)
     }
 
@@ -270,6 +272,7 @@ package final class SimulatedLoop: @unchecked Sendable {
 
     /// The second phase of a drain: all waits end, and the sessions let their clients go.
     func beginDraining() {
+        isDraining = true
         handler.beginDraining()
         for number in ports.keys.sorted() {
             ports[number]?.session.beginDraining()
