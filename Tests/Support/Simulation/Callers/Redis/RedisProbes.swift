@@ -18,6 +18,7 @@ final class RedisProbes {
     /// The nodes that have shards.
     private var nodes: [String] = []
     private var connections: [RedisConnection] = []
+    private var subscriber: RedisConnection?
 
     private var cluster: SimulatedCluster { clients.cluster }
 
@@ -44,6 +45,8 @@ final class RedisProbes {
             // A restore that was interrupted while it sharded a database blocks that for 30 s.
             let mayFail = !clients.hasRightClocks || clients.scenario.pauses[.backup] != nil
             if cluster.viewCount != views || error.isOutage && mayFail { return }
+            // A tiny journal may drop even the newest event. The subscriber is then disconnected, as promised.
+            if clients.scenario.thresholds.journalBytes != nil, subscriber?.isOpen == false { return }
             clients.doubt(error.text, since: begin)
         }
     }
@@ -68,6 +71,7 @@ final class RedisProbes {
     /// Connects a subscriber. The function returns what it has heard, once that is so many messages, or late.
     private func listen() -> (RedisConnection, hear: (_ count: Int) -> [String]) {
         let connection = connect(database: 0)
+        subscriber = connection
         var heard: [String] = []
         connection.onMessage = { heard.append("\($0) \($1)") }
         return (
