@@ -167,6 +167,8 @@ package struct Scenario: Sendable {
         drawClients()
         drawFaults(isReference: isReference)
         drawFaultsOfOldClusters()
+        // Some callers rest during a standstill, so it must not remain without its step.
+        if let name = standstill?.name, trace?.steps.contains(where: { $0.name == name }) == false { standstill = nil }
         drawRoutine()
         drawWork()
         if has("age") { drawAge() }
