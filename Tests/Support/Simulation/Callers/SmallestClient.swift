@@ -69,9 +69,10 @@ final class SmallestClient: StoreClient {
         ask()
     }
 
-    /// The pause before a retry grows with the age of the call.
+    /// The pause before a retry grows with the age of the call. It is shorter if there are many nodes to ask.
     private func pause(until deadline: UInt64, of timeout: UInt64) -> UInt64 {
-        min(200, 5 + (cluster.now + timeout - deadline) / 4)
+        let usual = min(200, 5 + (cluster.now + timeout - deadline) / 4)
+        return max(1, usual * 5 / UInt64(max(5, nodes.count)))
     }
 
     private func newCall(began: UInt64) -> CallID {
