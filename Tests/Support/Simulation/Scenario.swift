@@ -280,6 +280,9 @@ package struct Scenario: Sendable {
             // The node must leave early, to be back before the faults end.
             pauses[.returnAfterTurnover] = 300
             milliseconds = max(milliseconds, 7000)
+            // A real node's catch-up takes seconds, in which it holds both the old sessions and the new ones.
+            draw(.slowCopies, chance: 0.9, pause: 300...300)
+            hasSmallPages = has("smallPages", chance: 0.9)
         }
         guard pauses[.rolledBackDisk] != nil, reach > .oneNode, nodes.count >= 3, shardCount <= 20, standstill == nil,
             has("rollback", chance: 0.25)
