@@ -89,7 +89,8 @@ public enum Ablation: String, Sendable, CaseIterable {
     case generation
     /// R13: a replica rejects entries when it is at its memory limit.
     case fullReplica = "full-replica"
-    /// R13: a joining node keeps its old records in memory until it has copied the new ones.
+    /// R13: a joining node keeps its old records in memory until it has copied the new ones, and when it is full, the
+    /// shards that it joins refuse writes.
     case makingRoom = "making-room"
     /// R14: a replica becomes a member before it has flushed the records that it copied.
     case kept

@@ -77,10 +77,11 @@ package struct ReplicaState: Sendable, Equatable {
         let others = replica.others(than: known.node).map(\.node)
         leaseWaitEnd = replica.leaseWaitEnd(known) ?? .zero
         let isHeldBack = isBeingDropped || leaseWaitEnd != .zero || replica.pauseEnd(known) != nil
+        let needingRoom = known.keeps(.makingRoom) ? shardView.members : shardView.replicas
         role = ReplicaRole(
             isMember: replica.member != nil,
             isPrimary: replica.primary != nil && !isHeldBack,
-            isFull: shardView.members.contains { $0.node != known.node && !known.links.condition(of: $0.node).hasRoom },
+            isFull: needingRoom.contains { $0.node != known.node && !known.links.condition(of: $0.node).hasRoom },
             fullDatabases: shardView.members.reduce(0) { mask, member in
                 member.node == known.node ? mask : mask | known.links.condition(of: member.node).fullDatabases
             }
