@@ -991,7 +991,8 @@ struct  Kv__ShardCopy
    */
   uint64_t since;
   /*
-   * A bitmap that selects the digest buckets whose records are wanted. An empty bitmap selects all buckets.
+   * A bitmap that selects the digest buckets whose records are wanted. An empty bitmap selects all buckets. At
+   * format 6, one zero byte selects all tombstones instead.
    */
   ProtobufCBinaryData buckets;
 };

@@ -1666,7 +1666,8 @@ package struct ShardCopy: GeneratedMessage, Hashable {
     package var view: UInt64
     /// Only the records with a greater version.
     package var since: Version
-    /// A bitmap that selects the digest buckets whose records are wanted. An empty bitmap selects all buckets.
+    /// A bitmap that selects the digest buckets whose records are wanted. An empty bitmap selects all buckets. At
+    /// format 6, one zero byte selects all tombstones instead.
     package var buckets: [UInt8]
 
     package init(
