@@ -45,8 +45,8 @@ struct Shrinking {
             tell("The replay has not failed. Something in this history does not follow from its seed.")
         }
         tell("\nFor Tests/Unit/SimulationTests/ShrunkHistoryTests.swift:\n\(test(of: best, failure))")
-        let text = best.lines.count == 1 ? best.description : "THE TRACE"
-        tell("\nscripts/test.sh simulate \((ruleArguments + ["--verbose --replay"]).joined(separator: " ")) '\(text)'")
+        let options = (ruleArguments + ["--verbose --replay"]).joined(separator: " ")
+        tell("\nscripts/test.sh simulate \(options) '\(best)'")
         // The list comes last, because a CI service may show only the end of a log.
         let ending = shrinker.isInterrupted ? "the time is over; the best so far has" : "it needs"
         tell("\nAfter \(shrinker.runCount) runs in \(elapsed()) s, \(ending) \(Self.size(of: best)):")

@@ -62,7 +62,21 @@ struct SimulateCommand: AsyncParsableCommand {
     private var maxHistories: Int { histories ?? (minutes == nil ? 1 : .max) }
 
     /// The trace to replay, if there is one.
-    private func trace() throws -> Trace? { replay.isEmpty ? nil : try Trace(replay.joined(separator: " ")) }
+    private func trace() throws -> Trace? {
+        if replay.isEmpty { return nil }
+        let text = replay.joined(separator: " ")
+        let form = "a trace looks like 'seed=7 until=900 clocks crash:2@410 c1.1:17@455'"
+        guard text.contains("seed="), text.contains("until=") else { throw ValidationError(form) }
+        do { return try Trace(text) } catch { throw ValidationError("\(error); \(form)") }
+    }
+
+    /// A misspelt name would look like a repaired fault.
+    private func requireAllNames(of wanted: Trace, in replayed: Trace) throws {
+        func names(_ trace: Trace) -> Set<String> { trace.features.union(trace.steps.map(\.name)) }
+        let unused = names(wanted).subtracting(names(replayed)).sorted()
+        if unused.isEmpty { return }
+        throw ValidationError("this history has no \(unused.joined(separator: ", ")): check the names and the times")
+    }
 
     func validate() throws {
         if maxHistories < 1 { throw ValidationError("--histories must be above 0") }
@@ -83,8 +97,10 @@ struct SimulateCommand: AsyncParsableCommand {
         tell("seeds from \(seed)")
         var (totals, lastSeed) = (Totals(), seed)
         var firstBad: (seed: UInt64, events: [String])?
+        var lastTrace: Trace?
         await forEachHistory(without: Set(unsafeOff)) { report in
             totals.add(report)
+            lastTrace = report.trace
             lastSeed = max(lastSeed, report.scenario.seed)
             if report.findings.isEmpty { return true }
             tell(problems(of: report))
@@ -92,6 +108,10 @@ struct SimulateCommand: AsyncParsableCommand {
                 firstBad = (report.scenario.seed, report.events)
             }
             return true
+        }
+        // The shrinker may leave out a feature before the steps that need it.
+        if journal == nil, firstBad == nil, let wanted = try trace(), let lastTrace {
+            try requireAllNames(of: wanted, in: lastTrace)
         }
         if verbose { print((firstBad?.events ?? totals.story).joined(separator: "\n")) }
         let seeds = "\(seed)…\(lastSeed)"
