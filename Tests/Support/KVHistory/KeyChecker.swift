@@ -33,7 +33,8 @@ struct KeyChecker {
             let index = open.remove(at: place)
             addWrite(index, end: min(firstSeen(index)!, operations[index].span.end))
         }
-        for index in open { addRemoval(index, among: open) }
+        let removals = earliestRemovals(among: open)
+        for index in open { if let time = removals[index] { addRemoval(index, from: time) } }
     }
 
     /// When somebody first saw what a write wrote.
@@ -68,10 +69,8 @@ struct KeyChecker {
     }
 
     /// A write that nobody saw: all that it can have done is to leave the key without a value.
-    private mutating func addRemoval(_ index: Int, among unseen: [Int]) {
-        guard case .write(_, let condition) = operations[index].action,
-            let time = earliestRemoval(index, among: unseen)
-        else { return }
+    private mutating func addRemoval(_ index: Int, from time: UInt64) {
+        guard case .write(_, let condition) = operations[index].action else { return }
         let span = operations[index].span
         // Each of them that is under way doubles the search. Beyond a few, they may take effect at any later time.
         let isCheap = closedDeletes.count { !$0.precedes(span) && !span.precedes($0) } < 4
@@ -85,17 +84,31 @@ struct KeyChecker {
         }
     }
 
-    /// When what a write wrote may be gone: by itself, or by other unseen writes that have it as their condition.
-    private func earliestRemoval(_ index: Int, among unseen: [Int]) -> UInt64? {
-        let operation = operations[index]
-        guard case .write(let value?, _) = operation.action else { return operation.span.begin }
-        let others = unseen.filter { $0 != index }
-        var times = others.compactMap { other -> UInt64? in
-            guard case .write(_, .value(value)) = operations[other].action else { return nil }
-            return earliestRemoval(other, among: others).map { max($0, operation.span.begin) }
+    /// When what each write wrote may be gone: by itself, or by other unseen writes that have it as their condition.
+    private func earliestRemovals(among unseen: [Int]) -> [Int: UInt64] {
+        let writers = Dictionary(grouping: unseen) { operations[$0].value }
+        var times: [Int: UInt64] = [:]
+        var changed: [Int] = []
+        func lower(_ index: Int, to time: UInt64) {
+            guard time < times[index] ?? .max else { return }
+            times[index] = time
+            changed.append(index)
         }
-        if operation.ttlMilliseconds > 0 { times.append(earliestEnd(of: operation)) }
-        return times.min()
+        for index in unseen {
+            let operation = operations[index]
+            if operation.value == nil {
+                lower(index, to: operation.span.begin)
+            } else if operation.ttlMilliseconds > 0 {
+                lower(index, to: earliestEnd(of: operation))
+            }
+        }
+        while let index = changed.popLast() {
+            guard case .write(_, .value(let expected)) = operations[index].action else { continue }
+            for writer in writers[expected] ?? [] {
+                lower(writer, to: max(times[index]!, operations[writer].span.begin))
+            }
+        }
+        return times
     }
 
     private mutating func expected(_ condition: Operation.Condition) -> Int? {
