@@ -42,9 +42,10 @@ package enum FollowedFile {
             return String(cString: resolved)
         }
         guard errno == ENOENT else { throw failure(path) }
+        // Another command may have created the file meanwhile.
         var link = stat()
-        if lstat(path, &link) == 0 { throw CommandFailure("\(path) is a link to nothing: create its target first") }
-        return path
+        guard lstat(path, &link) == 0, link.st_mode & S_IFMT == S_IFLNK else { return path }
+        throw CommandFailure("\(path) is a link to nothing: create its target first")
     }
 
     private static func openFolder(of path: String) throws(CommandFailure) -> Int32 {
