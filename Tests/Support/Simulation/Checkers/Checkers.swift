@@ -21,6 +21,8 @@ final class Checkers {
     let doubts: DoubtChecker
     let shards: [ShardChecker]
     let memory: MemoryChecker?
+    /// The greatest number of each shard's views so far.
+    private var greatestViews: [Int: UInt64] = [:]
     /// The call of the last entry that any primary has appended.
     var lastAppended: AppendedCall?
     private unowned let cluster: SimulatedCluster
@@ -67,6 +69,14 @@ final class Checkers {
     }
 
     func note(_ view: ShardView, of shard: Int, after old: ShardView?, by author: UInt64?) {
+        // A node whose clock was ahead has made views, and the registry and its disk are both lost. Nothing is left
+        // from which a rebuild could learn their numbers.
+        if author == nil, view.number < greatestViews[shard] ?? 0,
+            !ledger.wrongClocks.isDisjoint(with: ledger.harmedDisks)
+        {
+            verdict.close()
+        }
+        greatestViews[shard] = max(view.number, greatestViews[shard] ?? 0)
         self[shard].note(view, by: author)
         clocks.note(view)
         if let old { progress.note(view, of: shard, after: old) }

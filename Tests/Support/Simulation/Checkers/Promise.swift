@@ -75,15 +75,23 @@ final class Verdict {
     /// The first one of each symptom.
     private(set) var findings: [Finding] = []
     private(set) var checks: [Promise: Int] = [:]
+    private var isClosed = false
 
     init(_ cluster: SimulatedCluster, _ ledger: FaultLedger) { (self.cluster, self.ledger) = (cluster, ledger) }
 
     func count(_ promise: Promise, times: Int = 1) { checks[promise, default: 0] += times }
 
+    /// Versions have gone back, as they may after a rebuild with a wrong clock. The checkers order entries by their
+    /// versions, so their later findings mean nothing.
+    func close() {
+        cluster.log("versions have gone back, so the checks end")
+        isClosed = true
+    }
+
     func has(_ symptom: Finding.Symptom) -> Bool { findings.contains { $0.symptom == symptom } }
 
     func report(_ symptom: Finding.Symptom, _ text: String) {
-        if has(symptom) { return }
+        if isClosed || has(symptom) { return }
         let finding = Finding(symptom: symptom, text: text, faults: Set(ledger.counts.keys))
         cluster.log("VIOLATION of \(finding)")
         findings.append(finding)
