@@ -5,6 +5,10 @@ internal import Synchronization
 package protocol RegistryStore: Registry {
     /// Returns another instance for the same location, which has read nothing yet.
     func reopened() throws(RegistryError) -> any Registry
+
+    /// Makes all calls of this instance retry while the store cannot be reached, instead of failing.
+    /// - Parameter report: receives each failure. Pass nil to turn the retries off.
+    func waitWhileUnavailable(_ report: (@Sendable (RegistryError) -> Void)?)
 }
 
 /// A cluster's registry across its rebuilds (rule R19 of docs/replication.md).
@@ -23,8 +27,16 @@ package final class GenerationalRegistry: Registry {
         var needsReopening = false
         /// The watchers to signal when the generation changes.
         var listeners: [UInt64: AsyncStream<Void>.Continuation] = [:]
+        /// While this is set, the instance in use waits for an unreachable store.
+        var reportWait: (@Sendable (RegistryError) -> Void)?
 
         var awaitsRebuild: Bool { generation.number < least }
+
+        mutating func use(_ instance: any Registry) {
+            store = instance
+            needsReopening = false
+            (instance as? any RegistryStore)?.waitWhileUnavailable(reportWait)
+        }
     }
 
     /// The store as it was first opened.
@@ -38,17 +50,22 @@ package final class GenerationalRegistry: Registry {
 
     package var location: String { store.location }
 
+    /// Makes calls retry while the store cannot be reached, also after a rebuild. The calls that make a rebuild still
+    /// fail, because an operator waits for their answer.
+    /// - Parameter report: receives each failure. Pass nil to turn the retries off.
+    package func waitWhileUnavailable(_ report: (@Sendable (RegistryError) -> Void)?) {
+        state.withLock { state in
+            state.reportWait = report
+            for case let instance as any RegistryStore in [store, state.store] { instance.waitWhileUnavailable(report) }
+        }
+    }
+
     // MARK: The generation in force
 
     package func read() async throws(RegistryError) -> RegistrySnapshot {
         if state.withLock(\.needsReopening) {
             let reopened = try reopenStore()
-            state.withLock {
-                if $0.needsReopening {
-                    $0.store = reopened
-                    $0.needsReopening = false
-                }
-            }
+            state.withLock { if $0.needsReopening { $0.use(reopened) } }
         }
         let source = state.withLock { $0.store }
         let stored: RegistrySnapshot
@@ -60,9 +77,8 @@ package final class GenerationalRegistry: Registry {
         try state.withLock { state throws(RegistryError) in
             guard found.number >= max(state.least, state.generation.number) else { throw .awaitsRebuild }
             guard found.number > state.generation.number else { return }
-            state.store = source
+            state.use(source)
             state.generation = found
-            state.needsReopening = false
             for listener in state.listeners.values { listener.yield() }
         }
         return found.contents(of: stored)

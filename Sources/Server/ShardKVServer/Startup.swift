@@ -46,12 +46,11 @@ struct Startup {
     /// - Throws: `StartFailure` or `RegistryError`.
     func run() async throws -> NodeServer {
         // Retry while etcd is unavailable. After a power cut, or on a busy host, it may start later than this server.
-        let etcd = membership.registry.store as? EtcdRegistry
-        etcd?.waitWhileUnavailable { [logger] in
+        membership.registry.waitWhileUnavailable { [logger] in
             let advice = "if it is lost for good, start an empty one, and \(RegistryError.howToRepair)"
             logger.warning("the start waits for the registry: \($0.message); \(advice)")
         }
-        defer { etcd?.waitWhileUnavailable(nil) }
+        defer { membership.registry.waitWhileUnavailable(nil) }
 
         if configuration.isSingleNode {
             try await StoredPolicy(registry).replace { $0.policy ?? Self.singleNodePolicy }

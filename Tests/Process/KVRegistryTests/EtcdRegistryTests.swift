@@ -171,16 +171,28 @@ import Testing
         #expect(try await registry.values() == ["a": "1"])
     }
 
-    @Test func aStartWaitsForEtcd() async throws {
+    /// After a rebuild the calls go through another instance of the store.
+    @Test(arguments: [false, true]) func aStartWaitsForEtcd(isRebuilt: Bool) async throws {
         let server = try await Etcd.quick()
-        await server.stop(by: SIGTERM)
-        let registry = try server.registry()
+        let registry = GenerationalRegistry(try server.registry())
         let reasons = Mutex<[String]>([])
         registry.waitWhileUnavailable { error in reasons.withLock { $0.append(error.message) } }
-        async let written = registry.replace([change("a", 0, "1")])
-        try await eventually("the wait is reported") { reasons.withLock { $0.first?.contains("refused") == true } }
+        if isRebuilt {
+            registry.reject(generationsBefore: 1)
+            try await registry.install([], generation: 1)
+            _ = try await registry.read()
+        }
+        await server.stop(by: SIGTERM)
+        await #expect(throws: RegistryError.self) { try await registry.inspect() }
+        async let written: Void = { try await registry.put("a", "1") }()
+        try await eventually("the wait is reported") { reasons.withLock { $0.last?.contains("refused") == true } }
         try await server.start()
-        #expect(try await written == [.written(revision: 2)])
+        try await written
+        #expect(try await registry.values() == ["a": "1"])
+
+        registry.waitWhileUnavailable(nil)
+        await server.stop(by: SIGTERM)
+        await #expect(throws: RegistryError.self) { try await registry.read() }
     }
 
     @Test(arguments: [#""error": "no room", "#, ""]) func errorsOfAllVersionsAreRead(olderField: String) {

@@ -114,4 +114,7 @@ extension DirectoryRegistry: RegistryStore {
         if let (process, node) = own.withLock({ $0 }) { _ = try registry.takeName(of: node, for: process) }
         return registry
     }
+
+    /// Does nothing, because a directory is on this machine.
+    package func waitWhileUnavailable(_ report: (@Sendable (RegistryError) -> Void)?) {}
 }

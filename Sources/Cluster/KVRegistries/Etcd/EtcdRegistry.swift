@@ -74,13 +74,6 @@ package final class EtcdRegistry: Registry {
         state = Mutex(State(member: .random(in: address.endpoints.indices)))
     }
 
-    /// Makes all calls retry while etcd is unavailable, instead of failing.
-    ///
-    /// - Parameter report: receives each failure. Pass nil to turn the retries off.
-    package func waitWhileUnavailable(_ report: (@Sendable (RegistryError) -> Void)?) {
-        state.withLock { $0.reportWait = report }
-    }
-
     // MARK: Reads
 
     package func read() async throws(RegistryError) -> RegistrySnapshot {
@@ -242,5 +235,9 @@ package final class EtcdRegistry: Registry {
 extension EtcdRegistry: RegistryStore {
     package func reopened() throws(RegistryError) -> any Registry {
         EtcdRegistry(try EtcdAddress(location), timeout: timeout, tls: tls)
+    }
+
+    package func waitWhileUnavailable(_ report: (@Sendable (RegistryError) -> Void)?) {
+        state.withLock { $0.reportWait = report }
     }
 }
