@@ -30,7 +30,7 @@ package final class MemoryBudget: Sendable {
     let journals = Atomic(0)
     package let forwarded = Atomic(0)
     /// The memory of the child processes that run Lua scripts.
-    let scripts = Atomic(0)
+    package let scripts = Atomic(0)
     /// The bytes in connection buffers and in the write-ahead log's buffer, sampled at the last timer tick.
     package let connections = Atomic(0)
     package let log = Atomic(0)
@@ -73,8 +73,10 @@ package final class MemoryBudget: Sendable {
         let working = workingBytes
         let replication = replication.load(ordering: .relaxed) + snapshots.load(ordering: .relaxed)
         let clients = min(working / 4, connections.load(ordering: .relaxed)) + forwarded.load(ordering: .relaxed)
-        return working - replication - clients - calls.load(ordering: .relaxed) - waiterBytes
-            - log.load(ordering: .relaxed) - scripts.load(ordering: .relaxed)
+        // Workers stay when their scripts have ended, so refusing writes would never free their memory.
+        let workers = min(working / 2, scripts.load(ordering: .relaxed))
+        return working - replication - clients - workers - calls.load(ordering: .relaxed) - waiterBytes
+            - log.load(ordering: .relaxed)
     }
 
     private var waiterBytes: Int { waiters.load(ordering: .relaxed) + journals.load(ordering: .relaxed) }

@@ -91,10 +91,10 @@ wait "$debug_build" || fail "the debug build failed: $(cat .build/debug-build.lo
 debug=$PWD/.build/debug
 
 # slow_swift_tests JOBS [WRAPPER] runs the patterns of its input, so many at a time. Each prints its output whole.
+# Their servers are the release build, which needs a fraction of the CPU time.
 slow_swift_tests() {
     # shellcheck disable=SC2016
-    SHARDKV_BINARY=$debug/shardkv SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000} \
-        "${@:2}" xargs -d '\n' -n 1 -P "$1" bash -c '
+    SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000} "${@:2}" xargs -d '\n' -n 1 -P "$1" bash -c '
         output=$("$@" 2>&1) || { printf "%s\n" "$output" "== failed: ${*: -1}"; exit 1; }
         echo "$output"' bash "${swift_tests[@]}" --filter
 }
