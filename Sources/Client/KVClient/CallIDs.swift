@@ -12,7 +12,9 @@ final class CallIDs: Sendable {
     /// number is 0.
     private let base: UInt64
     private let time: any ClientTime
-    private let series = Mutex<[Int: CallSeries]>([:])
+    /// The series of the shards that have had a call. The others begin as `unused`, which has the latest correction of
+    /// the clock.
+    private let series = Mutex<(used: [Int: CallSeries], unused: CallSeries)>(([:], CallSeries()))
     /// The number of lanes, and the unused ones. A lane is an identifier that only one open call uses at a time. When a
     /// server sees a lane again, it may free the values in the results of the lane's earlier calls.
     private let lanes = Mutex<(count: UInt64, spare: [UInt64])>((0, []))
@@ -26,7 +28,10 @@ final class CallIDs: Sendable {
     func begin(_ shard: Int) -> CallID {
         let now = time.wallMilliseconds
         let client = base ^ UInt64(truncatingIfNeeded: shard - 1)
-        var call = series.withLock { $0[shard, default: CallSeries()].begin(client: client, now: now) }
+        var call = series.withLock { series in
+            let unused = series.unused
+            return series.used[shard, default: unused].begin(client: client, now: now)
+        }
         call.lane = lanes.withLock { lanes in
             if let spare = lanes.spare.popLast() { return spare }
             lanes.count += 1
@@ -38,15 +43,17 @@ final class CallIDs: Sendable {
     /// Closes the call in the series that issued its id, even if a newer shard map assigns its key to another shard.
     func end(_ call: CallID) {
         let shard = Int(truncatingIfNeeded: call.client ^ base) &+ 1
-        series.withLock { $0[shard]?.end(call) }
+        series.withLock { $0.used[shard]?.end(call) }
         lanes.withLock { $0.spare.append(call.lane) }
     }
 
     /// Corrects the timestamps of future call ids after a `tooOld` error, so that the shard accepts the next call.
     func adjust(_ shard: Int, to error: RPCError) {
         let now = time.wallMilliseconds
+        let serverTime = error.serverTimeMilliseconds
         series.withLock {
-            $0[shard]?.adjust(serverTime: error.serverTimeMilliseconds, cutoff: error.callCutoffMilliseconds, now: now)
+            $0.used[shard]?.adjust(serverTime: serverTime, cutoff: error.callCutoffMilliseconds, now: now)
+            $0.unused.adjust(serverTime: serverTime, cutoff: 0, now: now)
         }
     }
 }

@@ -42,6 +42,17 @@ import Testing
         #expect(calls.begin(2).firstOpen == 2)
     }
 
+    /// An id with the wrong time leaves its write in doubt if the primary fails before it has refused the id.
+    @Test func theFirstCallToAShardHasTheClockOfAnEarlierRefusal() {
+        let calls = CallIDs(time: TestWorld(), random: .greatest)
+        let serverTime = calls.begin(1).began + 86_400_000
+        var refusal = RPCError(.failedPrecondition, "", reason: .tooOld, serverTimeMilliseconds: serverTime)
+        refusal.callCutoffMilliseconds = serverTime + 5000
+        calls.adjust(1, to: refusal)
+        #expect(calls.begin(1).began == serverTime + 5001)
+        #expect(calls.begin(2).began == serverTime)
+    }
+
     @Test func deletesToo() throws {
         let cluster = try cluster()
         try cluster.write(DeleteRequest(key: Array("k".utf8)))

@@ -7,7 +7,7 @@ import Testing
     /// A worker is charged for all that its scripts may allocate. On a small node, or with many event loops, that
     /// exceeds the working memory.
     @Test func scriptWorkersLeaveRoomForWrites() {
-        let budget = MemoryBudget(pool: MemoryPool())
+        let budget = MemoryBudget(pool: MemoryPool(limitBytes: 0, hashSeed: 1))
         budget.divide(recordBytes: 8 << 20, reserveBytes: 12 << 20)
         budget.scripts.store(24 << 20, ordering: .relaxed)
         #expect(budget.admits(shardBytes: 4 << 20))

@@ -36,6 +36,7 @@ from shardkv import (
     StepRefusedError,
     kv_pb2,
 )
+from shardkv.call_ids import CallSeries, ClockOffset
 from shardkv.frames import Method
 
 NO_BUDGET = patient(retry_ratio=0, retry_floor=0)
@@ -183,6 +184,13 @@ async def test_a_call_that_is_too_old_begins_anew_by_the_shards_clock(
     calls = [request.message.call for request in cluster.requests(Method.SET)]
     assert [(call.number, call.first_open) for call in calls] == [(1, 1), (2, 2), (3, 3)]
     assert all(0 <= call.began_ms - max(clock, cutoff + 1) < 60_000 for call in calls[1:])
+
+
+def test_the_first_call_to_a_shard_has_the_clock_of_an_earlier_refusal() -> None:
+    offset, call = ClockOffset(), kv_pb2.CallId()
+    CallSeries(1, lambda: 1000, latest_offset=offset).adjust(server_time_ms=9_000_000, floor_ms=9_005_000)
+    CallSeries(2, lambda: 1001, latest_offset=offset).begin(call)
+    assert call.began_ms == 9_001_000
 
 
 @pytest.mark.parametrize("refusal", [TOO_OLD, Refusal(StatusCode.RESOURCE_EXHAUSTED, Reason.MEMORY_FULL)])

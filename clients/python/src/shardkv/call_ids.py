@@ -6,6 +6,7 @@ import secrets
 import time
 from collections import OrderedDict
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from . import kv_pb2
 
@@ -15,18 +16,32 @@ def new_client_number() -> int:
     return secrets.randbelow(2**64 - 1) + 1
 
 
+@dataclass
+class ClockOffset:
+    """How far the servers' clock was ahead of the client's at the latest refusal by any shard."""
+
+    milliseconds: int = 0
+
+
 class CallSeries:
     """Gives the ids of one client's calls to one shard."""
 
-    def __init__(self, client: int, wall: Callable[[], float] = time.time, lanes: list[int] | None = None) -> None:
-        """lanes: those that no open call has. The series of all shards share the list."""
+    def __init__(
+        self,
+        client: int,
+        wall: Callable[[], float] = time.time,
+        lanes: list[int] | None = None,
+        latest_offset: ClockOffset | None = None,
+    ) -> None:
+        """lanes: those that no open call has. The series of all shards share that list, and `latest_offset`."""
         self._client = client
         self._lanes = [] if lanes is None else lanes
         self._wall = wall
         self._number = 0
         self._open: OrderedDict[int, int] = OrderedDict()
         """The lane of each open call."""
-        self._offset_ms = 0
+        self._latest_offset = latest_offset or ClockOffset()
+        self._offset_ms = self._latest_offset.milliseconds
         """How far the shard's clock is ahead of the client's."""
         self._floor_ms = 0
 
@@ -46,6 +61,7 @@ class CallSeries:
         """Takes in the times of a refusal with the reason TOO_OLD, so that the shard accepts the next call."""
         if server_time_ms:
             self._offset_ms = server_time_ms - self._now_ms()
+            self._latest_offset.milliseconds = self._offset_ms
         self._floor_ms = floor_ms
 
     def _now_ms(self) -> int:

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from time import monotonic
 
 from . import kv_pb2
-from .call_ids import CallSeries
+from .call_ids import CallSeries, ClockOffset
 from .credentials import Credentials
 from .errors import ShardKVError
 from .fallback import Fallback
@@ -38,6 +38,7 @@ class Cluster:
         self.latencies = Latencies()
         self.hedging = Hedging(options.hedge_after)
         self.budget = RetryBudget(options.retry_ratio, options.retry_floor)
+        self.clock_offset = ClockOffset()
         self.spare_series: dict[int, list[CallSeries]] = {}
         """By shard: series without an open call, for locks."""
         self.last_change = object()

@@ -37,7 +37,9 @@ class Link(ABC):
         self.cluster = cluster
         self.connections = NodeConnections(loop, cluster, self.notice_changes)
         lanes: list[int] = []
-        self.series: defaultdict[int, CallSeries] = defaultdict(lambda: CallSeries(new_client_number(), lanes=lanes))
+        self.series: defaultdict[int, CallSeries] = defaultdict(
+            lambda: CallSeries(new_client_number(), lanes=lanes, latest_offset=cluster.clock_offset)
+        )
         """By shard. Each has a client number of its own: the servers may route by another map."""
         self.views = ViewSearch(self)
         self.wakeups = 0

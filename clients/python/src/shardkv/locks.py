@@ -86,7 +86,7 @@ class _Tenure:
         try:
             self._series = self._spares.pop()
         except IndexError:
-            self._series = CallSeries(new_client_number())
+            self._series = CallSeries(new_client_number(), latest_offset=link.cluster.clock_offset)
         ticket, failures, has_arrived = 0, 0, False
         while True:
             sent_at, sent_uptime = monotonic(), uptime()
