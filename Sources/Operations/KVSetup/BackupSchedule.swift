@@ -10,6 +10,11 @@ package struct BackupSchedule: Codable, Equatable {
     /// The `StateDirectory` of packaging/shardkv-backup.service.
     package static let directory = "/var/lib/shardkv-backups"
 
+    /// All programs that can use this format know the permission `backup`.
+    static let formatWithPermission = 6
+
+    /// What the token needs in a cluster that may still run 0.2.0.
+    private static let olderPermissions: Permissions = [.read, .administer]
     private static let tokenName = "scheduled-backups"
     private static let script = "backup.sh"
     private static let timer = "backup.timer"
@@ -44,14 +49,25 @@ package struct BackupSchedule: Codable, Equatable {
             try folder?.write(timer, schedule.timerText)
         }
         try FollowedFile.withLock(cluster.own["tokens"]) {
-            try updateToken(in: folder, listedIn: cluster.own["tokens"], renews: !before.contains { $0 == chosen })
+            try updateToken(
+                in: folder,
+                listedIn: cluster.own["tokens"],
+                allow: inventory.hasBackupPermission == true ? .backup : olderPermissions,
+                renews: !before.contains { $0 == chosen }
+            )
         }
     }
 
     /// Makes the token in `folder` the only valid one of the backups, and issues it if it is missing or was revoked.
     /// - Parameter folder: nil if no host takes backups.
-    private static func updateToken(in folder: PrivateFolder?, listedIn path: String, renews: Bool) throws {
+    private static func updateToken(
+        in folder: PrivateFolder?,
+        listedIn path: String,
+        allow permissions: Permissions,
+        renews: Bool
+    ) throws {
         var tokens = try TokenFile(path: path)
+        if tokens.replace(olderPermissions, with: permissions, for: tokenName) { try tokens.write() }
         let wasListed = tokens.revokeAll(of: tokenName)
         guard let folder else {
             if wasListed { try tokens.write() }
@@ -61,7 +77,7 @@ package struct BackupSchedule: Codable, Equatable {
         // Remove the old token first, so that after an interruption the next run makes another one.
         unlink(folder[token])
         let new = AccessToken.random()
-        _ = try tokens.add(new.digest, for: tokenName, allow: [.read, .administer])
+        _ = try tokens.add(new.digest, for: tokenName, allow: permissions)
         try tokens.write()
         try folder.write(token, new.text + "\n")
     }

@@ -58,6 +58,7 @@ extension ProcessTests {
             let words = ["setup", "backups", folder, "--every", "6h", "--host", "10.0.0.5", "--copy", copy]
             try #require(try await RunningProcess(words).finish().exitCode == 0)
             let token = try await shell("grep scheduled-backups operator/tokens").text
+            #expect(token.hasPrefix("scheduled-backups backup "))
             try await setup("backups", "--keep 3")
             #expect(try await shell("grep scheduled-backups operator/tokens").text == token)
             #expect(try await shell("grep OnCalendar hosts/*/backup.timer").text == "OnCalendar=*-*-* 0/6:00:00 UTC\n")

@@ -24,6 +24,7 @@ STAND_INS = {
     "sync": "true",
     "install": """[ "$1" != -g ] || shift 2; exec /usr/bin/install "$@" """,
     "systemctl": """for unit; do :; done
+        [ "$unit" != shardkv-backup.timer ] || exit 0
         state=$HOST_ROOT/run/$unit
         start() { touch "$state.start"; while [ -e "$state.start" ]; do sleep 0.05; done; }
         case $1 in
@@ -103,7 +104,7 @@ class Site(Resources):
         installer = (ROOT / "packaging/shardkv-install").read_text().replace("/usr/bin/etcd", str(etcd_program()))
         scripts = {self.folder / "bin" / name: f"#!/bin/sh\n{text}\n" for name, text in STAND_INS.items()}
         for host in self.hosts + self.spare_hosts:
-            for part in ("etc", "run/systemd/system", "var/lib/shardkv", "var/lib/shardkv-etcd"):
+            for part in ("etc/systemd/system", "run/systemd/system", "var/lib/shardkv", "var/lib/shardkv-etcd"):
                 (self.folder / host / part).mkdir(parents=True)
             moved = self._moved(installer, host).replace("PATH=/usr/bin:", f"PATH={self._program.parent}:")
             scripts[self.folder / host / "shardkv-install"] = moved

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import shutil
 import socket
 import ssl
@@ -122,6 +123,23 @@ def test_a_new_program_is_started_in_turn() -> None:
         for host in site.hosts:
             assert eventually("the node is ready", lambda host=host: fetch(f"http://{host}:9100/readyz"))
             assert b"shardkv_build_info" in fetch(f"http://{host}:9100/metrics")
+
+
+@pytest.mark.long
+def test_an_install_narrows_the_backup_token_of_an_older_folder() -> None:
+    with Site() as site:
+        inventory = site.cluster / "operator/inventory.json"
+        older = json.loads(inventory.read_text())
+        del older["hasBackupPermission"]
+        inventory.write_text(json.dumps(older))
+        site.setup("backups")
+        assert "scheduled-backups read,administer " in (site.cluster / "operator/tokens").read_text()
+        shutil.copy(site.cluster / "hosts/n1/backup.token", site.cluster / "operator")
+
+        site.install()
+        for host in site.hosts:
+            assert "scheduled-backups backup " in (site.folder / host / "etc/shardkv/tokens").read_text()
+        assert eventually("a backup", lambda: site.run("backup", site.folder / "series", "--keep", 1, token="backup"))
 
 
 def etcd_admits(site: Site, host: str, files: Path) -> bool:
