@@ -44,6 +44,9 @@ struct NodeHistory: Sendable {
                 }
             }
         }
+
+        /// Whether the node has no shard, although another one has several.
+        func owesShards(to name: String) -> Bool { shardCounts[name] == nil && shardCounts.values.contains { $0 > 1 } }
     }
 
     /// The planner counts as idle once it has moved nothing for this many milliseconds.
@@ -98,13 +101,16 @@ struct NodeHistory: Sendable {
         for name in [known.node] + known.links.calledNodes where census.shardCounts[name] == nil {
             newUntil[name] = restsAt
         }
+        // The planner does not rebalance for a while after another node's restart, which may have preceded this node's
+        // start. So a short rest of the planner does not prove that this node will get nothing.
+        let expectedBy = census.owesShards(to: known.node) ? restsAt + policy.steadyAfterMilliseconds : restsAt
         guard let until = expectsShardsUntil else {
-            expectsShardsUntil = census.shardCounts[known.node] == nil ? restsAt : .zero
+            expectsShardsUntil = census.shardCounts[known.node] == nil ? expectedBy : .zero
             return
         }
         let isCopying = census.lacking.contains { known.reaches($0) && !isStalled($0, known) }
         if now < until, isCopying || census != before || !known.roster.isInMap(known.node) || known.isPlannerPaused {
-            expectsShardsUntil = restsAt
+            expectsShardsUntil = expectedBy
         }
     }
 

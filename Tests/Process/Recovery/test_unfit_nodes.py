@@ -122,6 +122,20 @@ def test_machines_that_are_exchanged_by_readiness_lose_nothing() -> None:
             assert client.get_many(VALUES) == VALUES
 
 
+@pytest.mark.waits
+def test_a_new_node_is_not_ready_while_the_planner_waits_after_a_restart() -> None:
+    with planned(3, replace_after="60s") as cluster:
+        cluster.stop("n2")
+        # The planner overlooks a shorter absence.
+        time.sleep(3)
+        cluster.start("n2")
+        cluster.wait_ready()
+        url = cluster.add_node("n4").admin_url("/readyz")
+        cluster.start("n4")
+        eventually("n4 is ready", lambda: fetch(url), 120, pause=0.2)
+        assert any("n4" in each for each in members(cluster))
+
+
 def test_nodes_that_stop_hand_over_what_would_fall_below_its_minimum() -> None:
     with planned(5, options={"drain_timeout": "60s"}) as cluster, client_of(cluster) as client:
         client.set_many(VALUES)
