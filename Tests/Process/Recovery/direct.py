@@ -18,7 +18,8 @@ from shardkv import kv_pb2 as kv
 from shardkv.frames import PREFACE, Frame, FrameParser, FrameType, Method
 
 ALL = ["n1", "n2", "n3"]
-CALLS: dict[type, tuple[Method, Any]] = {
+CHANGE_SETTINGS = 0x0011
+CALLS: dict[type, tuple[int, Any]] = {
     kv.AuthenticateRequest: (Method.AUTHENTICATE, kv.AuthenticateResponse),
     kv.GetRequest: (Method.GET, kv.GetResponse),
     kv.SetRequest: (Method.SET, kv.SetResponse),
@@ -27,6 +28,7 @@ CALLS: dict[type, tuple[Method, Any]] = {
     kv.GetViewRequest: (Method.GET_VIEW, kv.View),
     kv.ReplicateRequest: (Method.REPLICATE, kv.Receipt),
     admin.GetStatusRequest: (Method.GET_STATUS, admin.GetStatusResponse),
+    admin.ChangeSettingsRequest: (CHANGE_SETTINGS, admin.Settings),
 }
 PIPELINED = 100
 

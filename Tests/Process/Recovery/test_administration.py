@@ -6,13 +6,16 @@ import contextlib
 import json
 import socket
 import ssl
+import time
 from pathlib import Path
 from typing import Any
 
+import direct
 import pytest
 from harness import Cluster, HarnessError, Network, Process, call, eventually, in_a_ring, make_certificates
 
 from shardkv import StatusCode
+from shardkv import admin_pb2 as admin
 from shardkv import kv_pb2 as kv
 from shardkv.frames import PREFACE, Frame, FrameParser, FrameType
 
@@ -68,6 +71,10 @@ def test_a_backups_token_can_only_back_up() -> None:
         for words in ("get color", "set color red", "settings --durability memory"):
             with pytest.raises(HarnessError, match="PERMISSION_DENIED"):
                 cluster.run(*words.split(), *options)
+        # A backup in the future would silence the alert about overdue ones.
+        cluster.credentials.token = token.read_text()
+        settings = direct.call(cluster, "n1", admin.ChangeSettingsRequest(last_backup_ms=2**63), 60)
+        assert settings.last_backup_ms < (time.time() + 3600) * 1000
 
 
 def test_tls_works_until_a_command_has_exited() -> None:

@@ -1,4 +1,5 @@
 package import KVCluster
+import KVCore
 package import KVPlanner
 package import KVRegistry
 import KVStatus
@@ -40,7 +41,10 @@ package struct AdminService: Sendable {
 
 extension ChangeSettingsRequest: AdminRequest {
     package func answer(from service: AdminService) async throws(RPCError) -> SettingsReport {
-        try await StoredSettings(service.registry).change(change)
+        var change = change
+        // A time in the future would silence the alert about overdue backups until then.
+        change.lastBackupMilliseconds = change.lastBackupMilliseconds.map { min($0, service.clock.wall.milliseconds) }
+        return try await StoredSettings(service.registry).change(change)
     }
 }
 
