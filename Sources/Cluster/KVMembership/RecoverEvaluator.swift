@@ -97,10 +97,11 @@ struct RecoverEvaluator {
         }
     }
 
+    /// The age is coarse because the command asks about one shard after the other, and groups them by equal texts.
     private func age(of former: ShardView.Former) -> String {
         let seconds = known.wall.milliseconds(since: WallTime(milliseconds: former.wallMilliseconds)) / 1000
         return switch seconds {
-        case ..<120: "\(seconds) s"
+        case ..<120: "less than 2 minutes"
         case ..<7200: "\(seconds / 60) minutes"
         case ..<172_800: "\(seconds / 3600) hours"
         default: "\(seconds / 86_400) days"
