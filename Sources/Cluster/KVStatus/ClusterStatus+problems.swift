@@ -28,7 +28,7 @@ extension ClusterStatus {
                 problems.append(.callerRefused(by: node.name, failure.message))
             }
         }
-        problems += statuses.flatMap(\.problems).map { reassessed(Problem($0).onOneLine, absent: Set(absent)) }
+        problems += statuses.flatMap(currentProblems).map { reassessed($0.onOneLine, absent: Set(absent)) }
         problems += shardsWithOneCopy + differenceProblems
         problems += shardsAheadOfTheClock + (faultTolerance?.warnings ?? [])
         problems += etcdMembers.filter { !$0.failure.isEmpty }.map {
@@ -72,6 +72,17 @@ extension ClusterStatus {
     }
 
     // MARK: Shards
+
+    /// The problems that a node reports, without the failovers that have already happened. A node that is cut off goes
+    /// on waiting for one, because it cannot learn that the others have dropped it.
+    private func currentProblems(of status: GetStatusResponse) -> [Problem] {
+        status.problems.map(Problem.init).compactMap { problem in
+            guard problem.kind == .failoverOverdue else { return problem }
+            let views = newestViews
+            let shards = problem.shards.filter { views[$0]?.members.contains { $0.node == status.node } ?? true }
+            return shards.isEmpty ? nil : .failoverOverdue(shards, from: problem.nodes)
+        }
+    }
 
     /// Escalates a node's report that shards are waiting, if nobody reaches the nodes that they wait for.
     private func reassessed(_ problem: Problem, absent: Set<String>) -> Problem {

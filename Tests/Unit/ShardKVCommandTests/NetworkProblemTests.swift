@@ -28,6 +28,15 @@ import Testing
         #expect(cluster.status.problems[0].nodes == ["n1"])
     }
 
+    @Test func noFailoverIsOverdueThatHasDroppedTheReportingNode() throws {
+        var cluster = try ObservedCluster(nodes: 3)
+        cluster.cut(["n3"], from: ["n1", "n2"])
+        cluster.statuses["n3"]?.problems = [Problem.failoverOverdue([1], from: ["n1", "n2"]).report]
+        #expect(cluster.status.problems.map(\.kind).contains(.failoverOverdue))
+        cluster.statuses["n1"]?.shards[0].view = 2
+        #expect(!cluster.status.problems.map(\.kind).contains(.failoverOverdue))
+    }
+
     @Test func aNodeCannotDialOut() throws {
         var cluster = try ObservedCluster(nodes: 3)
         cluster.block(["n3"], to: ["n1", "n2"])
