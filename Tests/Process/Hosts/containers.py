@@ -107,7 +107,7 @@ class Operator:
 # Docker and Compose
 
 
-def start_pod(operator, name, image, arguments, variables):
+def start_pod(operator, name, image, arguments, variables, restart="OnFailure"):
     """Starts a container that the others find by its name, as in a network of Compose."""
     container = {
         "name": name,
@@ -118,7 +118,7 @@ def start_pod(operator, name, image, arguments, variables):
         "volumeMounts": [{"name": "data", "mountPath": "/data"}],
     }
     metadata = {"name": name, "labels": {"container": name}}
-    pod = {"containers": [container], "restartPolicy": "OnFailure", "volumes": [{"name": "data", "emptyDir": {}}]}
+    pod = {"containers": [container], "restartPolicy": restart, "volumes": [{"name": "data", "emptyDir": {}}]}
     service = {"clusterIP": "None", "selector": metadata["labels"], "publishNotReadyAddresses": True}
     operator.kubernetes.api("/api/v1/namespaces/docker/services", {"metadata": metadata, "spec": service})
     wait(
@@ -130,6 +130,22 @@ def execute(operator, heading):
     """Runs the section's `docker exec` in the pod of that name, as soon as it has started."""
     name, command = re.search(r"docker (?:compose )?exec (\S+) (.*)", blocks(heading)[0]).groups()
     wait(command, lambda: operator.run(f"kubectl -n docker exec {name} -- {command}; echo done"))
+
+
+def end_containers(operator, signal, *names):
+    """Sends the signal, waits until the containers run again, and returns the exit codes."""
+
+    def container(name):
+        return operator.kubernetes.api(f"/api/v1/namespaces/docker/pods/{name}")["status"]["containerStatuses"][0]
+
+    def exit_code(name):
+        wait(f"{name} runs again", lambda: container(name)["restartCount"] > before[name]["restartCount"])
+        return container(name)["lastState"]["terminated"]["exitCode"]
+
+    before = {name: container(name) for name in names}
+    for each in before.values():
+        call("ctr", "--namespace=k8s.io", "tasks", "kill", f"--signal={signal}", each["containerID"].split("//")[1])
+    return [exit_code(name) for name in names]
 
 
 def try_docker(operator):
@@ -153,9 +169,21 @@ def try_docker(operator):
 
     file = ROOT / "packaging/container/compose.yaml"
     for name, service in json.loads(call("docker-compose", "-f", file, "config", "--format=json"))["services"].items():
-        start_pod(operator, name, service["image"], service.get("command"), service.get("environment", {}))
+        restart = {"unless-stopped": "Always", "on-failure": "OnFailure"}[service["restart"]]
+        start_pod(operator, name, service["image"], service.get("command"), service.get("environment", {}), restart)
     execute(operator, "Three nodes with Compose")
     operator.report("Compose", "its services form a ready cluster, on read-only roots")
+
+    shardkv = "kubectl -n docker exec n1 -- shardkv {} --nodes n1:9000 --timeout 60s".format
+    operator.run(shardkv("set color blue"))
+    assert end_containers(operator, "SIGKILL", "n2") == [137]
+    assert operator.run(shardkv("get color")) == "blue"
+    execute(operator, "Three nodes with Compose")
+    operator.report("Compose", "a node that is killed becomes ready again")
+    assert end_containers(operator, "SIGTERM", "n1", "n2", "n3") == [0, 0, 0]
+    execute(operator, "Three nodes with Compose")
+    assert operator.run(shardkv("get color")) == "blue"
+    operator.report("Compose", "SIGTERM ends all nodes with code 0, and they start again with their data")
     operator.run("kubectl -n docker delete pods --all")
 
 
