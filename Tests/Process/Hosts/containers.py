@@ -337,6 +337,9 @@ def try_chart(operator):
         operator.run(
             f"helm template kv {CHART} --set backups.schedule=@daily,{values} | kubectl apply --dry-run=server -f -"
         )
+    operator.run(f"helm template no {CHART} | kubectl apply --dry-run=server -f -")
+    assert "at most 47" in operator.refusal(f"helm template {'k' * 48} {CHART}")
+    assert "set replicas=1" in operator.refusal(f"helm template kv {CHART} --set nodes=1")
     install(operator)
 
     def secrets():

@@ -1,4 +1,8 @@
 {{- if not .Values.registry }}
+{{- /* Kubernetes accepts a StatefulSet with a longer name, but can then create none of its pods. */}}
+{{- if gt (len .Release.Name) 47 }}
+{{- fail "the release's name may have at most 47 characters" }}
+{{- end }}
 {{- $name := printf "%s-etcd" .Release.Name }}
 {{- $labels := include "shardkv.labels" (list . "etcd") }}
 {{- $host := printf "$(POD).%s.%s" $name (include "shardkv.domain" .) }}

@@ -25,6 +25,9 @@ template:
           - --replicas={{ .Values.replicas }}
           - --shards={{ .Values.shards }}
 {{- end }}
+{{- if lt (int .Values.nodes) (int .Values.replicas) }}
+{{- fail (printf "replicas=%v needs as many nodes: raise nodes, or set replicas=%v" .Values.replicas .Values.nodes) }}
+{{- end }}
 {{- $spec := include "shardkv.init" . }}
 apiVersion: batch/v1
 kind: Job

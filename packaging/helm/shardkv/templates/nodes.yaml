@@ -6,7 +6,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ .Release.Name | quote }}
   labels: {{ $labels }}
 spec:
   clusterIP: None
@@ -35,7 +35,7 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ .Release.Name | quote }}
 spec:
   maxUnavailable: 1
   selector: {matchLabels: {{ $labels }}}
@@ -43,10 +43,10 @@ spec:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ .Release.Name | quote }}
   labels: {{ $labels }}
 spec:
-  serviceName: {{ .Release.Name }}
+  serviceName: {{ .Release.Name | quote }}
   replicas: {{ .Values.nodes }}
   # After a stop of all nodes, each waits for the others.
   podManagementPolicy: Parallel
