@@ -122,10 +122,12 @@ package struct MembershipStatus: Sendable {
     /// Whether this node is joining a shard, or is about to join one again.
     package var isJoining: Bool { replicas.contains { $0.joiner != nil || $0.outsider?.copy == .inTheWay } }
 
-    /// Whether this node's copy of the shard may fill the node, because the shard refuses writes without it, or is
-    /// about to (R13).
+    /// Whether this node's copy of the shard may fill the node, and so stop the Sets of its other shards (R13). It may
+    /// if the shard's members are nearly full too, or if the shard refuses writes without it, and old copies that a
+    /// recovery may need take the room. Otherwise the shard does not fit this node.
     package func mayFillMemory(with shard: Int) -> Bool {
-        replicas[shard - 1].view.map { $0.hasTooFewMembers || known.areMembersNearlyFull(in: $0) } ?? true
+        guard let view = replicas[shard - 1].view, !known.areMembersNearlyFull(in: view) else { return true }
+        return view.hasTooFewMembers && replicas.contains { $0.member == nil && needsCopy(of: $0.shard) }
     }
 
     /// Whether a recovery of the shard may need the copy on this node's disk (R15).

@@ -202,6 +202,33 @@ def test_status_names_a_shard_that_fills_its_nodes() -> None:
 
 
 @pytest.mark.long
+def test_a_shard_that_does_not_fit_a_node_stops_no_other_shard() -> None:
+    """The shard is below its minimum, so n3 tries to copy it again and again."""
+    options = {"max_memory": "64MiB", "max_value_bytes": "1MiB"}
+    with planned(3, options=options) as cluster, client_of(cluster) as client:
+        for batch in range(40):
+            client.set_many({f"{{large}}{batch}-{number}": bytes(4000) for number in range(100)})
+        large = client.shard_map.shard_of(b"{large}")
+        cluster.kill("n3")
+        cluster.nodes["n3"].options |= {"max_memory": "16MiB", "copy_rate": "4MiB"}
+        cluster.start("n3")
+        eventually("n3 has the other shards", lambda: sum("n3" in each for each in members(cluster)) == 11)
+        cluster.kill("n1")
+
+        def count_failed_copies() -> int:
+            return cluster.nodes["n3"].process.errors.count("failed: the memory limit")
+
+        def writes_until_two_more_copies_fail() -> bool:
+            key = b"key-%d" % time.monotonic_ns()
+            if client.shard_map.shard_of(key) != large:
+                client.set(key, "x")
+            return count_failed_copies() >= earlier + 2
+
+        earlier = count_failed_copies()
+        eventually("n3 has tried twice more", writes_until_two_more_copies_fail, pause=0.02)
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("cause", ["cpu", "disk"])
 def test_a_slow_node_is_named_and_gives_up_its_primaries(cause: str) -> None:
     with planned(4, disks=cause == "disk", start=False) as cluster:

@@ -61,9 +61,9 @@ final class JoinMemory: Sendable {
         return node.pool.isCompacting
     }
 
-    /// Decides about the next record of a shard's copy. The copy ends before the node is full, unless the shard refuses
-    /// writes anyway. Then it may exceed the limit by an eighth: the source may be slightly over its own limit, and a
-    /// full shard could otherwise never be copied.
+    /// Decides about the next record of a shard's copy. The copy ends before the node is full, unless
+    /// `MembershipStatus.mayFillMemory` allows more. Then it may exceed the limit by an eighth: the source may be
+    /// slightly over its own limit, and a full shard could otherwise never be copied.
     func admission(to shard: Int, _ membership: MembershipDriver) -> Admission {
         guard isShort else { return .now }
         if makeRoom(membership) { return .later }
