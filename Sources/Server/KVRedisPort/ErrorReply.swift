@@ -21,6 +21,9 @@ struct ErrorReply: Error {
     /// - Parameter mayHaveWritten: whether the failed command was a write.
     init(_ error: RPCError, mayHaveWritten: Bool) {
         let code: String
+        // A node treats every Run as a write, so its message would alarm the caller of a read.
+        let isReadInDoubt = error.reason == .indeterminate && !mayHaveWritten
+        let message = isReadInDoubt ? "the shard has not answered in time" : error.message
         switch (error.code, error.reason) {
         case (_, .indeterminate), (.unknown, _), (.deadlineExceeded, _), (.cancelled, _), (.internal, _):
             code = mayHaveWritten ? "INDETERMINATE" : "TRYAGAIN"
@@ -34,7 +37,7 @@ struct ErrorReply: Error {
         case (.unauthenticated, _): code = "NOAUTH"
         default: code = "ERR"
         }
-        text = "\(code) \(error.message)"
+        text = "\(code) \(message)"
     }
 
     /// This error as the reply to a multi-step command in which an earlier step has already written.

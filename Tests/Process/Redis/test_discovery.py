@@ -81,6 +81,10 @@ def test_a_write_in_doubt_fails_the_commands_behind_it(own: Cluster) -> None:
             process.send(signal.SIGSTOP)
         replies = wire.ask("SET a 1", "GET a", "PING", "SET b 1", "MULTI", "SET b 2", "EXEC")
         assert replies == ["-INDETERMINATE", "-TRYAGAIN", "+PONG", "-TRYAGAIN", "+OK", "+QUEUED", "-TRYAGAIN"]
+        wire.send("GET a")
+        reply = wire.read()
+        assert reply.startswith("-TRYAGAIN")
+        assert "write" not in reply
         for process in frozen:
             process.send(signal.SIGCONT)
         own.wait_ready()
