@@ -34,6 +34,7 @@ These have [commands of their own](../testing.md).
 - [The bytes that a host writes to its disk](capacity.md#disk-writes), at three rates of calls.
 - [Instructions per request](instructions.md), which CI checks.
 - [Generated stubs through faults, containers and the dashboard](tests.md).
+- [Ten failures, predicted from the documents](tests.md#predictions), and then run.
 - [Older figures](2026-12.md), with their misses. They are no longer measured.
 """
 

@@ -25,7 +25,10 @@ PAGES = {
         "Chaos, fuzzing and sanitizers",
         ["chaos", "fuzz", "fuzz-address-sanitizer", "address-sanitizer", "thread-sanitizer"],
     ),
-    "tests": ("Generated stubs, containers and the dashboard", ["grpc-faults", "containers", "dashboard"]),
+    "tests": (
+        "Generated stubs, containers, the dashboard and the documents",
+        ["grpc-faults", "containers", "dashboard", "predictions"],
+    ),
     "instructions": ("Instructions per request", ["instructions"]),
 }
 """The title and the sections of each page. A page with a single section is just that section's text."""
