@@ -3,13 +3,15 @@ package import KVWire
 
 /// The client's routing table. A shard's replicas come from the newest view (list of current replicas) that any server
 /// has reported, and until then from the shard map. The view with the greater number wins (rule R2 in
-/// docs/replication.md).
+/// docs/replication.md), unless the servers have forgotten it.
 package struct Routing: Sendable {
     /// The shard map, or nil if it has not been fetched yet.
     package private(set) var map: ShardMap?
     /// The map's version number, or 0 if it is unknown.
     package private(set) var epoch: UInt64
     private var views: [Int: View] = [:]
+    /// By shard: since when failing calls have heard only of other views than the known one, in milliseconds.
+    private var disputedSince: [Int: UInt64] = [:]
     /// The cached routes, indexed by shard number minus 1. Each is built on first use.
     private var routes: [Route?]
     /// The map's nodes, sorted.
@@ -72,11 +74,41 @@ package struct Routing: Sendable {
     /// Stores a view that a server has reported, if it is newer than the known one.
     /// - Returns: whether the view was stored.
     package mutating func learn(_ view: View) -> Bool {
-        guard view.number >= View.Number.first, !view.members.isEmpty, map?.shards.contains(view.shard) == true,
-            view.number > views[view.shard]?.number ?? 0
-        else { return false }
+        guard isUsable(view) else { return false }
+        if isKnown(view) { disputedSince[view.shard] = nil }
+        guard view.number > views[view.shard]?.number ?? 0 else { return false }
+        store(view)
+        return true
+    }
+
+    /// Like `learn`, for a view that a failing call has heard of. It also stores an older view, if no server has
+    /// confirmed the known one for `patience` milliseconds.
+    ///
+    /// A server that is only behind catches up within a heartbeat. But a cluster whose registry was rebuilt may have
+    /// forgotten its last views, and then never reports a greater number. An older view is safe, because views only
+    /// route requests.
+    package mutating func learn(_ view: View, patience: UInt64, now: UInt64) -> Bool {
+        if learn(view) { return true }
+        guard isUsable(view), !isKnown(view) else { return false }
+        let since = disputedSince[view.shard] ?? now
+        disputedSince[view.shard] = since
+        guard now >= since + patience else { return false }
+        store(view)
+        return true
+    }
+
+    private func isUsable(_ view: View) -> Bool {
+        view.number >= View.Number.first && !view.members.isEmpty && map?.shards.contains(view.shard) == true
+    }
+
+    private func isKnown(_ view: View) -> Bool {
+        guard let known = views[view.shard] else { return false }
+        return known.number == view.number && known.members.map(\.node) == view.members.map(\.node)
+    }
+
+    private mutating func store(_ view: View) {
         views[view.shard] = view
         routes[view.shard - 1] = nil
-        return true
+        disputedSince[view.shard] = nil
     }
 }

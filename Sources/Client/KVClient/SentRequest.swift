@@ -59,7 +59,7 @@ extension ClusterClient {
             let isSilence = error.isSilence && (error.code == .unavailable || !request.hasSeenSign)
             nodes.failed(nodes.state(of: node.name), isSilence: isSilence, now: now)
         }
-        if let view = error.view { learn(view) }
+        if let view = error.view { learn(view, isCallFailing: true) }
     }
 
     /// Records that a later request of the same read has been answered, while these are still in flight.

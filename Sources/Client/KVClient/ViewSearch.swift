@@ -84,7 +84,7 @@ extension ClusterClient {
         let node = viewSources[round % viewSources.count]
         let timeout = UInt32(clamping: attemptMilliseconds)
         _ = sender.start(GetViewRequest(shard: shard), to: node, timeoutMilliseconds: timeout) { result in
-            if case .success(let view) = result { self.learn(view) }
+            if case .success(let view) = result { self.learn(view, isCallFailing: true) }
             let wait = RetryWait.milliseconds(attempt: round, self.random)
             _ = self.time.after(milliseconds: wait) { self.askForView(of: shard, round: round + 1) }
         }
@@ -100,9 +100,14 @@ extension ClusterClient {
     }
 
     /// Stores a view that a server has reported, and wakes the waiting calls if it is new.
-    func learn(_ view: View) {
+    /// - Parameter isCallFailing: whether the known view has just failed a call, so that an older one may replace it.
+    func learn(_ view: View, isCallFailing: Bool = false) {
         for member in view.members + view.joining { sender.learn(member) }
-        guard routing.withLock({ $0.learn(view) }) else { return }
+        let now = time.monotonicMilliseconds
+        let isNew = routing.withLock { routing in
+            isCallFailing ? routing.learn(view, patience: 4 * attemptMilliseconds, now: now) : routing.learn(view)
+        }
+        guard isNew else { return }
         viewSearch.found(view.shard)
         noticeAddresses(in: view)
     }

@@ -33,6 +33,32 @@ import Testing
         }
     }
 
+    @Test func anOlderViewWinsOnlyIfNoServerConfirmsTheKnownOne() throws {
+        var routing = Routing(try TestCluster.map(["n1"]), epoch: 0)
+        let known = View(9, "n2")
+        let older = View(7, "n3")
+        let reports: [(View, UInt64)] = [(known, 0), (older, 100), (known, 200), (older, 1100), (older, 2099)]
+        for (view, now) in reports { _ = routing.learn(view, patience: 1000, now: now) }
+        _ = routing.learn(older)
+        #expect(routing.view(of: 1)?.number == 9)
+        _ = routing.learn(older, patience: 1000, now: 2100)
+        #expect(routing.view(of: 1)?.number == 7)
+    }
+
+    /// A rebuild of the registry has lowered the numbers. The client's primary redirects it, or is gone for good.
+    @Test(arguments: [false, true]) func aViewThatTheClusterHasForgottenGivesWay(isGone: Bool) throws {
+        let cluster = try TestCluster(["n1", "n2"])
+        cluster.network.tell(View(1000, "n3"), to: "n1")
+        _ = cluster.start(SetRequest(key: [1], value: [1]))
+        cluster.world.run()
+        try #require(cluster.client.view(of: 1)?.number == 1000)
+        cluster.network.tell(View(7, "n2", "n1"), to: "n1", "n2", "n3", "n4")
+        if isGone { cluster.network.script("n3", .hang) }
+        _ = cluster.start(SetRequest(key: [1], value: [2]))
+        cluster.world.run()
+        #expect(cluster.network.writeCount == 2 && cluster.network.arrivals.last?.node == "n2")
+    }
+
     @Test func aViewMustBeOfAShardThatExistsAndHaveMembers() throws {
         var routing = Routing(try TestCluster.map(["n1"]), epoch: 0)
         var elsewhere = View(7, "n3")

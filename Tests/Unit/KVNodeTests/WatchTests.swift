@@ -289,6 +289,14 @@ extension Server {
         #expect(server.handler.gate.isHolding(for: 1) == false)
     }
 
+    /// A rebuild of the registry has lowered the versions, so no later write would be above the watcher's.
+    @Test(arguments: [false, true]) func aWatcherOfAForgottenViewBeginsAgain(isPrefix: Bool) {
+        let server = Server(shardCount: 1)
+        server.set("k", "1")
+        let request = WatchRequest(key: [107], isPrefix: isPrefix, after: Version(view: 1 << 35, count: 1))
+        #expect(server.submit(request).response?.beginAgain == true)
+    }
+
     @Test func wrongRequestsAreRefused() throws {
         let server = Server()
         let (cursor, version) = (try server.call(WatchRequest(key: [1])).cursor, Version(rawValue: 1))

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from fakes import FakeCluster, Refusal, always, eventually, hello, patient
 
-from shardkv import AsyncClient, Reason, ShardKVError, StatusCode
+from shardkv import AsyncClient, Reason, ShardKVError, StatusCode, kv_pb2
 from shardkv.frames import Method
 
 NO_BUDGET = patient(retry_ratio=0, retry_floor=0)
@@ -68,6 +68,25 @@ async def test_a_node_that_is_behind_does_not_take_the_client_back(cluster: Fake
         for _ in range(4):
             assert await client.get("key") == b"value"
     assert asked(cluster, Method.GET)[0] == 0
+
+
+@pytest.mark.parametrize("is_primary_gone", [False, True])
+@pytest.mark.parametrize("reads_first", [False, True])
+async def test_a_view_that_the_cluster_has_forgotten_gives_way(
+    cluster: FakeCluster, is_primary_gone: bool, reads_first: bool
+) -> None:
+    async with cluster, cluster.client(options=patient(attempt_timeout=0.05)) as client:
+        await cluster.connect(client)
+        forgotten = kv_pb2.View()
+        forgotten.CopyFrom(cluster.serve("n1"))
+        forgotten.epoch += 1000
+        client._session.link().learn(forgotten)
+        cluster.serve("n2", "n3")
+        if is_primary_gone:
+            await cluster["n1"].stop()
+        if reads_first:
+            assert await client.get("key") is None
+        assert await client.set("key", "value")
 
 
 async def test_a_silent_primary_is_replaced_by_the_one_that_others_name(cluster: FakeCluster) -> None:

@@ -83,14 +83,14 @@ class Cluster:
             self._routing = Routing(shard_map, epoch)
         self.last_change = object()
 
-    def learn(self, view: kv_pb2.View) -> None:
+    def learn(self, view: kv_pb2.View, *, is_call_failing: bool = False) -> None:
         """Stores a view (a shard's current replicas) that a server reported, with the replicas' addresses."""
         for member in (*view.members, *view.joining):
             address = address_of(member.address, member.port)
             if address.host and address.port and self._learned.get(member.node) != address:
                 self._learned[member.node] = address
                 self.last_change = object()
-        if self.routing.learn(view):
+        if self.routing.learn(view, 4 * self.options.attempt_timeout if is_call_failing else None):
             self.last_change = object()
 
     def dial_failed(self, node: str, dead_address: Address | None) -> None:

@@ -120,10 +120,10 @@ class Link(ABC):
         if error.is_silence:
             self.cluster.health.failed(node)
         if error.view is not None:
-            self.learn(error.view)
+            self.learn(error.view, is_call_failing=True)
 
-    def learn(self, view: kv_pb2.View) -> None:
-        self.cluster.learn(view)
+    def learn(self, view: kv_pb2.View, *, is_call_failing: bool = False) -> None:
+        self.cluster.learn(view, is_call_failing=is_call_failing)
         self.notice_changes()
 
     def notice_changes(self) -> None:

@@ -5,6 +5,7 @@ map's.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from time import monotonic
 
 from . import kv_pb2
 from .shard_map import ShardMap
@@ -35,7 +36,9 @@ class Route:
 
 
 class Routing:
-    """Of two views the one with the greater number is right. The map counts only where no view is known."""
+    """Of two views the one with the greater number is right, unless the servers have forgotten it. The map counts only
+    where no view is known.
+    """
 
     def __init__(self, shard_map: ShardMap, epoch: int) -> None:
         self.map = shard_map
@@ -43,6 +46,8 @@ class Routing:
         """The shard map's version number, given or derived, or 0 if it is unknown."""
         self._views: dict[int, Route] = {}
         self._mapped: dict[int, Route] = {}
+        self._disputed_since: dict[int, float] = {}
+        """By shard: since when failing calls have heard only of other views than the known one."""
 
     def route(self, shard: int) -> Route:
         if view := self._views.get(shard):
@@ -54,12 +59,26 @@ class Routing:
         self.map, self.epoch = shard_map, epoch
         self._mapped = {}
 
-    def learn(self, view: kv_pb2.View) -> bool:
-        """Takes over a view that a server reported, if it is newer than what is known. Returns whether it was."""
+    def learn(self, view: kv_pb2.View, patience: float | None = None) -> bool:
+        """Takes over a view that a server reported, if it is newer than what is known. Returns whether it did.
+
+        A failing call gives a `patience`. An older view is then taken too, if no server has confirmed the known one for
+        so many seconds: a cluster whose registry was rebuilt may have forgotten its last views.
+        """
         if view.epoch < FIRST_VIEW or not view.members or not 1 <= view.shard <= self.map.num_shards:
             return False
-        if view.epoch > self.route(view.shard).view:
-            members = tuple(member.node for member in view.members)
+        known = self.route(view.shard)
+        members = tuple(member.node for member in view.members)
+        if view.epoch == known.view and members == known.members:
+            self._disputed_since.pop(view.shard, None)
+            return False
+        if view.epoch > known.view or self._is_forgotten(view.shard, patience):
             self._views[view.shard] = Route(view.shard, members, view.epoch, view.members[0].incarnation)
+            self._disputed_since.pop(view.shard, None)
             return True
         return False
+
+    def _is_forgotten(self, shard: int, patience: float | None) -> bool:
+        """Notes that a server lacks the shard's known view."""
+        now = monotonic()
+        return patience is not None and now >= self._disputed_since.setdefault(shard, now) + patience

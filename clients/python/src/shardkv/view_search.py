@@ -43,6 +43,6 @@ class ViewSearch:
             Method.GET_VIEW,
             kv_pb2.GetViewRequest(shard=shard).SerializeToString(),
             link.cluster.options.attempt_timeout,
-            lambda payload: link.learn(decoded(kv_pb2.View, payload)),
+            lambda payload: link.learn(decoded(kv_pb2.View, payload), is_call_failing=True),
             lambda: link.loop.call_later(retry_wait(None, turn), lambda: self._ask(shard, turn + 1)),
         )

@@ -70,6 +70,9 @@ struct ChangeReader {
                     found.dependency.include(replica.lastChange)
                     return .read(found)
                 }
+                // A member has every committed version. So the cluster has forgotten this one, and its new versions are
+                // lower: the watcher would never hear of them.
+                if position.since.view > replica.view { return .lost }
                 guard let journal else { return read(interest.key, &found, in: &replica, store, now: now) }
                 let known = position.since.isNone ? position.pass?.through ?? replica.lastChange : position.since
                 if known < replica.start, replica.keeps(.watchPurge) { return .lost }
