@@ -49,11 +49,12 @@ struct DataDirectory: Sendable {
         } catch { throw StartFailure("\(node) can't use its data directory \(path): \(error)") }
     }
 
-    /// Reads the directory's copy of the registry, without its records. The copy is empty if `open` would fail.
-    static func registryCopy(in path: String) -> RegistryCopy {
-        RegistryCopy(
-            notes: (try? LogReplay(disk: FileDisk(path: path, creates: false), identity: nil).peekAtNotes()) ?? [:]
-        )
+    /// Reads the directory's copy of the registry, without its records. The copy is empty if the directory is missing.
+    static func registryCopy(in path: String, of node: String) throws(StartFailure) -> RegistryCopy {
+        guard let disk = try? FileDisk(path: path, creates: false) else { return RegistryCopy() }
+        do throws(DiskError) { return try RegistryCopy(peekingAt: disk) } catch {
+            throw StartFailure("\(node) can't use its data directory \(path): \(error)")
+        }
     }
 
     private static func disk(_ path: String) throws(LogError) -> FileDisk {

@@ -55,7 +55,9 @@ struct Startup {
         if configuration.isSingleNode {
             try await StoredPolicy(registry).replace { $0.policy ?? Self.singleNodePolicy }
         }
-        let remembered = configuration.dataDirectory.map(DataDirectory.registryCopy) ?? RegistryCopy()
+        let remembered =
+            try configuration.dataDirectory.map { try DataDirectory.registryCopy(in: $0, of: configuration.node) }
+            ?? RegistryCopy()
         let record = try await awaitCluster(remembered)
         try mapReloader.requireMap(in: record)
         let settings = try SettingsReloader(configuration, in: record, of: registry, logger)

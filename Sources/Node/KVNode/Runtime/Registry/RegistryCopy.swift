@@ -1,4 +1,5 @@
 import KVCluster
+package import KVDiskLog
 package import KVRegistry
 import KVShard
 import KVWire
@@ -28,6 +29,16 @@ package struct RegistryCopy: Sendable {
             let key = String(name.dropFirst(NodeNote.registryPrefix.count))
             byKey[key] = RegistryEntry(key: key, value: Array(bytes.dropFirst(8)), revision: revision)
         }
+    }
+
+    /// Reads a data directory's copy, without its records. The copy is empty if the directory is, or is unusable.
+    /// - Throws: an error of the disk. That may pass, and the node would then join as if it had never run.
+    package init(peekingAt disk: any Disk) throws(DiskError) {
+        var notes: [String: [UInt8]] = [:]
+        do throws(LogError) { notes = try LogReplay(disk: disk, identity: nil).peekAtNotes() } catch {
+            if case .disk(let cause) = error { throw cause }
+        }
+        self.init(notes: notes)
     }
 
     init(_ report: GetRegistryCopyResponse) {
