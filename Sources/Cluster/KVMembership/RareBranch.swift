@@ -21,7 +21,8 @@ package enum RareBranch: Int, Sendable, CaseIterable {
     case recoveryFromOlderCopy, recoveryFromInconsistentCopy, damagedHolder, holderBelowMinPosition, copyAheadOfRegistry
 
     // Memory.
-    case recordsCompacted, journalTrimmed
+    case recordsCompacted, journalTrimmed, journalHasManyKeys, journalSkipsWrite, oldTombstonesRemoved
+    case callsForgottenEarly, noWorkingMemory
 
     private final class Counter: Sendable { let value = Atomic(0) }
 

@@ -42,6 +42,8 @@ package struct ServerConnection: ~Copyable {
     /// A payload longer than this closes the connection instead of being skipped.
     private static let longestSkip = 1 << 30
 
+    /// The number of requests at which a batch ends, at most `batchLimit`. Only the simulation lowers it.
+    package var batchSize = batchLimit
     /// Which requests are refused because they have waited too long. The event loop sets it.
     package var shedding = Shedding.none
     /// The number of deferred responses that are still due. The event loop decrements it as they arrive.
@@ -210,7 +212,7 @@ package struct ServerConnection: ~Copyable {
             var count = 0
             var parsed = 0
             var progress = Progress(consumed: 0, bytesNeeded: 0, closes: false)
-            scan: while count < Self.batchLimit {
+            scan: while count < batchSize {
                 let rest = input.rest(behind: parsed)
                 let other: FrameHeader
                 switch FrameParser.next(rest, maxPayloadBytes: maxPayloadBytes) {

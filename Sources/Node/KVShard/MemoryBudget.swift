@@ -1,5 +1,6 @@
 package import KVCluster
 package import KVCore
+import KVMembership
 package import KVStorage
 import KVWire
 package import Synchronization
@@ -14,8 +15,6 @@ package import Synchronization
 /// memory. In-flight writes share the rest by dynamic thresholds (Choudhury and Hahne, 1998): a shard may buffer up to
 /// half as much as is still free. One busy shard can thus use a lot, but stalled shards cannot exhaust the memory.
 package final class MemoryBudget: Sendable {
-    /// The working memory of a node without a limit.
-    private static let unlimitedBytes = 2 << 30
     /// The bytes that a shard may always buffer, however short memory is.
     static let leastShardBytes = 16 << 10
 
@@ -34,6 +33,9 @@ package final class MemoryBudget: Sendable {
     /// The bytes in connection buffers and in the write-ahead log's buffer, sampled at the last timer tick.
     package let connections = Atomic(0)
     package let log = Atomic(0)
+
+    /// The working memory of a node without a limit. Only the simulation changes it.
+    package let unlimitedBytes = Atomic(2 << 30)
 
     /// The most that the watchers' journals take, however much memory is free. Only the simulation lowers it.
     package let journalLimitBytes = Atomic(16 << 20)
@@ -65,8 +67,9 @@ package final class MemoryBudget: Sendable {
     /// write that its primary has accepted.
     package var workingBytes: Int {
         let limit = pool.limitBytes
+        if limit == 0 { return unlimitedBytes.load(ordering: .relaxed) }
         let reserve = reserveBytes.load(ordering: .relaxed)
-        return limit == 0 ? Self.unlimitedBytes : max(reserve / 2, reserve + limit - pool.allocatedBytes)
+        return max(reserve / 2, reserve + limit - pool.allocatedBytes)
     }
 
     private var freeBytes: Int {
@@ -152,7 +155,10 @@ package final class MemoryBudget: Sendable {
     /// The bytes used by all parts other than records and tombstones.
     package var usedWorkingBytes: Int { parts.dropFirst(2).reduce(0) { $0 + $1.bytes } }
 
-    package func noteRefusal() { refusals.add(1, ordering: .relaxed) }
+    package func noteRefusal() {
+        RareBranch.noWorkingMemory.reach()
+        refusals.add(1, ordering: .relaxed)
+    }
 
     package func tick(now: MonotonicTime) {
         history.withLock { history in

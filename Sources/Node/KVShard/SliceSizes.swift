@@ -1,7 +1,7 @@
 import KVCore
 
 /// How much of a long job a node does at once. Requests that need the same lock or thread wait for one slice, which
-/// takes about a millisecond.
+/// takes about a millisecond. The node's journals and tombstones have their limits here too.
 ///
 /// Servers use the defaults. The simulation makes them tiny, so that its few records need many slices. All are above 0.
 package struct SliceSizes: Sendable {
@@ -21,6 +21,16 @@ package struct SliceSizes: Sendable {
     package var viewEntries = Version.maxCount / 4
     /// A limit on the estimated work of any slice of a pass over a shard's table, beside the limit of that pass.
     package var maxScanNanoseconds = Int.max
+    /// How many entries the sweep may be ahead of the commit, so that it needs no flush for each slice.
+    package var sweptEntries = 256
+    /// The size limit of a watch's response and of the changes read ahead. A single larger value may exceed it.
+    package var watchBytes = 4 << 20
+    /// The number of keys at which a journal drops repeated ones, and then its older half if that is not enough.
+    package var journalKeys = 2048
+    /// The bytes that one write may add to all journals together. Watchers of further prefixes must scan the shard.
+    package var journalBytesOfWrite = 128 << 10
+    /// How long a tombstone is kept: longer than any write can be in flight.
+    package var tombstoneMilliseconds: UInt64 = 60_000
 
     package init() {}
 

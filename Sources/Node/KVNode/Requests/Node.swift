@@ -86,7 +86,7 @@ package final class Node: Sendable {
         report: @escaping @Sendable (ReplicationEvent) -> Void = { _ in }
     ) {
         precondition(
-            Housekeeping.tombstoneRetentionMilliseconds > times.longestCall + 2 * times.bulk,
+            slices.tombstoneMilliseconds > times.longestCall + 2 * times.bulk,
             "a tombstone must outlive every request in flight"
         )
         let now = environment.now

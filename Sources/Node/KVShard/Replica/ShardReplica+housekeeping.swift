@@ -14,8 +14,6 @@ package struct Housekeeping {
 
     /// The interval between two rounds of housekeeping, in milliseconds.
     package static let period: UInt64 = 5000
-    /// How long a tombstone is kept, in milliseconds: longer than any write can be in flight.
-    package static let tombstoneRetentionMilliseconds: UInt64 = 60_000
 
     var calls: CallSample?
     /// The shard's committed version at the last round, and at the round before.
@@ -32,8 +30,6 @@ package struct Housekeeping {
     /// The sweep's newest entry, and how many it has appended since all of its entries were last committed.
     var sweep = (last: Version.none, count: 0)
 
-    /// The sweep may be this many entries ahead of the commit, so that it needs no flush for each slice.
-    static let maxSweptEntries = 256
     private static let maxPasses = 64
     private static let longestPass: UInt64 = 3_600_000
 
@@ -42,8 +38,8 @@ package struct Housekeeping {
         passes[version] = min(now, passes[version]?.lowerBound ?? now)...now
     }
 
-    mutating func forgetPasses(now: MonotonicTime) {
-        passes = passes.filter { now < $1.upperBound + Housekeeping.tombstoneRetentionMilliseconds }
+    mutating func forgetPasses(idleFor milliseconds: UInt64, now: MonotonicTime) {
+        passes = passes.filter { now < $1.upperBound + milliseconds }
     }
 
     /// The version up to which no watcher's scan needs the tombstones. A scan that takes over an hour does not count.
@@ -78,7 +74,7 @@ extension ShardReplica {
 
     /// Whether the background sweep may expire values now.
     package var maySweep: Bool {
-        mayAppend && (housekeeping.sweep.last <= readable || housekeeping.sweep.count < Housekeeping.maxSweptEntries)
+        mayAppend && (housekeeping.sweep.last <= readable || housekeeping.sweep.count < settings.slices.sweptEntries)
     }
 
     package mutating func expire(swept keys: [[UInt8]], _ context: ReplicaContext) {
@@ -106,7 +102,7 @@ extension ShardReplica {
         calls.moveCount = 0
         calls.forgetLargeResponses { [settings] lane, began, _ in settings.lanes.isOver(lane: lane, began: began) }
         snapshots.removeAll { context.now > $0.readAt + ShardSnapshot.idleMilliseconds }
-        housekeeping.forgetPasses(now: context.now)
+        housekeeping.forgetPasses(idleFor: settings.slices.tombstoneMilliseconds, now: context.now)
         if settings.clock.vote.hasMajority { calls.correctCutoff(at: settings.clock.latest(at: context.now)) }
         let earlier = exchange(&housekeeping.last, with: last)
         published?.forgetExpired(now: context.now)
@@ -116,6 +112,7 @@ extension ShardReplica {
         // Raise the cutoff, the start time up to which calls are forgotten. That is always safe: a late retry then gets
         // an unknown outcome, but never runs twice.
         if settings.budget.forgetsCallsEarly, earlier <= commit, mayAppend {
+            RareBranch.callsForgottenEarly.reach()
             let hasWaiters = context.now < housekeeping.lockWaitsUntil + Housekeeping.period
             let age = Housekeeping.period + (hasWaiters ? CallTimes.longestLockWait : 0)
             let cutoff = min(calls.newestBegan, settings.wall(at: context.now).earlier(by: age).milliseconds)

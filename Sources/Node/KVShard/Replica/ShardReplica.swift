@@ -52,7 +52,7 @@ package final class ReplicaSettings: Sendable {
         self.observer = observer
         isObserved = observer != nil
         self.pool = pool
-        interests = Interests(pool: pool, budget: budget)
+        interests = Interests(pool: pool, budget: budget, slices: slices)
         self.log = log
         self.ablations = ablations
         self.routing = routing

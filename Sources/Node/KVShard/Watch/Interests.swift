@@ -75,9 +75,6 @@ package final class Interests: @unchecked Sendable {
     /// The maximum length of a watched prefix. It bounds the cost of a write, which needs one lookup for each length in
     /// use.
     package static let maxPrefixBytes = 1024
-    /// The bytes that one write may add to all journals together. Watchers of further prefixes must scan the shard
-    /// instead.
-    private static let maxBytesOfWrite = 128 << 10
     /// How many interests `forgetUnused` examines at once.
     private static let maxExaminations = 500
     private static let filterWords = 8192
@@ -101,6 +98,7 @@ package final class Interests: @unchecked Sendable {
 
     private let budget: MemoryBudget
     private let pool: MemoryPool
+    private let slices: SliceSizes
     private let state = Mutex(State())
     /// Bit n is set if the filter has prefixes of n bytes, and `keysBit` if it has keys.
     private let lengths = Atomic<UInt64>(0)
@@ -111,9 +109,10 @@ package final class Interests: @unchecked Sendable {
     private let spanningFeeds = Atomic(0)
     private let filter: UnsafeMutablePointer<Atomic<UInt64>>
 
-    init(pool: MemoryPool, budget: MemoryBudget) {
+    init(pool: MemoryPool, budget: MemoryBudget, slices: SliceSizes) {
         self.pool = pool
         self.budget = budget
+        self.slices = slices
         let memory = UnsafeMutableRawPointer.allocate(byteCount: 8 * Self.filterWords, alignment: 64)
         memory.initializeMemory(as: UInt8.self, repeating: 0, count: 8 * Self.filterWords)
         filter = memory.bindMemory(to: Atomic<UInt64>.self, capacity: Self.filterWords)
@@ -183,7 +182,7 @@ package final class Interests: @unchecked Sendable {
             if let hash, let interests = state.interests[hash] {
                 for interest in interests where !interest.isPrefix && interest.matches(key) { ring(interest) }
             }
-            let limit = state.journalBytes + Self.maxBytesOfWrite
+            let limit = state.journalBytes + slices.journalBytesOfWrite
             for length in state.prefixLengths where length <= key.count {
                 for interest in state.interests[self.hash(key, length: length)] ?? [] {
                     guard interest.isPrefix, interest.key.count == length, interest.matches(key),
@@ -192,7 +191,7 @@ package final class Interests: @unchecked Sendable {
                     let hasRoom = state.journalBytes < limit
                     state.journalBytes +=
                         (hasRoom
-                            ? interest.journals[index]?.append(entry)
+                            ? interest.journals[index]?.append(entry, maxKeys: slices.journalKeys)
                             : interest.journals[index]?.skip(entry.version)) ?? 0
                     ring(interest)
                 }

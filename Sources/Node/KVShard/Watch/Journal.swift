@@ -15,9 +15,9 @@ package struct Journal {
         var bytes: Int { 64 + key.count }
     }
 
-    private static let maxCount = 2048
-    /// The table does not know what has happened to a key, so no scan can make up for a journal that lacks events.
-    private static let maxEvents = 65_536
+    /// The table does not know what has happened to a key, so no scan can make up for a journal that lacks events. Such a
+    /// journal is therefore this many times longer.
+    private static let eventsPerKey = 32
 
     /// Identifies the local replica whose writes the journal records. It changes when the shard is dropped and
     /// rejoined.
@@ -38,22 +38,24 @@ package struct Journal {
     package func isTrimmed(after version: Version) -> Bool { from > max(version, createdAt) }
 
     /// Records a write, and returns the change in the journal's size in bytes.
-    mutating func append(_ entry: Entry) -> Int {
+    mutating func append(_ entry: Entry, maxKeys: Int) -> Int {
         // Ignore out-of-order records, which occur when the node rejoins the shard and copies it.
         guard entry.version > from, entry.version >= entries.last?.version ?? .none else { return 0 }
         entries.append(entry)
         bytes += entry.bytes
-        if entry.event != nil { return entry.bytes + (entries.count >= Self.maxEvents ? halve() : 0) }
-        guard entries.count >= Self.maxCount else { return entry.bytes }
+        if entry.event != nil { return entry.bytes + (entries.count >= Self.eventsPerKey * maxKeys ? halve() : 0) }
+        guard entries.count >= maxKeys else { return entry.bytes }
+        RareBranch.journalHasManyKeys.reach()
         var seen: Set<[UInt8]> = []
         let change = keep(entries.reversed().filter { seen.insert($0.key).inserted }.reversed())
-        return entry.bytes + change + (entries.count > Self.maxCount / 2 ? halve() : 0)
+        return entry.bytes + change + (entries.count > maxKeys / 2 ? halve() : 0)
     }
 
     /// Omits a write, which empties the journal and restarts it after that version. Returns the change in size, in
     /// bytes.
     mutating func skip(_ version: Version) -> Int {
         guard version >= from, version >= entries.last?.version ?? .none else { return 0 }
+        RareBranch.journalSkipsWrite.reach()
         from = version
         return keep([])
     }

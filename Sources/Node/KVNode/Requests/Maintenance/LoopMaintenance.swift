@@ -70,7 +70,7 @@ final class LoopMaintenance {
             var bytes = 0
             let result = replica.store?.sweep(
                 now: now.milliseconds,
-                tombstoneRetentionMilliseconds: isCrowded ? 0 : Housekeeping.tombstoneRetentionMilliseconds,
+                tombstoneRetentionMilliseconds: isCrowded ? 0 : node.context.slices.tombstoneMilliseconds,
                 removable: replica.removableTombstones,
                 maxExpiryLagMilliseconds: isCrowded || replica.settings.interests.wantsEvents ? 0 : lag,
                 budget: budget
@@ -82,6 +82,7 @@ final class LoopMaintenance {
             }
             if !keys.isEmpty { replica.expire(swept: keys, ReplicaContext(now: now)) }
             if let result, result.moved > 0 { RareBranch.recordsCompacted.reach() }
+            if let result, result.dropped > 0, !isCrowded { RareBranch.oldTombstonesRemoved.reach() }
             if result?.finishedPass == true { trees.notice(replica, now: now) }
             return result
         }

@@ -53,12 +53,7 @@ final class Watcher: Waiter {
 
     private enum Source: Equatable { case here, node(String), nowhere }
 
-    /// The longest time that one request may wait, in milliseconds. Twice that is below the retention time of
-    /// tombstones.
-    static let longestWait: UInt64 = 20_000
     private static let longestRest: UInt64 = 5000
-    /// The size limit of a response and of the changes read ahead. A single larger value may exceed it.
-    private static let maxBytes = 4 << 20
 
     /// The maximum number of local shards whose existing values are scanned at once, so that each request advances all
     /// scans.
@@ -115,6 +110,9 @@ final class Watcher: Waiter {
     }
 
     private var node: Node { room.loop.node }
+    /// The longest time that one request may wait: 20 s in a server, so that tombstones outlast two such waits.
+    private var longestWait: UInt64 { node.context.slices.tombstoneMilliseconds / 3 }
+    private var maxBytes: Int { node.context.slices.watchBytes }
     private var name: UInt64 { WatchCursor(id: id, isRelayed: isRelayed, shards: []).name(for: caller) }
     /// Whether the starting version is known for every shard.
     private var hasBegun: Bool { !parts.contains { $0.position.isFromNow } }
@@ -136,9 +134,8 @@ final class Watcher: Waiter {
         self.interest = interest
         issued = request.cursor
         let asked = UInt64(clamping: request.waitMilliseconds)
-        let wait =
-            request.cursor.isEmpty || !hasBegun ? 0 : asked == 0 ? Self.longestWait : min(asked, Self.longestWait)
-        let latestEnd = min(WaitingRoom.latestEnd(of: frame, now: now), now + Self.longestWait)
+        let wait = request.cursor.isEmpty || !hasBegun ? 0 : asked == 0 ? longestWait : min(asked, longestWait)
+        let latestEnd = min(WaitingRoom.latestEnd(of: frame, now: now), now + longestWait)
         poll = Poll(
             reply: room.loop.responder.deferReply(to: frame),
             waitEnd: min(now + wait, latestEnd),
@@ -211,7 +208,7 @@ final class Watcher: Waiter {
 
     /// Whether the watcher may buffer more changes.
     private var hasRoom: Bool {
-        node.budget.admitsChanges && (!hasBegun || batches.reduce(0) { $0 + $1.bytes } < Self.maxBytes)
+        node.budget.admitsChanges && (!hasBegun || batches.reduce(0) { $0 + $1.bytes } < maxBytes)
     }
 
     /// Whether the watcher has enough changes for a response, or no room for more.
@@ -246,7 +243,7 @@ final class Watcher: Waiter {
         }
         var changes: [GatedChanges] = []
         var bytes = 0
-        let limit = min(Self.maxBytes, node.settings.maxResponseBytes - 64 * parts.count)
+        let limit = min(maxBytes, node.settings.maxResponseBytes - 64 * parts.count)
         batches.removeAll { batch in
             guard !batch.changes.isHeld, bytes == 0 || bytes + batch.bytes <= limit else { return false }
             changes.append(batch.changes)
@@ -430,7 +427,7 @@ final class Watcher: Waiter {
             // keeps switching nodes would leave many abandoned requests waiting. No wait is long, because nothing but
             // its timeout reveals a lost answer.
             let isProbe = indices.contains { !parts[$0].isHeard || parts[$0].failingSince != nil }
-            let longest = min(node.times.relayedWait, Self.longestWait)
+            let longest = min(node.times.relayedWait, longestWait)
             let wait = isProbe ? 1 : now < beganAt + node.times.heartbeat ? node.times.heartbeat : longest
             let request = WatchRequest(
                 key: key,
