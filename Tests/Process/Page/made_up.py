@@ -29,7 +29,7 @@ def healthy(names: list[str], shard_count: int) -> dict[str, Any]:
             "memory_bytes": [int(memory * (0.9 + step / 590)) for step in range(60)],
         }
         node = {"node": name, "address": f"10.0.0.{index + 1}:9000", "zone": f"eu-west-1{'abc'[index % 3]}"}
-        node |= {"server_version": "0.2.0", "cluster": "5f0c2a9e", "registry": "etcd://10.0.1.1:2379", "load": load}
+        node |= {"server_version": "0.3.0", "cluster": "5f0c2a9e", "registry": "etcd://10.0.1.1:2379", "load": load}
         node |= {"uptime_ms": 86_400_000, "memory_bytes": memory, "memory_limit_bytes": 8192 * MIB}
         node["shards"] = [
             {"shard": shard, "state": "serving", "keys": 400_000 + 37 * shard, "bytes": 90 * MIB} for shard in held
