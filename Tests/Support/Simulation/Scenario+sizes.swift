@@ -1,5 +1,6 @@
 internal import KVHistory
 internal import KVRegistry
+import KVServing
 import KVShard
 internal import KVSharding
 internal import KVStorage
@@ -17,6 +18,10 @@ extension Scenario {
         var logFrameBytes = 1 << 10
         /// The slices of all nodes. If it is nil, every other process adopts views and merges pages in tiny ones.
         var slices: SliceSizes?
+        /// The most requests of a connection that a node handles together.
+        var batchSize = ServerConnection.batchLimit
+        /// The nodes' working memory while the faults last, or nil for that of a server.
+        var workingBytes: Int?
     }
 
     /// Where the counters of a cluster stand when its history begins.
@@ -43,6 +48,8 @@ extension Scenario {
 
         /// What a batch takes in memory, with its keys.
         var batchBytes: Int { Self.batchSize * MemoryChecker.footprint(ofRecordBytes: 16 + valueBytes) }
+        /// What all batches take at most.
+        var estimatedBytes: Int { batchCount * batchBytes + MemoryChecker.partlyUsedSlabBytes }
     }
 
     /// Some counters pass 2^32 during the history. Others are near their ends: the views a year before the clock stops
@@ -68,8 +75,7 @@ extension Scenario {
         var random = SeededRandom.stream(71, of: seed)
         guard shardCount <= 20, random.chance(0.6) else { return }
         func draw(_ size: inout Int, _ tiny: ClosedRange<Int>) { if random.chance(0.5) { size = random.number(tiny) } }
-        // A population has more and larger records, and some histories have values of many kilobytes.
-        let scale = load.contents.valueBytesMax > 0 ? 32 : population == nil ? 1 : 4
+        let scale = sliceScale
         var slices = SliceSizes()
         draw(&slices.views, 1...2)
         draw(&slices.pageBytes, 64...512)
@@ -81,6 +87,40 @@ extension Scenario {
         if random.chance(0.3) { slices.viewEntries = UInt32(random.number(40...200)) }
         thresholds.slices = slices
     }
+
+    /// Whether the nodes may be short of memory until the faults end.
+    var mayLackMemory: Bool {
+        pauses[.littleMemory] != nil || population?.limitBytes != nil || thresholds.workingBytes != nil
+    }
+
+    /// Call it after `drawSlices`.
+    mutating func drawLimits() {
+        if has("smallBatches", chance: 0.3) { thresholds.batchSize = number("smallBatches", 1...3) }
+        // All nodes may then refuse calls, which is more than a fault of one node.
+        if reach > .oneNode, shardCount <= 20, has("workingMemory", chance: 0.15) {
+            thresholds.workingBytes = 8192 << number("workingMemory", 0...5)
+        }
+        if let population, population.limitBytes != nil, has("fullMemory", chance: 0.3) {
+            let percent = number("fullMemory", 100...110)
+            self.population?.limitBytes = population.estimatedBytes * 100 / percent
+        }
+        guard var slices = thresholds.slices else { return }
+        // A tombstone must outlive a request, which may take 30 leases.
+        if has("shortTombstones", chance: 0.6) {
+            slices.tombstoneMilliseconds = UInt64(number("shortTombstones", 15_100...17_000))
+        }
+        if has("shortSweeps", chance: 0.5) { slices.sweptEntries = number("shortSweeps", 1...3) }
+        if has("smallWatches", chance: 0.5) { slices.watchBytes = sliceScale * number("smallWatches", 1500...4000) }
+        // The Redis callers allow for subscribers that tiny journals disconnect.
+        if thresholds.journalBytes != nil {
+            if has("shortJournals", chance: 0.6) { slices.journalKeys = number("shortJournals", 2...8) }
+            if has("journalGaps", chance: 0.3) { slices.journalBytesOfWrite = number("journalGaps", 1...150) }
+        }
+        thresholds.slices = slices
+    }
+
+    /// A population has more and larger records, and some histories have values of many kilobytes.
+    private var sliceScale: Int { load.contents.valueBytesMax > 0 ? 32 : population == nil ? 1 : 4 }
 
     mutating func drawSizes() {
         var random = SeededRandom.stream(41, of: seed)
@@ -103,8 +143,7 @@ extension Scenario {
             pauseMilliseconds: random.number(200...1000),
             age: random.number(0...1)
         )
-        let bytes = population.batchCount * population.batchBytes + MemoryChecker.partlyUsedSlabBytes
-        if isLimited { population.limitBytes = bytes * 100 / random.number(55...99) }
+        if isLimited { population.limitBytes = population.estimatedBytes * 100 / random.number(55...99) }
         thresholds.logFileBytes += 3 * population.batchBytes
         self.population = population
     }

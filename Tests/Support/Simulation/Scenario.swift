@@ -174,6 +174,7 @@ package struct Scenario: Sendable {
         if has("age") { drawAge() }
         if has("sizes") { drawSizes() }
         if has("slices") { drawSlices() }
+        drawLimits()
         drawFormat()
     }
 

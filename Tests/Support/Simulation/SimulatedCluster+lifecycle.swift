@@ -8,29 +8,28 @@ import KVShard
 internal import KVSharding
 internal import KVStatus
 internal import KVWire
+internal import SimulatedDisk
 
 /// Processes that join the cluster and leave it, by the server's own `Enrollment` and `Handover`.
 extension SimulatedCluster {
-    /// Runs the steps of a server's start. If they fail, they are repeated, as a supervisor would start it again. In a
-    /// scripted scenario they take no time after their first delay.
-    /// - Parameter incarnation: the one that last wrote to the process's disk.
-    func enroll(_ process: SimulatedProcess, withDiskOf incarnation: UInt64) {
+    /// Runs the steps of a server's start, in the order of its `Startup`. If they fail, they are repeated, as a
+    /// supervisor would start it again. In a scripted scenario they take no time after their first delay.
+    func enroll(_ process: SimulatedProcess) {
         after(registryDelay(for: process.name)) { [self] in
-            guard processes[process.name] === process else { return }
+            guard current(process.name) === process else { return }
             let task = SimulatedTask(on: process.name, as: process, in: self) { [self] task in
-                do { try await enroll(process, withDiskOf: incarnation, task) } catch {
+                do { try await enroll(process, task) } catch {
                     if task.isCancelled { return }
                     if (error as? Admission.Objection)?.isLeftOut == true { return refuse(process.name) }
-                    after(100) { self.enroll(process, withDiskOf: incarnation) }
+                    after(100) { self.enroll(process) }
                 }
             }
             process.whenAwake(task.runJobs)
         }
     }
 
-    private func enroll(_ process: SimulatedProcess, withDiskOf incarnation: UInt64, _ task: SimulatedTask) async throws
-    {
-        let (name, node) = (process.name, process.node)
+    private func enroll(_ process: SimulatedProcess, _ task: SimulatedTask) async throws {
+        let name = process.name
         let registry = RegistryConnection(task, isInstant: checkers == nil, isForStart: true)
         let enrollment = Enrollment(
             node: name,
@@ -41,13 +40,23 @@ extension SimulatedCluster {
             ablations: Ablations(ablations)
         ) { [self] _ in
             // R12 does not cover a restored registry whose witnesses are all out of reach.
-            processes.sorted { $0.key < $1.key }.map(\.value).filter(\.isListening).map { hello(of: $0) }
+            processes.sorted { $0.key < $1.key }.map(\.value).map { hello(of: $0) }
         }
-        _ = try await enrollment.awaitCluster(node.registryCopy, hasMapFile: policy == nil) {
+        if hasDisks, !process.hasNode {
+            do { process.remembered = try RegistryCopy(peekingAt: disk(name)) } catch {
+                return failStart(of: name, "\(error)")
+            }
+        }
+        _ = try await enrollment.awaitCluster(process.registryCopy, hasMapFile: policy == nil) {
             log("\(name) waits for a cluster")
         }
-        var ticket = try await enrollment.seekAdmission(node.registryCopy)
-        process.isListening = true
+        var ticket = try await enrollment.seekAdmission(process.registryCopy)
+        if !process.hasNode {
+            guard load(process) else { return }
+            tick(name, process)
+        }
+        let node = process.node
+        let incarnation = process.diskIncarnation
         if !ablations.contains(.admission), let objection = ticket.objection(withDiskOf: incarnation) {
             ticket = try await enrollment.awaitRebuild(because: objection, node, withDiskOf: incarnation) {
                 log("\(name) waits: \(objection)")
@@ -63,9 +72,7 @@ extension SimulatedCluster {
         )
         _ = try await StoredSettings(registry).record(capacity, initial: node.settings.value)
         guard try await enrollment.register(node, at: address(of: name), redis: nil, zone: zones[name]) else {
-            log("\(name) can't write to its disk")
-            crash(name)
-            return after(100) { self.startIfDown(name) }
+            return failStart(of: name, "it can't write to its disk")
         }
         process.isRegistered = true
         tellNodes()
@@ -95,7 +102,7 @@ extension SimulatedCluster {
             }
             // Clients get a moment to read their answers.
             after(10) { [self] in
-                if processes[process.name] === process { exit(process.name) }
+                if current(process.name) === process { exit(process.name) }
                 finish(())
             }
         }

@@ -27,7 +27,7 @@ extension SimulatedCluster {
 
     func process(of name: String, reachedFrom sender: String) -> SimulatedProcess? {
         let twin = twins[name].flatMap { $0.callers.contains(sender) ? $0.process : nil }
-        return (twin ?? processes[name]).flatMap { $0.isListening ? $0 : nil }
+        return twin ?? processes[name]
     }
 
     // MARK: The registry
@@ -35,7 +35,7 @@ extension SimulatedCluster {
     /// R12 needs a running server, and that each one has seen something newer than the backup.
     /// - Returns: false if that condition does not hold, in which case nothing happens.
     package func restoreRegistry(_ backup: RegistryTable) -> Bool {
-        guard registry.lost == nil, twins.isEmpty, !processes.isEmpty,
+        guard registry.lost == nil, twins.isEmpty, starting.isEmpty, !processes.isEmpty,
             processes.values.allSatisfy({ hello(of: $0).registryRevision > backup.revision })
         else { return false }
         log("the registry goes back to revision \(backup.revision)")

@@ -33,7 +33,7 @@ extension SimulatedCluster {
     var needsRebuild: Bool {
         let entries = registry.foundEntries
         return registry.wreck != nil
-            || processes.values.contains { $0.node.registryCopy.standing(of: entries) == .stale }
+            || allProcesses.contains { $0.registryCopy.standing(of: entries) == .stale }
     }
 
     /// Puts a new generation of the registry in force.

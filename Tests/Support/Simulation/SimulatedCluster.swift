@@ -12,7 +12,6 @@ internal import KVStatus
 internal import KVStorage
 internal import KVWire
 internal import SimulatedDisk
-internal import Synchronization
 
 /// A whole cluster in one thread: real nodes, a simulated network and registry, a manual clock. The same seed gives the
 /// same run.
@@ -28,6 +27,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     var connections: Connections?
     package var registry: SimulatedRegistry
     package private(set) var now: UInt64
+    /// The processes that seek admission. They have loaded no records and opened no port, and are not in `processes`.
+    private(set) var starting: [String: SimulatedProcess] = [:]
     package internal(set) var processes: [String: SimulatedProcess] = [:] {
         didSet { indexProcesses() }
     }
@@ -48,6 +49,12 @@ package final class SimulatedCluster: @unchecked Sendable {
     package var clocks: [String: MachineClock] = [:]
     private(set) var darkMachines: Set<String> = []
     package var memoryLimits: [String: Int] = [:]
+    /// The working memory of all nodes, or nil if they have enough.
+    var workingBytes: Int? {
+        didSet {
+            if let workingBytes { for process in processes.values { process.limitWorkingMemory(to: workingBytes) } }
+        }
+    }
     var thresholds = Scenario.Thresholds()
     /// The zones that nodes name when they register.
     package var zones: [String: String] = [:]
@@ -211,11 +218,12 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// Nothing happens any more; what was planned is forgotten.
     package func stop() {
         for task in exchange(&tasks, with: []) { task.cancel() }
-        for process in processes.values { process.forgetWaiting() }
+        for process in allProcesses { process.forgetWaiting() }
         agenda = Agenda()
         network = Network()
         (checkers, onMoment, onClientWrite, onAnsweredWrite) = (nil, nil, nil, nil)
         processes = [:]
+        starting = [:]
         twins = [:]
         // A call that is under way may keep the cluster itself alive.
         (disks, volumes, unmounted, asideFolders, reports) = ([:], [:], [:], [:], [])
@@ -330,7 +338,15 @@ package final class SimulatedCluster: @unchecked Sendable {
         numbered = all
     }
 
-    func startIfDown(_ name: String) { if processes[name] == nil { start(name) } }
+    /// The node's newest process, also if it is still `starting`.
+    func current(_ name: String) -> SimulatedProcess? { processes[name] ?? starting[name] }
+
+    /// The `current` processes, in the order of their names.
+    var allProcesses: [SimulatedProcess] { Set(processes.keys).union(starting.keys).sorted().compactMap(current) }
+
+    func isDown(_ name: String) -> Bool { current(name) == nil }
+
+    func startIfDown(_ name: String) { if isDown(name) { start(name) } }
 
     package func start(_ name: String) {
         if name == lostHost { return }
@@ -338,12 +354,27 @@ package final class SimulatedCluster: @unchecked Sendable {
         let number = lastProcess
         let clock = ProcessClock(clocks[name] ?? MachineClock(), now: now)
         let environment = SimulatedEnvironment(cluster: self, name: name, process: number, clock: clock)
+        let process = SimulatedProcess(name: name, number: number, environment: environment, steps: steps)
+        if hasDisks, !disk(name).isPowered { disk(name).restart() }
+        starting[name] = process
+        darkMachines.remove(name)
+        log("\(name) starts as process \(number)")
+        // A scripted scenario may use a node as soon as it has started it.
+        if checkers == nil, !load(process) { return }
+        enroll(process)
+        if checkers == nil { tick(name, process) }
+    }
+
+    /// Reads the records from the disk, creates the node, and opens its ports.
+    /// - Returns: false if the start has failed.
+    func load(_ process: SimulatedProcess) -> Bool {
+        let name = process.name
+        let number = process.number
         let hashSeed = noise["hash", name].next()
         let pool = MemoryPool(limitBytes: memoryLimits[name] ?? 0, hashSeed: hashSeed, shape: thresholds.storage)
         var data: StoredData?
         if hasDisks {
             let disk = disk(name)
-            if !disk.isPowered { disk.restart() }
             do {
                 data = try StoredData(
                     disk,
@@ -353,12 +384,12 @@ package final class SimulatedCluster: @unchecked Sendable {
                     fileBytes: thresholds.logFileBytes,
                     frameBytes: thresholds.logFrameBytes,
                     bufferBytes: slowDisks[name]?.bufferBytes,
-                    now: environment.now
+                    now: process.now
                 )
                 volumes[number] = disk
             } catch {
-                log("\(name) can't start: \(error)")
-                return after(100) { self.startIfDown(name) }
+                failStart(of: name, "\(error)")
+                return false
             }
         }
         if let found = data?.found {
@@ -366,45 +397,42 @@ package final class SimulatedCluster: @unchecked Sendable {
             log("\(name) finds live records by shard [\(counts.joined(separator: ", "))]")
             checkers?.note(found, on: name)
         }
-        let process = SimulatedProcess(
-            name: name,
-            number: number,
+        process.makeNode(
             cluster: identity,
             pool: pool,
             data: data,
             quarantineFolder: quarantineFolder(name),
             loopCount: loopCount,
             times: times,
-            slices: thresholds.slices,
+            thresholds: thresholds,
             ablations: ablations,
             settings: settings(durability),
             hasTokens: hasTokens,
-            environment: environment,
-            steps: steps,
             report: { [unowned self] event in
                 reports.append((name, event))
                 log("\(name): \(event)")
             }
         )
-        if let bytes = thresholds.journalBytes {
-            process.node.budget.journalLimitBytes.store(bytes, ordering: .relaxed)
-        }
+        if let workingBytes { process.limitWorkingMemory(to: workingBytes) }
         if hasDisks { process.node.onWaitingForDisk { [unowned self] in flushSoon(name, number) } }
-        // In a scripted scenario a start takes no time.
-        process.isListening = checkers == nil
+        starting[name] = nil
         processes[name] = process
         starts[number] = now
-        darkMachines.remove(name)
         checkers?.clocks.noteStart(of: number, on: name)
-        log("\(name) starts as process \(number)")
-        enroll(process, withDiskOf: data?.found.incarnation ?? 0)
-        tick(name, process)
+        return true
+    }
+
+    /// The process exits, and a supervisor starts the next one.
+    func failStart(of name: String, _ reason: String) {
+        log("\(name) can't start: \(reason)")
+        crash(name)
+        after(100) { self.startIfDown(name) }
     }
 
     /// - Parameter isDark: with its machine, so that nobody is told anything.
     package func crash(_ name: String, isDark: Bool = false) {
         noteClocks()
-        guard let process = processes.removeValue(forKey: name) else { return }
+        guard let process = processes.removeValue(forKey: name) ?? starting.removeValue(forKey: name) else { return }
         log("\(name) crashes\(isDark ? " with its machine" : "")")
         if isDark { darkMachines.insert(name) } else { process.disconnect() }
         cancelTasks(of: process)
@@ -418,11 +446,11 @@ package final class SimulatedCluster: @unchecked Sendable {
 
     package func hang(_ name: String) {
         log("\(name) hangs")
-        processes[name]?.hang()
+        current(name)?.hang()
     }
 
     package func resume(_ name: String) {
-        guard let process = processes[name], process.isHung else { return }
+        guard let process = current(name), process.isHung else { return }
         log("\(name) goes on")
         for body in process.resume() { process.whenAwake(body) }
     }
@@ -438,10 +466,10 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// Of these processes, those of which the system knows that they have ended.
     func findEnded(_ processes: [UInt64]) -> Set<UInt64> { isLocal ? ended.intersection(processes) : [] }
 
-    private func tick(_ name: String, _ process: SimulatedProcess) {
+    func tick(_ name: String, _ process: SimulatedProcess) {
         after(UInt64.random(in: 45...55, using: &noise["tick", name])) { [self] in
             guard lives(process) else { return }
-            if process.isHung || !process.isListening { return tick(name, process) }
+            if process.isHung { return tick(name, process) }
             if process.node.isLeftOut, processes[name] === process { return refuse(name) }
             if process.node.hasLostRegistration, processes[name] === process {
                 crash(name)

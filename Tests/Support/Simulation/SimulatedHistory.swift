@@ -109,6 +109,7 @@ package struct SimulatedHistory: Sendable {
         }
         checkers.progress.start()
         checkers.commits.start()
+        checkers.waits.start()
         if let standstill = scenario.standstill {
             steps.once(standstill.name) { run(through: standstill, cluster, load, faults) }
         }

@@ -60,6 +60,7 @@ package final class SimulatedLoop: @unchecked Sendable {
 
     let handler: NodeHandler
     private let environment: any NodeEnvironment
+    private let batchSize: Int
     private let mailbox = Mailbox()
     private let output = OutputBuffer()
     /// Decides how requests are split and batched.
@@ -70,8 +71,9 @@ package final class SimulatedLoop: @unchecked Sendable {
     /// When it runs its next pass, by the steady clock.
     private var nextPass = MonotonicTime.max
 
-    init(_ node: Node, _ rules: AccessRules?, _ environment: any NodeEnvironment, seed: UInt64) {
+    init(_ node: Node, _ rules: AccessRules?, _ environment: any NodeEnvironment, batchSize: Int, seed: UInt64) {
         self.environment = environment
+        self.batchSize = batchSize
         random = SeededRandom(seed: seed)
         handler = node.makeHandler(answers: mailbox, rules: rules)
         mailbox.loop = self
@@ -128,6 +130,7 @@ package final class SimulatedLoop: @unchecked Sendable {
     private func native(_ number: UInt64) -> NativeConnection {
         if let connection = natives[number] { return connection }
         let connection = NativeConnection(number: number, limit: Self.configuration.requestLimit)
+        connection.state.batchSize = batchSize
         natives[number] = connection
         read(.max, of: connection)
         return connection

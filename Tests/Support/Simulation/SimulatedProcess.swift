@@ -11,10 +11,16 @@ import KVShard
 internal import KVSharding
 internal import KVStorage
 package import KVWire
+internal import Synchronization
 
 /// One simulated server: a real node with a handler for each event loop. A crash loses all of that.
+///
+/// Like a server, it gets its node only after it has sought admission. Until then it is in `SimulatedCluster.starting`.
 package final class SimulatedProcess {
-    package let node: Node
+    package var node: Node { loadedNode! }
+    private var loadedNode: Node?
+    /// The disk's copy of the registry, as the start has read it without the records.
+    var remembered = RegistryCopy()
     package let name: String
     /// Tells the lives of a server apart.
     package let number: UInt64
@@ -26,8 +32,6 @@ package final class SimulatedProcess {
     var nextStall: UInt64 = 0
     /// The revision of the registry up to which it has been told of changes.
     var toldRevision: UInt64 = 0
-    /// Its ports are open. A server opens them once it has sought admission.
-    var isListening = true
     /// Its start is complete, and it follows the registry.
     var isRegistered = false
     /// Where it looks for the other nodes. It is empty unless nodes move.
@@ -38,14 +42,15 @@ package final class SimulatedProcess {
     /// What to call when the connection is lost, for each request that is not answered.
     private var calls: [Int: () -> Void] = [:]
     private var lastCall = 0
-    let loops: [SimulatedLoop]
+    private(set) var loops: [SimulatedLoop] = []
     private(set) lazy var redisPort = RedisPort(host: SimulatedRedisHost(node: node, environment: environment))
     private let environment: any NodeEnvironment
     private let steps: Steps
-    private let pool: MemoryPool
+    /// The incarnation that had last written to its disk.
+    private(set) var diskIncarnation: UInt64 = 0
 
     /// The write-ahead log, or nil if the records are kept in memory only.
-    let log: RecordLog?
+    private(set) var log: RecordLog?
     /// When it next flushes unasked, and until when its disk is busy, by the cluster's time.
     var nextFlush: UInt64 = 0
     var diskBusyUntil: UInt64 = 0
@@ -57,30 +62,33 @@ package final class SimulatedProcess {
     /// Few, as the keys of a simulation are.
     static let bucketCount = 64
 
-    init(
-        name: String,
-        number: UInt64,
+    init(name: String, number: UInt64, environment: any NodeEnvironment, steps: Steps) {
+        self.name = name
+        self.number = number
+        self.environment = environment
+        self.steps = steps
+    }
+
+    var hasNode: Bool { loadedNode != nil }
+    var registryCopy: RegistryCopy { loadedNode?.registryCopy ?? remembered }
+
+    /// Creates the node and its event loops.
+    func makeNode(
         cluster: ClusterIdentity,
         pool: MemoryPool,
         data: StoredData?,
         quarantineFolder: any QuarantineFolder,
         loopCount: Int,
         times: ReplicationTimes,
-        slices: SliceSizes?,
+        thresholds: Scenario.Thresholds,
         ablations: Set<Ablation>,
         settings: ClusterSettings,
         hasTokens: Bool,
-        environment: any NodeEnvironment,
-        steps: Steps,
         report: @escaping @Sendable (ReplicationEvent) -> Void
     ) {
-        self.name = name
-        self.number = number
-        self.environment = environment
-        self.steps = steps
-        self.pool = pool
         log = data?.log
-        node = Node(
+        diskIncarnation = data?.found.incarnation ?? 0
+        loadedNode = Node(
             name: name,
             process: number,
             cluster: cluster,
@@ -88,7 +96,7 @@ package final class SimulatedProcess {
             pool: pool,
             serverVersion: "simulated",
             times: times,
-            slices: slices ?? Self.usualSlices(ofProcess: number),
+            slices: thresholds.slices ?? Self.usualSlices(ofProcess: number),
             ablations: Ablations(ablations),
             bucketCount: Self.bucketCount,
             log: data?.log,
@@ -100,9 +108,11 @@ package final class SimulatedProcess {
         // Nodes need not agree on the shape of trees.
         let shape = number % 3 == 0 ? TreeShape(smallBytes: 160, pageBytes: 128) : .tiny
         node.redis.configure(shape: shape) { SimulatedScriptRunner() }
+        if let bytes = thresholds.journalBytes { node.budget.journalLimitBytes.store(bytes, ordering: .relaxed) }
         let rules = hasTokens ? AccessRules(SimulatedToken.accessList) : nil
-        loops = (0..<loopCount).map { [node] index in
-            SimulatedLoop(node, rules, environment, seed: environment.now.milliseconds << 2 &+ UInt64(index))
+        loops = (0..<loopCount).map { index in
+            let seed = environment.now.milliseconds << 2 &+ UInt64(index)
+            return SimulatedLoop(node, rules, environment, batchSize: thresholds.batchSize, seed: seed)
         }
     }
 
@@ -214,13 +224,22 @@ package final class SimulatedProcess {
         if isHung || isStalled { return backlog.append(body) }
         // What a server does is not part of the fault or call that has caused it.
         steps.within(nil, body)
-        node.checkReplicaInvariants()
+        loadedNode?.checkReplicaInvariants()
         // A slow flush holds the lock of the log.
         if slowFlush == nil { log?.checkInvariants() }
     }
 
     /// The node has memory for everything.
-    func liftLimit() { pool.limitBytes = 0 }
+    func liftLimits() {
+        node.pool.limitBytes = 0
+        node.budget.unlimitedBytes.store(2 << 30, ordering: .relaxed)
+    }
+
+    /// The node has only so many bytes beside those that are meant for records.
+    func limitWorkingMemory(to bytes: Int) {
+        node.budget.divide(recordBytes: node.pool.limitBytes, reserveBytes: bytes)
+        node.budget.unlimitedBytes.store(bytes, ordering: .relaxed)
+    }
 
     func stall() { isStalled = true }
 

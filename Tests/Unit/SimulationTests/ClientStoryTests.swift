@@ -30,6 +30,33 @@ import Testing
         }
     #endif
 
+    /// All machines return from snapshots, and their clocks are too early to raise the views' numbers.
+    @Test func aClientFollowsViewsThatHaveGoneBack() throws {
+        let all = ["n1", "n2", "n3"]
+        let story = try Story(all) { $0.hasDisks = true }
+        let cluster = story.cluster
+        let client = LibraryClient("c1", cluster: cluster, map: story.map, replicatesWrites: false)
+        func isWritten() -> Bool {
+            var end: WriteEnd?
+            client.write(SetRequest(key: [1], value: [1]), isDelete: false, timeoutMilliseconds: 5000) { end = $0 }
+            _ = cluster.run(atMost: 6000) { end != nil }
+            if case .done? = end { return true } else { return false }
+        }
+        let registry = cluster.registry.table
+        let disks = all.map(cluster.snapshotDisk)
+        for name in all + all + all { story.restart([name]) }
+        cluster.crash("n1")
+        cluster.run(milliseconds: 5000)
+        #expect(isWritten(), story.log)
+        let lastView = story.view
+        for name in all { cluster.crash(name) }
+        cluster.registry.table = registry
+        for restore in disks { restore() }
+        story.restart(all)
+        story.waitForMembers(all)
+        #expect(story.view < lastView && isWritten(), story.log)
+    }
+
     @Test(arguments: [false, true]) func aForwardedWriteIsResentIfItOrItsAnswerIsLost(isAnswer: Bool) throws {
         let story = try Story(["n1", "n2", "n3"])
         story.cluster.network.holds = { $0.method == .increment && $0.link.from == (isAnswer ? "n1" : "n2") }

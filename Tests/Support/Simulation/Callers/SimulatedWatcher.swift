@@ -1,5 +1,8 @@
 internal import KVCore
 internal import KVHistory
+internal import KVMembership
+internal import KVNode
+import KVShard
 internal import KVSharding
 internal import KVWire
 
@@ -21,8 +24,9 @@ final class SimulatedWatcher {
     private var copy: [[UInt8]: WatchResponse.Change] = [:]
     /// The changes of the load's keys that it was told of, and when. A delete has the value that it has removed.
     private var told: [(change: WatchResponse.Change, at: UInt64)] = []
-    /// By the time that includes the sleep of all machines.
-    private let beganAt: UInt64
+    /// For each watched shard, when the cursor is last known to have been up to date. The time includes the sleep of
+    /// all machines.
+    private var upToDateAt: [Int: UInt64] = [:]
     /// The instant at which it has asked for the existing values, until it is told that it has them all.
     private var listingSince: UInt64?
     private var faults: [String] = []
@@ -31,7 +35,6 @@ final class SimulatedWatcher {
         self.scenario = scenario
         self.cluster = cluster
         startedAt = cluster.awake
-        beganAt = cluster.now
         listingSince = cluster.instant()
         var random = SeededRandom.stream(13, of: scenario.seed)
         let isPrefix = random.chance(0.75)
@@ -45,16 +48,23 @@ final class SimulatedWatcher {
         self.hopChance = hopChance
         self.isLoyal = isLoyal
         self.random = random
+        let shards =
+            isPrefix && !scenario.usesRedis ? Array(1...scenario.shardCount) : [cluster.shard(of: scenario.key(0))]
+        for shard in shards { upToDateAt[shard] = cluster.now }
     }
 
     func poll() {
         if random.chance(hopChance) { node = scenario.nodes.randomElement(using: &random)! }
         request.waitMilliseconds = random.number(1...2000)
         let timeout = UInt64(request.waitMilliseconds + 1000)
+        let sentAt = cluster.now
+        // A shorter wait may end before the node has read all shards.
+        let settled = listingSince == nil && request.waitMilliseconds >= 500 ? settledShards() : []
         cluster.send(request, from: "watcher", to: node, timeoutMilliseconds: timeout) { [self] result in
             var pause = UInt64(random.number(0...pauseMilliseconds))
             if case .success(let response) = result {
                 take(response)
+                if response.changes.isEmpty, !response.beginAgain { noteUpToDate(settled, at: sentAt) }
                 if !response.isExistingComplete { pause = min(pause, 5) }
             } else {
                 if !isLoyal { node = scenario.nodes.randomElement(using: &random)! }
@@ -70,6 +80,7 @@ final class SimulatedWatcher {
         if response.beginAgain {
             cluster.log("the watcher begins again")
             copy = [:]
+            upToDateAt = upToDateAt.mapValues { _ in cluster.now }
             listingSince = cluster.instant()
         }
         for var change in response.changes {
@@ -109,11 +120,40 @@ final class SimulatedWatcher {
         checkers.verdict.report(.missedChange, texts)
     }
 
-    /// A watcher may be told to begin again only after about a minute, after a loss, or if memory is short (R11).
+    /// The watched shards that the watcher's node may read by itself, and in which it waits for no commit.
+    private func settledShards() -> Set<Int> {
+        guard let process = cluster.process(of: node, reachedFrom: "watcher"), !process.isHung else { return [] }
+        return Set(upToDateAt.keys).filter { shard in
+            let replica = process.node.observedReplica(of: shard)
+            return process.node.hasLease(shard) && replica.commit == replica.last
+        }
+    }
+
+    /// A request has waited in vain, so the cursor is as new as that request in the shards that had nothing to report.
+    private func noteUpToDate(_ shards: Set<Int>, at time: UInt64) {
+        guard let checkers = cluster.checkers, !shards.isEmpty else { return }
+        let versions = copy.filter { !$1.deleted }.mapValues(\.version)
+        for shard in shards.intersection(settledShards())
+        where checkers[shard].differences(of: versions, where: isWatched).isEmpty {
+            upToDateAt[shard] = time
+        }
+    }
+
+    /// A watcher may be told to begin again only if it has been behind for as long as a tombstone lasts, after a
+    /// recovery, or if memory is short (R11, W3).
     private func checkRestart() {
-        let lacksMemory = scenario.pauses[.littleMemory] != nil || scenario.population?.limitBytes != nil
-        guard cluster.now < beganAt + 50_000, cluster.losses.isEmpty, !lacksMemory else { return }
-        cluster.checkers?.verdict.report(.needlessRestart, "\(node) tells a watcher to begin again")
+        guard let verdict = cluster.checkers?.verdict, !scenario.mayLackMemory else { return }
+        verdict.count(.watchRestarts)
+        // Clocks drift, and the winner of a recovery may pause before it serves.
+        let life = (scenario.thresholds.slices ?? SliceSizes()).tombstoneMilliseconds * 9 / 10
+        let pause = cluster.times.winnerPause
+        let isExplained = upToDateAt.contains { shard, time in
+            cluster.now >= time + life
+                || cluster.losses.contains { $0.shard == shard && $0.span.end / 1000 + pause >= time }
+        }
+        if isExplained { return }
+        let age = cluster.now - (upToDateAt.values.min() ?? 0)
+        verdict.report(.needlessRestart, "\(node) tells a watcher to begin again that was up to date \(age) ms ago")
     }
 
     /// Only committed changes are reported. A value is a read between the begin of its Set and the report, and so is

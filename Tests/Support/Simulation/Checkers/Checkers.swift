@@ -17,6 +17,7 @@ final class Checkers {
     let verdict: Verdict
     let progress: ProgressChecker
     let commits: CommitChecker
+    let waits: WaitChecker
     let locks: LockOrderChecker
     let doubts: DoubtChecker
     let shards: [ShardChecker]
@@ -39,6 +40,7 @@ final class Checkers {
         hasDefaultMinimum = scenario.minMembers == nil
         progress = ProgressChecker(scenario, cluster, ledger, verdict)
         commits = CommitChecker(cluster, ledger, verdict)
+        waits = WaitChecker(cluster, ledger, verdict)
         locks = LockOrderChecker(cluster, ledger, verdict)
         doubts = DoubtChecker(cluster, ledger, verdict)
         shards = (1...scenario.shardCount).map { ShardChecker(shard: $0, cluster, ledger, verdict, disks) }

@@ -14,6 +14,9 @@ package enum Promise: String, Sendable, CaseIterable {
     case subscriberCounts = "counts of PUBLISH"
     case stores = "lookups, counts and digests"
     case drains
+    case loneWaits = "waits of lone members"
+    case recoveryWaits = "waits of recoveries"
+    case watchRestarts = "watchers that begin again"
     case commands = "operators' commands"
 }
 
@@ -23,7 +26,7 @@ package struct Finding: Sendable, CustomStringConvertible {
     package enum Symptom: String, Sendable {
         case wrongAnswer, wrongCopy, staleLease, lowCallCutoff
         case tooFewHolders, writeOnTooFewDisks, readOnTooFewDisks, lostWrite, undoneRead
-        case needlessWait
+        case needlessWait, longLoneWait, longRecoveryWait
         case earlyExpiry, lateExpiryAfterRecovery, refusedRequestID
         case lateCall, lateCommit, droppedHealthyNode
         case exceededPermissions, stolenCallID
@@ -45,7 +48,10 @@ package struct Finding: Sendable, CustomStringConvertible {
             case .exceededPermissions, .stolenCallID: .isolation
             case .unhealed: .convergence
             case .unaskedLoss, .unreportedLoss, .avoidableLoss, .unsavedWrite, .falseAlarm: .noSilentLoss
-            case .missedChange, .needlessRestart, .wrongChange: .watches
+            case .longLoneWait: .loneWaits
+            case .longRecoveryWait: .recoveryWaits
+            case .needlessRestart: .watchRestarts
+            case .missedChange, .wrongChange: .watches
             case .lateExpiryReport: .expiries
             case .needlessDoubt: .failedWrites
             case .overtakenWaiter: .lockOrder
@@ -82,16 +88,16 @@ final class Verdict {
     func count(_ promise: Promise, times: Int = 1) { checks[promise, default: 0] += times }
 
     /// Versions have gone back, as they may after a rebuild with a wrong clock. The checkers order entries by their
-    /// versions, so their later findings mean nothing.
+    /// versions, so their later findings mean nothing. But the healed cluster must still serve all clients.
     func close() {
-        cluster.log("versions have gone back, so the checks end")
+        cluster.log("versions have gone back, so only convergence is checked")
         isClosed = true
     }
 
     func has(_ symptom: Finding.Symptom) -> Bool { findings.contains { $0.symptom == symptom } }
 
     func report(_ symptom: Finding.Symptom, _ text: String) {
-        if isClosed || has(symptom) { return }
+        if isClosed && symptom != .unhealed || has(symptom) { return }
         let finding = Finding(symptom: symptom, text: text, faults: Set(ledger.counts.keys))
         cluster.log("VIOLATION of \(finding)")
         findings.append(finding)

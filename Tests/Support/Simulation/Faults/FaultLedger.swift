@@ -37,6 +37,8 @@ final class FaultLedger {
     private(set) var rolledBackDisks: [SimulatedDisk] = []
     /// The nodes whose wall clocks have been wrong.
     private(set) var wrongClocks: Set<String> = []
+    /// The nodes have had so little working memory that they may refuse any call, or drop records from their logs.
+    private(set) var lacksWorkingMemory = false
     /// Every map has given each shard at least three replicas, and the default minimum of members.
     private var hasThreeReplicas = true
 
@@ -80,6 +82,11 @@ final class FaultLedger {
         rolledBackDisks.append(disk)
     }
 
+    func noteLackOfWorkingMemory() {
+        lacksWorkingMemory = true
+        begin([.cluster])
+    }
+
     func noteWrongClock(of node: String) { wrongClocks.insert(node) }
 
     func note(_ map: ShardMap, hasDefaultMinimum: Bool) {
@@ -115,7 +122,7 @@ final class FaultLedger {
 
     /// A member has no disk, or disks have been made to refuse writes or to fall behind.
     func mayLackDisks(in view: ShardView) -> Bool {
-        view.members.contains { !$0.hasDisk }
+        view.members.contains { !$0.hasDisk } || lacksWorkingMemory
             || [.writeErrors, .fullDisk, .stalledFlushes, .narrowDisk].contains { counts[$0] != nil }
     }
 

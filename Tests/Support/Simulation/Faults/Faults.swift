@@ -29,6 +29,10 @@ final class Faults {
     func start(_ population: SimulatedPopulation?) {
         self.population = population
         cluster.onMoment = schedule.note
+        if let bytes = scenario.thresholds.workingBytes {
+            schedule.ledger.noteLackOfWorkingMemory()
+            cluster.workingBytes = bytes
+        }
         for fault in scenario.faults where !fault.isStanding && fault != .lostHost { plan(fault) }
     }
 
@@ -168,10 +172,11 @@ final class Faults {
         cluster.registry.heal()
         cluster.repairRegistry()
         cluster.memoryLimits = [:]
+        cluster.workingBytes = nil
         cluster.hasSlowUpkeep = false
         machines.heal()
         for name in scenario.nodes {
-            cluster.processes[name]?.liftLimit()
+            cluster.processes[name]?.liftLimits()
             cluster.endTwin(name)
             cluster.resume(name)
             cluster.startIfDown(name)

@@ -75,7 +75,7 @@ struct ProcessFaults {
 
     /// Sends SIGTERM. Once all is mended, the node starts again at once.
     private func terminate(_ name: String, then next: @escaping () -> Void) {
-        guard let process = cluster.processes[name], !process.isHung else { return next() }
+        guard let process = cluster.current(name), !process.isHung else { return next() }
         schedule.ledger.begin([.node(name)])
         cluster.terminate(process) {
             schedule.ledger.end([.node(name)], aftermath: scenario.leaseMilliseconds)

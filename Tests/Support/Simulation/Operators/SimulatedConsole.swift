@@ -132,7 +132,7 @@ final class ConsoleConnections: NodeAccess, AddressAccess, RequestSender, @unche
 
     func greet(_ address: NodeAddress) async throws(AdminFailure) -> [NodeSearch.Server] {
         guard cluster.address(of: address.host) == address, let process = cluster.processes[address.host],
-            process.isListening, !process.isHung
+            !process.isHung
         else { throw AdminFailure("\(address) does not answer") }
         return [NodeSearch.Server(address: address, hello: cluster.hello(of: process))]
     }

@@ -115,7 +115,7 @@ final class SimulatedOperator {
     /// Gives up the copy of a node that is down. Half of these requests skip the checks of `shardkv recover`, as those
     /// of a gRPC client do.
     func giveUpNode() {
-        let gone = scenario.nodes.filter { cluster.processes[$0] == nil && cluster.twins[$0] == nil }
+        let gone = scenario.nodes.filter { cluster.isDown($0) && cluster.twins[$0] == nil }
         guard let node = gone.randomElement(using: &schedule.random) else { return }
         let (name, shard) = (schedule.target(), schedule.random.number(1...scenario.shardCount))
         let isChecked = schedule.random.chance(0.5)
@@ -135,7 +135,7 @@ final class SimulatedOperator {
 
     /// All faults are over. Replaces the damaged disks from which no node starts, and ends the waits of shards.
     func repair() {
-        for name in schedule.ledger.harmedDisks.sorted() where cluster.processes[name] == nil {
+        for name in schedule.ledger.harmedDisks.sorted() where cluster.isDown(name) {
             cluster.log("\(name) gets a new disk")
             cluster.replaceDisk(name)
             cluster.start(name)

@@ -82,7 +82,7 @@ final class SimulatedPlacement {
         let name = anyNode()
         let removed = cluster.policy?.removed.sorted().first
         switch schedule.random.number(1...10) {
-        case 1...3: scenario.nodes.last { cluster.processes[$0] == nil }.map(cluster.start)
+        case 1...3: scenario.nodes.last(where: cluster.isDown).map(cluster.start)
         case 4 where removed != nil: changeNodes(ChangePolicyRequest(add: [removed!]))
         case 4, 5: changeNodes(ChangePolicyRequest(remove: [absentNode ?? name]))
         case 6 where scenario.reach == .everything:

@@ -55,18 +55,18 @@ final class SimulatedRebuilder {
     }
 
     private func rebuild() {
-        let awake = cluster.processes.sorted { $0.key < $1.key }.map(\.value).filter { !$0.isHung }
-        let informed = awake.filter(\.node.registryCopy.knowsCluster)
+        let awake = cluster.allProcesses.filter { !$0.isHung }
+        let informed = awake.filter(\.registryCopy.knowsCluster)
         if informed.isEmpty, schedule.isStopped, awake.count == schedule.scenario.nodes.count { return startOver() }
         // If no node that is left can tell that the backup is stale (R12), the operator empties the registry.
         let entries = cluster.registry.foundEntries
-        let noticing = informed.filter { $0.node.registryCopy.standing(of: entries) == .stale }
+        let noticing = informed.filter { $0.hasNode && $0.registryCopy.standing(of: entries) == .stale }
         guard let process = noticing.max(by: { $0.node.mapEpoch < $1.node.mapEpoch }) else {
             if cluster.registry.wreck != nil { cluster.loseRegistry() }
             return
         }
         // A volume that is only not mounted will come back.
-        let lost = nodesWithoutDisk.filter { cluster.unmounted[$0] == nil && cluster.processes[$0] != nil }
+        let lost = nodesWithoutDisk.filter { cluster.unmounted[$0] == nil && !cluster.isDown($0) }
         let without = lost.union(giveUpNodes()).sorted()
         let (node, previews) = (schedule.random.chance(0.5) ? process.name : nil, schedule.random.chance(0.3))
         attempt = console.run("registry rebuild --without \(without)", node: node) { [self] _, nodes in
@@ -89,13 +89,13 @@ final class SimulatedRebuilder {
 
     /// Such a node opens no port before the rebuild, and says so in its log.
     private func waitsWithEmptyDisk(_ name: String) -> Bool {
-        cluster.processes[name].map { !$0.isListening && !$0.node.registryCopy.knowsCluster } ?? false
+        cluster.starting[name]?.remembered.knowsCluster == false
     }
 
     /// Returns the nodes that are gone, or down without a usable disk. Now and then it destroys the disk of one more.
     private func giveUpNodes() -> [String] {
         let (ledger, known) = (schedule.ledger, cluster.registry.table.entries(since: 0).map(\.key))
-        let down = schedule.scenario.nodes.filter { cluster.processes[$0] == nil && known.contains("node/\($0)") }
+        let down = schedule.scenario.nodes.filter { cluster.isDown($0) && known.contains("node/\($0)") }
         if let name = down.first, schedule.scenario.reach == .everything || ledger.harmedDisks.isEmpty,
             !schedule.isStopped, schedule.random.chance(0.3)
         {

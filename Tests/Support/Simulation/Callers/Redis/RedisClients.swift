@@ -21,7 +21,7 @@ final class RedisClients {
         self.scenario = scenario
         self.cluster = cluster
         isSharded = cluster.random.chance(0.3) && scenario.shardCount <= 20
-        mayLackMemory = scenario.pauses[.littleMemory] != nil || scenario.population?.limitBytes != nil
+        mayLackMemory = scenario.mayLackMemory
     }
 
     /// The stream of the current round.
