@@ -82,17 +82,17 @@ package struct Routing: Sendable {
     }
 
     /// Like `learn`, for a view that a failing call has heard of. It also stores an older view, if no server has
-    /// confirmed the known one for `patience` milliseconds.
+    /// confirmed the known one for `timeout` milliseconds.
     ///
     /// A server that is only behind catches up within a heartbeat. But a cluster whose registry was rebuilt may have
     /// forgotten its last views, and then never reports a greater number. An older view is safe, because views only
     /// route requests.
-    package mutating func learn(_ view: View, patience: UInt64, now: UInt64) -> Bool {
+    package mutating func learn(_ view: View, timeout: UInt64, now: UInt64) -> Bool {
         if learn(view) { return true }
         guard isUsable(view), !isKnown(view) else { return false }
         let since = disputedSince[view.shard] ?? now
         disputedSince[view.shard] = since
-        guard now >= since + patience else { return false }
+        guard now >= since + timeout else { return false }
         store(view)
         return true
     }

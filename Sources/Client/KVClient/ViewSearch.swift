@@ -105,7 +105,7 @@ extension ClusterClient {
         for member in view.members + view.joining { sender.learn(member) }
         let now = time.monotonicMilliseconds
         let isNew = routing.withLock { routing in
-            isCallFailing ? routing.learn(view, patience: 4 * attemptMilliseconds, now: now) : routing.learn(view)
+            isCallFailing ? routing.learn(view, timeout: 4 * attemptMilliseconds, now: now) : routing.learn(view)
         }
         guard isNew else { return }
         viewSearch.found(view.shard)

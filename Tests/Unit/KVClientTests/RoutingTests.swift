@@ -38,10 +38,10 @@ import Testing
         let known = View(9, "n2")
         let older = View(7, "n3")
         let reports: [(View, UInt64)] = [(known, 0), (older, 100), (known, 200), (older, 1100), (older, 2099)]
-        for (view, now) in reports { _ = routing.learn(view, patience: 1000, now: now) }
+        for (view, now) in reports { _ = routing.learn(view, timeout: 1000, now: now) }
         _ = routing.learn(older)
         #expect(routing.view(of: 1)?.number == 9)
-        _ = routing.learn(older, patience: 1000, now: 2100)
+        _ = routing.learn(older, timeout: 1000, now: 2100)
         #expect(routing.view(of: 1)?.number == 7)
     }
 

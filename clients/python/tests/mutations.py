@@ -146,7 +146,7 @@ MUTATIONS = [
         "older-view",
         "asked n1 get 0: 1 requests",
         "routing.py",
-        "if view.epoch > known.view or self._is_forgotten(view.shard, patience):",
+        "if view.epoch > known.view or self._is_forgotten(view.shard, timeout):",
         "if True:",
     ),
     Mutation(

@@ -15,8 +15,8 @@ package struct Journal {
         var bytes: Int { 64 + key.count }
     }
 
-    /// The table does not know what has happened to a key, so no scan can make up for a journal that lacks events. Such a
-    /// journal is therefore this many times longer.
+    /// The table does not know what has happened to a key, so no scan can make up for a journal that lacks events.
+    /// Such a journal is therefore this many times longer.
     private static let eventsPerKey = 32
 
     /// Identifies the local replica whose writes the journal records. It changes when the shard is dropped and

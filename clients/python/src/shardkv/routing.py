@@ -59,10 +59,10 @@ class Routing:
         self.map, self.epoch = shard_map, epoch
         self._mapped = {}
 
-    def learn(self, view: kv_pb2.View, patience: float | None = None) -> bool:
+    def learn(self, view: kv_pb2.View, timeout: float | None = None) -> bool:
         """Takes over a view that a server reported, if it is newer than what is known. Returns whether it did.
 
-        A failing call gives a `patience`. An older view is then taken too, if no server has confirmed the known one for
+        A failing call gives a `timeout`. An older view is then taken too, if no server has confirmed the known one for
         so many seconds: a cluster whose registry was rebuilt may have forgotten its last views.
         """
         if view.epoch < FIRST_VIEW or not view.members or not 1 <= view.shard <= self.map.num_shards:
@@ -72,13 +72,13 @@ class Routing:
         if view.epoch == known.view and members == known.members:
             self._disputed_since.pop(view.shard, None)
             return False
-        if view.epoch > known.view or self._is_forgotten(view.shard, patience):
+        if view.epoch > known.view or self._is_forgotten(view.shard, timeout):
             self._views[view.shard] = Route(view.shard, members, view.epoch, view.members[0].incarnation)
             self._disputed_since.pop(view.shard, None)
             return True
         return False
 
-    def _is_forgotten(self, shard: int, patience: float | None) -> bool:
+    def _is_forgotten(self, shard: int, timeout: float | None) -> bool:
         """Notes that a server lacks the shard's known view."""
         now = monotonic()
-        return patience is not None and now >= self._disputed_since.setdefault(shard, now) + patience
+        return timeout is not None and now >= self._disputed_since.setdefault(shard, now) + timeout
