@@ -44,9 +44,8 @@ import Testing
         }
         let registry = cluster.registry.table
         let disks = all.map(cluster.snapshotDisk)
-        for name in all + all + all { story.restart([name]) }
-        cluster.crash("n1")
-        cluster.run(milliseconds: 5000)
+        // n1 is a follower after its restart, and tells the client so.
+        for name in all + all + all + ["n1"] { story.restart([name]) }
         #expect(isWritten(), story.log)
         let lastView = story.view
         for name in all { cluster.crash(name) }
@@ -54,7 +53,11 @@ import Testing
         for restore in disks { restore() }
         story.restart(all)
         story.waitForMembers(all)
-        #expect(story.view < lastView && isWritten(), story.log)
+        #expect(story.view < lastView, story.log)
+        for _ in 1...3 { #expect(isWritten(), story.log) }
+        // With the forgotten view, a write would wait at n2, and succeed only by a detour.
+        let begin = cluster.now
+        #expect(isWritten() && cluster.now < begin + 100, story.log)
     }
 
     @Test(arguments: [false, true]) func aForwardedWriteIsResentIfItOrItsAnswerIsLost(isAnswer: Bool) throws {

@@ -45,8 +45,8 @@ final class DoubtChecker {
         switch error.reason {
         case .memoryFull: return true
         case .tooOld:
-            // A shard forgets a call that is a few seconds old only with its memory, for lack of working memory, or if a
-            // clock is wrong.
+            // A shard forgets a call that is a few seconds old only with its memory, for lack of working memory, or if
+            // a clock is wrong.
             return ledger.lacksWorkingMemory || hasInjected([.clockJump, .clockSkew, .wrongClockAtBoot])
                 || cluster.losses.contains {
                     $0.shard == shard && $0.span.end / 1000 + Self.cutoffMilliseconds > cluster.now
