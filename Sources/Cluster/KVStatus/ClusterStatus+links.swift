@@ -15,7 +15,8 @@ extension ClusterStatus {
 
     /// - Parameter absent: the nodes that nobody reaches. Their links are ignored, since they may simply be down.
     func linkProblems(without absent: Set<String>) -> [Problem] {
-        let running = map.nodeNames.filter { !absent.contains($0) }
+        let waiting = Set(statuses.filter(Self.waitsForRegistry).map(\.node))
+        let running = map.nodeNames.filter { !absent.contains($0) && !waiting.contains($0) }
         let isRunning = Set(running).contains
         var down = Set<Link>()
         var unstable = Set<Link>()
@@ -51,6 +52,12 @@ extension ClusterStatus {
             if let witness = witness(of: node.name) { problems.append(.hiddenFromCaller(node.name, witness: witness)) }
         }
         return problems
+    }
+
+    /// Whether the node's start waits for a sound registry. Until then it neither sends nor answers heartbeats.
+    private static func waitsForRegistry(_ status: GetStatusResponse) -> Bool {
+        status.peers.allSatisfy { !$0.isReached && !$0.isDown }
+            && status.problems.contains { Problem($0).kind == .registryFails }
     }
 
     /// A greedy vertex cover: repeatedly picks the node with the most remaining links, and lists it with the nodes at

@@ -37,6 +37,15 @@ import Testing
         #expect(!cluster.status.problems.map(\.kind).contains(.failoverOverdue))
     }
 
+    @Test func aStartThatWaitsForARebuildIsNoFaultOfTheNetwork() throws {
+        var cluster = try ObservedCluster(nodes: 3)
+        cluster.block(["n1", "n2"], to: ["n3"])
+        cluster.statuses["n3"]?.problems = [Problem.registryFails(at: "n3", "it has lost writes").report]
+        #expect(cluster.status.problems.map(\.kind) == [.linkDown, .registryFails])
+        for peer in ["n1", "n2"] { cluster.observe(peer, at: "n3") { $0.isReached = false } }
+        #expect(cluster.status.problems.map(\.kind) == [.registryFails])
+    }
+
     @Test func aNodeCannotDialOut() throws {
         var cluster = try ObservedCluster(nodes: 3)
         cluster.block(["n3"], to: ["n1", "n2"])
