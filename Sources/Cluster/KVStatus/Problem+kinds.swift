@@ -723,7 +723,14 @@ extension Problem {
 
 extension Problem {
     package static func certificateRefused(at node: String, _ reason: String) -> Problem {
-        Problem(.certificateRefused, .critical, about: .nodes, nodes: [node], reason, remedy: "replace the certificate")
+        Problem(
+            .certificateRefused,
+            .critical,
+            about: .nodes,
+            nodes: [node],
+            reason,
+            remedy: "replace the certificate, or correct the host's clock if that is wrong"
+        )
     }
 
     package static func certificateLacksHost(at node: String, _ host: String) -> Problem {
