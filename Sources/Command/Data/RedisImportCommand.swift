@@ -93,7 +93,8 @@ struct RedisImportCommand: AsyncParsableCommand {
         let transfer = Transfer(giveUpAfter: transferOptions.giveUpAfter)
         let display = Task {
             while (try? await Task.sleep(for: isTerminal ? .seconds(1) : .seconds(5))) != nil {
-                let line = (monitor.progress + (transfer.progress.failure.map { ", waiting: \($0)" } ?? "")).onOneLine
+                // The lag is that of the last finished round, so it says nothing while the cluster fails.
+                let line = (transfer.progress.failure.map { "waiting: \($0)" } ?? monitor.progress).onOneLine
                 try? StandardStream.error.write(isTerminal ? clearLine + line.prefix(70) + " " : line + "\n")
             }
         }
