@@ -64,13 +64,15 @@ final class WaitChecker {
         verdict.report(symptom, "shard \(shard) has waited for \(waited) ms in view \(view.number)")
     }
 
-    /// Returns the view's only member, if that runs and has adopted the view, but has not made its no-op entry.
+    /// Returns the view's replicas, if they run, and the only member has adopted the view but not made its no-op entry.
+    /// A member that takes over also needs the entries of the joining replicas (S7).
     private func waitingMember(of shard: Int, in view: ShardView) -> [SimulatedProcess]? {
-        guard view.members.count == 1, let process = cluster.processes[view.members[0].node],
-            process.number == view.members[0].process, !process.isHung
-        else { return nil }
-        let replica = process.node.observedReplica(of: shard)
-        return replica.view == view.number && replica.last <= Version(view: view.number, count: 0) ? [process] : nil
+        let processes = view.replicas.compactMap { replica in
+            cluster.processes[replica.node].flatMap { $0.number == replica.process && !$0.isHung ? $0 : nil }
+        }
+        guard view.members.count == 1, processes.count == view.replicas.count else { return nil }
+        let replica = processes[0].node.observedReplica(of: shard)
+        return replica.view == view.number && replica.last <= Version(view: view.number, count: 0) ? processes : nil
     }
 
     /// Returns the processes that a recovery may need, or nil if it may be waiting for anything but a lease.
