@@ -1,10 +1,12 @@
 internal import KVCluster
+internal import KVMembership
 internal import KVNode
 internal import KVSharding
 internal import KVStorage
 internal import KVWire
 
 /// Checks that a write is refused for lack of memory only if the live data, by the shards' entries, fills the limit.
+/// A primary learns from messages that a member has room again, so the data may have been deleted two leases ago.
 final class MemoryChecker {
     /// What the partly used and the spare slabs of all size classes take, if slabs are tiny.
     static let partlyUsedSlabBytes = 32 << 10
@@ -17,6 +19,8 @@ final class MemoryChecker {
     private let shards: [ShardChecker]
     private let limitBytes: Int
     private let largestWriteBytes: Int
+    /// When the live data last filled the limit, by the time that the machines were awake.
+    private var fullAt: UInt64?
 
     /// Returns nil unless the scenario's population sets the nodes' limit.
     init?(_ scenario: Scenario, _ cluster: SimulatedCluster, _ verdict: Verdict, _ shards: [ShardChecker]) {
@@ -31,9 +35,10 @@ final class MemoryChecker {
     /// A process has answered a client's write.
     func noteAnswer(_ result: Result<some Any, RPCError>) {
         verdict.count(.memory)
-        guard case .failure(let error) = result, error.reason == .memoryFull else { return }
         let liveBytes = shards.reduce(Self.partlyUsedSlabBytes) { $0 + $1.liveBytes }
-        if isFull(liveBytes) { return }
+        if isFull(liveBytes) { fullAt = cluster.awake }
+        guard case .failure(let error) = result, error.reason == .memoryFull else { return }
+        if let fullAt, cluster.awake <= fullAt + 2 * cluster.times.lease { return }
         let used = cluster.processes.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value.node.pool.allocatedBytes)" }
         let text =
             "the live data needs \(liveBytes) of \(limitBytes) bytes, the nodes use \(used), and: \(error.message)"
