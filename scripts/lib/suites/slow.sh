@@ -66,9 +66,18 @@ SHARDKV_ABLATIONS=0 "${build_release[@]}" --product shardkv
 
 seed=$(seed_of_sources)
 
+# The seed alone decides a history, and nothing that differs between processes, as the order of dictionaries does.
+replay() {
+    local log
+    for log in .build/replay-{1,2}.log; do
+        when_idle "$release/Simulate" --seed 1 --histories 12 --jobs 1 --verbose >"$log" || return
+    done
+    grep -q ': shard 1: view ' "$log" && cmp .build/replay-{1,2}.log
+}
+
 random_histories() {
     SHARDKV_ABLATIONS=0 when_idle "${build_release[@]}" --product Simulate &&
-        when_idle "$release/Simulate" --histories 300 --skip-costly --seed "$seed"
+        when_idle "$release/Simulate" --histories 300 --skip-costly --seed "$seed" && replay
 }
 beside .build/histories.log random_histories
 histories=$job
