@@ -506,11 +506,14 @@ package final class SimulatedCluster: @unchecked Sendable {
     }
 
     /// A primary has opened the replication log of the shard's last recovery.
-    func noteRecovery(of shard: Int, remains: Loss.Remains, isInvisible: Bool) {
-        guard let index = losses.lastIndex(where: { $0.shard == shard }) else { return }
+    /// - Returns: the index of the loss that the recovery ends.
+    func noteRecovery(of shard: Int, remains: Loss.Remains) -> Int? {
+        guard let index = losses.lastIndex(where: { $0.shard == shard }) else { return nil }
         (losses[index].span.end, losses[index].remains) = (instant(), remains)
-        if isInvisible, remains != .all { invisibleLosses.insert(index) }
+        return index
     }
+
+    func requireInvisible(loss index: Int) { if losses[index].remains != .all { invisibleLosses.insert(index) } }
 
     /// The members of a shard whose processes still run.
     func runningMembers(of shard: Int) -> [String] {

@@ -43,6 +43,8 @@ final class ShardChecker {
         var root: Version
         var isInconsistent: Bool
         var noOp: Version?
+        /// Its index in the cluster's losses.
+        var loss: Int?
     }
 
     private let shard: Int
@@ -313,8 +315,20 @@ final class ShardChecker {
         else { return }
         recoveries[recoveries.count - 1].noOp = entry.version
         let remains = remains(after: recovery, noOp: entry.version)
-        let isInvisible = recovery.circumstances.forbidsLoss && recovery.circumstances.rollback == nil
-        cluster.noteRecovery(of: shard, remains: remains, isInvisible: isInvisible)
+        recoveries[recoveries.count - 1].loss = cluster.noteRecovery(of: shard, remains: remains)
+        for recovery in recoveries where recovery.circumstances.forbidsLoss {
+            guard recovery.circumstances.rollback == nil || isUndone(recovery, by: entry.version) else { continue }
+            if let loss = recovery.loss { cluster.requireInvisible(loss: loss) }
+        }
+    }
+
+    /// Whether a later recovery has brought back all acknowledged writes that this one had lost. That is right only if
+    /// no caller has seen the loss.
+    private func isUndone(_ recovery: Recovery, by noOp: Version) -> Bool {
+        let before = tree.branch(to: recovery.oldTip)
+        let now = tree.branch(to: noOp)
+        guard let undone = recovery.noOp, !tree.contains(undone, in: now) else { return false }
+        return acknowledgements.keys.allSatisfy { !tree.contains($0, in: before) || tree.contains($0, in: now) }
     }
 
     /// The keys that a recovery has changed, or whose last writes it has undone, with their values after it.
