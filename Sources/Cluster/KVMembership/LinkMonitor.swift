@@ -516,6 +516,11 @@ struct LinkMonitor: Sendable {
         link.contactAt == .zero && link.requestReceivedAt > .zero && !link.isLost
     }
 
+    /// Whether this node has heard of the peer's process so recently that it may not have answered a heartbeat yet.
+    func hasNewProcess(_ node: String) -> Bool {
+        self[node].map { $0.process != 0 && clock.running(since: $0.processSince) <= times.silence } ?? false
+    }
+
     /// For each peer, whether it is in contact or starting.
     var contacts: [Bool] { links.map { isAnswering($0) && !isDown($0) || isStarting($0) } }
 

@@ -248,13 +248,14 @@ package struct MembershipStatus: Sendable {
     // MARK: Shutdown
 
     /// Whether a shutdown should keep waiting, because another node is taking over one of this process's shards. A node
-    /// that the map assigns to the shard gets two lease periods to begin its copy.
+    /// that the map assigns to the shard gets two lease periods to begin its copy. A new process may be in sync before
+    /// it has answered a heartbeat, so it gets the time to say whether it stays.
     package var isHandoverPending: Bool {
         let changedAt = replicas.reduce(known.drain?.lowerBound ?? .zero) { max($0, $1.learnedAt) }
         return replicas.contains { replica in
             guard replica.member != nil, let view = replica.view else { return false }
             let wanted = known.now < changedAt + 2 * known.times.lease ? roster.owners(of: replica.shard) : []
-            return (view.replicas.map(\.node) + wanted).contains(where: known.isStaying)
+            return (view.replicas.map(\.node) + wanted).contains { known.isStaying($0) || links.hasNewProcess($0) }
                 || ViewRules(replica, known).awaitsSuccessor(in: view)
         }
     }
