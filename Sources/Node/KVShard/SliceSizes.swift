@@ -1,7 +1,7 @@
 import KVCore
 
 /// How much of a long job a node does at once. Requests that need the same lock or thread wait for one slice, which
-/// takes about a millisecond. The node's journals and tombstones have their limits here too.
+/// takes about a millisecond. The node's journals, tombstones and queues have their limits here too.
 ///
 /// Servers use the defaults. The simulation makes them tiny, so that its few records need many slices. All are above 0.
 package struct SliceSizes: Sendable {
@@ -23,6 +23,15 @@ package struct SliceSizes: Sendable {
     package var maxScanNanoseconds = Int.max
     /// How many entries the sweep may be ahead of the commit, so that it needs no flush for each slice.
     package var sweptEntries = 256
+    /// The total size of the keys that one slice of the sweep may expire.
+    package var expiredBytes = 1 << 20
+    /// How many messages with entries, and how many bytes of them, may be in flight to another node.
+    package var windowMessages = 16
+    package var windowBytes = 4 << 20
+    /// How many writes of an event loop may wait for a takeover, and how many copies of writes for their entries. The
+    /// first limit bounds the time of a visit to a shard, and the second the memory and the time of a pass.
+    package var waitersOfShard = 256
+    package var waitersOfLoop = 4096
     /// The size limit of a watch's response and of the changes read ahead. A single larger value may exceed it.
     package var watchBytes = 4 << 20
     /// The number of keys at which a journal drops repeated ones, and then its older half if that is not enough.

@@ -100,9 +100,10 @@ extension Scenario {
         if reach > .oneNode, shardCount <= 20, has("workingMemory", chance: 0.15) {
             thresholds.workingBytes = 8192 << number("workingMemory", 0...5)
         }
-        // The estimate is about a twelfth too high, so these sessions still fit.
+        // The estimate is about a twelfth too high, so the fullest sessions reach the limit.
         if let population, population.limitBytes != nil, has("fullMemory", chance: 0.3) {
-            self.population?.limitBytes = population.estimatedBytes
+            let percent = number("fullMemory", 100...110)
+            self.population?.limitBytes = population.estimatedBytes * 100 / percent
         }
         guard var slices = thresholds.slices else { return }
         // A tombstone must outlive a request, which may take 30 leases.
@@ -110,6 +111,11 @@ extension Scenario {
             slices.tombstoneMilliseconds = UInt64(number("shortTombstones", 15_100...17_000))
         }
         if has("shortSweeps", chance: 0.5) { slices.sweptEntries = number("shortSweeps", 1...3) }
+        if has("shortExpiry", chance: 0.5) { slices.expiredBytes = number("shortExpiry", 1...40) }
+        if has("fewMessages", chance: 0.3) { slices.windowMessages = number("fewMessages", 1...3) }
+        if has("smallWindow", chance: 0.3) { slices.windowBytes = sliceScale * number("smallWindow", 100...2000) }
+        if has("shortQueues", chance: 0.3) { slices.waitersOfShard = number("shortQueues", 1...2) }
+        if has("fewWaiters", chance: 0.3) { slices.waitersOfLoop = number("fewWaiters", 1...3) }
         if has("smallWatches", chance: 0.5) { slices.watchBytes = sliceScale * number("smallWatches", 1500...4000) }
         // The Redis callers allow for subscribers that tiny journals disconnect.
         if thresholds.journalBytes != nil {

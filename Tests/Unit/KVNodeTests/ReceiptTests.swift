@@ -35,11 +35,11 @@ import Testing
 
     @Test func aCopyAloneIsNeverExecutedAndWaitsOnlyBriefly() {
         let replicas = Replicas()
-        let copies = (0...ReceiptQueue.maxWaitersOfShard).map { _ in
+        let copies = (0...SliceSizes().waitersOfShard).map { _ in
             replicas.n2.submit(ReplicateRequest(replicas.set([1], [1]), shard: 1))
         }
         replicas.settle()
-        #expect(copies.filter { $0.isWaiting }.count == ReceiptQueue.maxWaitersOfShard)
+        #expect(copies.filter { $0.isWaiting }.count == SliceSizes().waitersOfShard)
         replicas.pass(milliseconds: replicas.n2.node.times.silence)
         replicas.settle()
         #expect(copies.allSatisfy { $0.response == Receipt(view: replicas.view) })

@@ -12,9 +12,6 @@ final class LoopMaintenance {
     /// The estimated work of freeing erased shards in one slice, in nanoseconds.
     private static let releaseBudget = 100_000
 
-    /// The total size of the keys that one slice may expire.
-    private static let maxExpiredBytes = 1 << 20
-
     private let loop: LoopContext
     private let node: Node
     private let gate: CommitGate
@@ -75,7 +72,7 @@ final class LoopMaintenance {
                 maxExpiryLagMilliseconds: isCrowded || replica.settings.interests.wantsEvents ? 0 : lag,
                 budget: budget
             ) { key in
-                guard mayExpire, bytes < Self.maxExpiredBytes else { return false }
+                guard mayExpire, bytes < node.context.slices.expiredBytes else { return false }
                 keys.append(Array(key))
                 bytes += key.count
                 return true

@@ -18,8 +18,9 @@ final class ReplicationSender: @unchecked Sendable {
         var batches: [EntryBatch] = []
         var inFlight = 0
         var bytesInFlight = 0
+        let window: (messages: Int, bytes: Int)
 
-        var hasWindow: Bool { inFlight < maxInFlight && bytesInFlight < maxBytesInFlight }
+        var hasWindow: Bool { inFlight < window.messages && bytesInFlight < window.bytes }
 
         mutating func append(from replica: inout ShardReplica, for index: Int, maxBytes: Int = 0) {
             batches.append(replica.appendBatch(for: index, maxBytes: maxBytes, to: &bytes))
@@ -39,7 +40,7 @@ final class ReplicationSender: @unchecked Sendable {
     /// The state of sending to one other node.
     private struct Link {
         let node: String
-        var entries = Channel()
+        var entries: Channel
         var views: [HeartbeatResponse.ViewEntry] = []
         var viewBytes = 0
         /// The shards that have more to send to the peer than currently fits.
@@ -69,8 +70,6 @@ final class ReplicationSender: @unchecked Sendable {
     /// No link has anything to do before this time.
     @exclusivity(unchecked) private var dueAt = MonotonicTime.max
 
-    private static let maxInFlight = 16
-    private static let maxBytesInFlight = 4 << 20
     /// How long the announcement of a commit is delayed if no replica has asked for it, in milliseconds (rule S3 of
     /// docs/replication.md). After the lower bound it is piggybacked on the next AppendEntries request, and after the
     /// upper bound it is sent in a request of its own.
@@ -141,7 +140,8 @@ final class ReplicationSender: @unchecked Sendable {
     private func link(to name: String) -> Int {
         if let index = linkIndex[name] { return index }
         linkIndex[name] = links.count
-        links.append(Link(node: name))
+        let sizes = node.context.slices
+        links.append(Link(node: name, entries: Channel(window: (sizes.windowMessages, sizes.windowBytes))))
         return links.count - 1
     }
 

@@ -19,10 +19,6 @@ final class ReceiptQueue {
         let deadline: MonotonicTime
     }
 
-    /// The limits of waiting copies. The first bounds the time of a visit to a shard, and the second the memory.
-    static let maxWaitersOfShard = 256
-    private static let maxWaiters = 4096
-
     private let loop: LoopContext
     private let channel: ReplyChannel
     private var waiters: [Int: [Waiter]] = [:]
@@ -37,8 +33,8 @@ final class ReceiptQueue {
     @inline(never)
     func receive(_ mutation: Mutation, of shard: Int, _ exchange: Exchange) {
         let copy = Write(mutation, owner: exchange.request.pointee.callOwner)
-        let hasRoom = count < Self.maxWaiters && waiters[shard]?.count ?? 0 < Self.maxWaitersOfShard
-        var mayWait = hasRoom
+        let limits = loop.node.context.slices
+        var mayWait = count < limits.waitersOfLoop && waiters[shard]?.count ?? 0 < limits.waitersOfShard
         // A Touch with slack usually makes no entry that a copy could wait for.
         if case .touch(let touch) = mutation, touch.hasSlack { mayWait = false }
         if let receipt = loop.withReplica(shard, { answer(to: copy, in: &$0, mayWait: mayWait) }) {

@@ -28,9 +28,6 @@ final class TakeoverQueue {
     private static let margin: UInt64 = 250
     /// How long the writes whose wait is over may run in one pass of the loop.
     private static let sliceNanoseconds: UInt64 = 2_000_000
-    /// The limits of waiting writes. The first bounds the time of a visit to a shard, and the second that of a pass.
-    private static let maxWaitersOfShard = 256
-    private static let maxWaiters = 4096
 
     private let loop: LoopContext
     private let router: RequestRouter
@@ -64,10 +61,11 @@ final class TakeoverQueue {
     @inline(never)
     func add(_ request: NodeRequest, view: UInt64, of shard: Int, now: MonotonicTime) -> Bool {
         let forwarder = loop.node.forwarder
+        let limits = loop.node.context.slices
         let deadline = request.deadline(now: now, longestCall: loop.node.times.longestCall)
         // A Lock has a queue of its own, which ends its wait when its caller cancels it.
-        guard request.method != .lock, now + Self.margin < deadline, count < Self.maxWaiters,
-            waiting[shard]?.count ?? 0 < Self.maxWaitersOfShard,
+        guard request.method != .lock, now + Self.margin < deadline, count < limits.waitersOfLoop,
+            waiting[shard]?.count ?? 0 < limits.waitersOfShard,
             forwarder.hasRoom(for: request.payload.count, of: request.caller)
         else { return false }
         let entry = Entry(
