@@ -94,23 +94,19 @@ import Testing
         #expect(cluster.run(atMost: 1000) { !nodes.contains(where: \.isHandoverPending) })
     }
 
-    /// A rolling restart stops n1 as soon as n2 is in sync again, which may be before n2 has answered a heartbeat.
+    /// n2 is in sync before it has answered its first heartbeat.
     @Test func aNodeThatEndsHandsOverToOneThatHasJustStarted() throws {
-        let story = try Story(["n1", "n2"])
-        let cluster = story.cluster
-        cluster.processes["n2"]?.node.beginDraining()
-        story.waitForMembers(["n1"])
-        // n1 hears that n2 is leaving, and nothing from its next process.
-        cluster.run(milliseconds: 2 * cluster.times.heartbeat)
-        story.hold(.heartbeat, to: "n2")
-        cluster.crash("n2")
-        cluster.start("n2")
-        story.waitForMembers(["n1", "n2"])
+        let (cluster, _) = try makeCluster([["n1"]], ["n1", "n2"]) {
+            $0.network.holds = { $0.method == .heartbeat && !$0.isAnswer && $0.link.to == "n2" }
+        }
+        var members: [String] { cluster.view(of: 1)?.members.map(\.node) ?? [] }
+        cluster.publish(try makeMap([["n1", "n2"]]))
+        try #require(cluster.run(atMost: 1000) { members == ["n1", "n2"] })
         let node = cluster.processes["n1"]!.node
         node.beginDraining()
-        #expect(node.isHandoverPending, story.log)
+        #expect(node.isHandoverPending)
         cluster.release()
-        #expect(cluster.run(atMost: 3000) { !node.isHandoverPending } && story.members == ["n2"], story.log)
+        #expect(cluster.run(atMost: 3000) { !node.isHandoverPending } && members == ["n2"])
     }
 
     /// R12: by the backup, n1 alone had the shard, and has lost it.
