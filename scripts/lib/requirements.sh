@@ -160,9 +160,8 @@ provide_redis_py() {
     .build/python/bin/pip install --quiet --disable-pip-version-check redis==8.2.1
 }
 
-# provide_redis_server makes Debian's Redis available to the harness, unless Valkey is on the PATH.
+# provide_redis_server makes Debian's Redis available to the harness. Most tests prefer a Valkey on the PATH.
 provide_redis_server() {
-    command -v valkey-server >/dev/null && return 0
     # The package redis-server would start a service. Its program is only a link to one of redis-tools.
     install_missing redis-check-rdb:redis-tools
     mkdir -p .build/tools/usr/bin

@@ -73,7 +73,11 @@ def test_random_pipelines_get_the_replies_of_redis(
     words = ["MULTI"] * 6 + ["EXEC"] * 6 + ["INCR a", "INCR b", "GET a", "LPUSH a x", "DEL b", "RPUSH l x"] * 4
     words += ["SELECT 0", "SELECT 0", "PING", "DISCARD", "WATCH a", "UNWATCH", "GET", "EVAL return(1) 0"]
     pipeline = [*random.Random(1).choices(words, k=3000), "DISCARD", "ECHO end"]
-    with real_redis(tmp_path_factory.mktemp("redis")) as port, socket.create_connection(("127.0.0.1", port)) as real:
+    # Unlike Redis, Valkey 9 discards a transaction that has a WATCH or another MULTI.
+    with (
+        real_redis(tmp_path_factory.mktemp("redis"), may_be_valkey=False) as port,
+        socket.create_connection(("127.0.0.1", port)) as real,
+    ):
         real.sendall(b"".join(command(*line.split()) for line in pipeline))
         with real.makefile("rb") as theirs, Wire(cluster) as wire:
             wire.send(*pipeline)

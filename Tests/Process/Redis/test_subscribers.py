@@ -116,7 +116,8 @@ def events_of_writes(client: redis.Redis, how: str) -> list[tuple[str, str]]:
 
 @pytest.mark.parametrize("how", ["pipeline", "transaction", "scripts"])
 def test_key_events_are_those_of_redis(cluster: Cluster, client: redis.Redis, tmp_path: Path, how: str) -> None:
-    with real_redis(tmp_path, "--notify-keyspace-events", "KEA") as port:
+    # A deadline in the past is a `del` in Redis, and an `expired` in Valkey 9.
+    with real_redis(tmp_path, "--notify-keyspace-events", "KEA", may_be_valkey=False) as port:
         expected = events_of_writes(redis.Redis(port=port, decode_responses=True), how)
     assert events_of_writes(connect(cluster, "n2", decode_responses=True), how) == expected
 

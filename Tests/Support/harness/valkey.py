@@ -13,13 +13,14 @@ from .processes import Process, eventually, free_port
 from .programs import TOOLS, call, server_program
 
 
-def redis_program(name: str) -> str:
+def redis_program(name: str, may_be_valkey: bool = True) -> str:
     """Valkey's `server` or `cli` if it is on the PATH, and otherwise that of Redis."""
-    return shutil.which(f"valkey-{name}") or shutil.which(f"redis-{name}") or str(TOOLS / f"usr/bin/redis-{name}")
+    valkey = shutil.which(f"valkey-{name}") if may_be_valkey else None
+    return valkey or shutil.which(f"redis-{name}") or str(TOOLS / f"usr/bin/redis-{name}")
 
 
 @contextmanager
-def real_redis(folder: Path, *options: object) -> Iterator[int]:
+def real_redis(folder: Path, *options: object, may_be_valkey: bool = True) -> Iterator[int]:
     """Runs Valkey or Redis on 127.0.0.1, and yields its port."""
     port = free_port()
 
@@ -28,7 +29,8 @@ def real_redis(folder: Path, *options: object) -> Iterator[int]:
             return probe.connect_ex(("127.0.0.1", port)) == 0
 
     folder.mkdir(exist_ok=True)
-    command = [redis_program("server"), "--bind", "127.0.0.1", "--port", port, "--dir", folder, "--save", ""]
+    program = redis_program("server", may_be_valkey)
+    command = [program, "--bind", "127.0.0.1", "--port", port, "--dir", folder, "--save", ""]
     with Process(*command, *options, log=folder / "redis.log"):
         eventually("Redis listens", is_listening)
         yield port
