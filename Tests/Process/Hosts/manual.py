@@ -21,6 +21,11 @@ def blocks(heading):
     return section.split("```\n")[1::2]
 
 
+def commands(block):
+    """A block without the output that it shows, if its commands have a prompt."""
+    return "".join(re.findall(r"(?m)^\$ (.*\n)", block)) or block
+
+
 def failure(run, script):
     """The output of a script that must fail."""
     try:
@@ -73,7 +78,7 @@ class Site(ExitStack):
 
     def follow(self, heading):
         print(f"== {heading}", flush=True)
-        print(self.run(blocks(heading)[-1]), flush=True)
+        print(self.run(commands(blocks(heading)[-1])), flush=True)
 
     def expect(self, nodes, members):
         assert json.loads(self.run("shardkv plan --json"))["nodes"] == nodes.split()
