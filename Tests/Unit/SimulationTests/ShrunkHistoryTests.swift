@@ -33,6 +33,16 @@ import Testing
         #expect(try requests(1...9, beside: "slowLinks:0@1").filter { few[$0.key] != nil } == few)
     }
 
+    /// R9: n2 is dropped with a Set that nobody else got. It joins, receives the key's previous Set again, and is
+    /// dropped once more before its catch-up has begun.
+    @Test func aSuspectOutlastsAnInterruptedJoin() throws {
+        let trace = """
+            seed=90000313 until=3946 reordering shortStalls:0@0 pausesInTurn:0@887 retransmissions:1@1284
+            c2.2:12@1611 c2.2:16@1835 retransmissions:3@3330 pausesInTurn:1@3499
+            """
+        #expect(try replay(trace) == [])
+    }
+
     #if ABLATIONS
         /// A Set has succeeded, and a different one with its id follows at another node.
         @Test func aUsedIDIsRefused() throws {

@@ -47,7 +47,11 @@ extension ShardReplica {
         next.callCeiling = callCeiling
         guard let entries = tail.entries(maxBytes: .max)?.bytes else { return next }
         ReplicationEntry.forEach(in: entries) { entry in
-            entry.forEachRecord { record, _ in next.suspects[Array(record.key)] = entry.header.version }
+            entry.forEachRecord { record, _ in
+                // A joining replica may receive an entry that is older than its suspect, which then stays in the store.
+                let key = Array(record.key)
+                next.suspects[key] = max(next.suspects[key] ?? .none, entry.header.version)
+            }
         }
         return next
     }
