@@ -6,7 +6,11 @@ package import KVCore
 /// It starts at the wall clock's time, in milliseconds since 1970, and is never adjusted. It also runs while the
 /// machine sleeps. So a correction of the wall clock makes nothing happen early or late.
 package struct SteadyClock: Sendable {
-    private static let start = read(CLOCK_REALTIME) &- read(CLOCK_BOOTTIME)
+    /// The latest time at which the clock starts: the year 2100. Deadlines end at `TimeToLive.latest`, so a later start
+    /// would let a wrong wall clock shorten times to live.
+    package static let latestStart: UInt64 = 4_102_444_800_000
+
+    private static let start = min(read(CLOCK_REALTIME), latestStart) &- read(CLOCK_BOOTTIME)
     private let start = Self.start
 
     package init() {}

@@ -1,3 +1,5 @@
+internal import KVCluster
+
 /// How wrong the clocks of one simulated machine are.
 package struct MachineClock: Sendable, Hashable {
     /// Milliseconds that its steady clock counts in 1,000 real ones: 970 to 1,030.
@@ -21,7 +23,7 @@ struct ProcessClock: Sendable {
 
     init(_ clock: MachineClock, now: UInt64) {
         startedAt = now
-        start = clock.wall(now)
+        start = min(clock.wall(now), SteadyClock.latestStart)
         pace = clock.pace
     }
 

@@ -43,6 +43,14 @@ import Testing
         #expect(try replay(trace) == [])
     }
 
+    /// A script has a century to live, and its primary boots with a clock in the year 2116.
+    @Test func aClockFarAheadShortensNoTimeToLive() throws {
+        let trace = """
+            seed=90000226 until=2458 age redis redisData.1:11@2127 wrongClockAtBoot:0@2419
+            """
+        #expect(try replay(trace) == [])
+    }
+
     #if ABLATIONS
         /// A Set has succeeded, and a different one with its id follows at another node.
         @Test func aUsedIDIsRefused() throws {
