@@ -51,6 +51,14 @@ import Testing
         #expect(try replay(trace) == [])
     }
 
+    /// S5: all memories are lost. n3 returns first, with a clock that is behind, and then a Set's duplicate arrives.
+    @Test func aCutoffFollowsTheClocksOfThoseThatJoin() throws {
+        let trace = """
+            seed=91000233 until=3694 oneMachine lateRetries:0@0 c2.2:2@120 c2.2:4@232 wrongClockAtBoot:0@1545
+            """
+        #expect(try replay(trace) == [])
+    }
+
     #if ABLATIONS
         /// A Set has succeeded, and a different one with its id follows at another node.
         @Test func aUsedIDIsRefused() throws {

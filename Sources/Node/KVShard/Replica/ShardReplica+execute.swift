@@ -338,9 +338,11 @@ extension ShardReplica {
         housekeeping.calls = nil
         // A recovered shard has lost its deduplication table, and cannot tell which calls have taken effect. In that
         // case, raise the cutoff to reject every call that may still be in flight.
-        let hasLostCalls = replicaState.hasEarlierLog && last.count == 0 && keeps(.lossCutoff)
+        if !commit.isNone { callsLostAt = nil }
+        if replicaState.hasEarlierLog, last.count == 0, keeps(.lossCutoff) { callsLostAt = context.now }
         showCopy(logStart: replicaState.logStart, now: context.now)
-        var cutoff = hasLostCalls ? (settings.clock.latest(at: context.now) + CallTimes.afterLoss).milliseconds : 0
+        // This node's clock may be behind, so each view until the first commit goes by the clocks heard since.
+        var cutoff = callsLostAt.map { (settings.clock.latest(at: $0) + CallTimes.afterLoss).milliseconds } ?? 0
         // If the shard was recovered from a copy with all earlier writes, no call that began after that copy's newest
         // one has taken effect, so the cutoff need not be higher.
         if let ceiling = inheritedCallCeiling, !replicaState.isAfterGap { cutoff = min(cutoff, ceiling) }

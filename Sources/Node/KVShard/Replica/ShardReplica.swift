@@ -166,6 +166,8 @@ package struct ShardReplica: ~Copyable {
     /// If the shard was recovered from this node's copy, an upper bound on the start times of the calls applied to that
     /// copy. It is nil if no bound is known, as for a copy that was inconsistent (see `Phase`) or has changed since.
     private(set) var inheritedCallCeiling: UInt64?
+    /// When this replica began a recovered shard without its deduplication table. It is nil after the first commit.
+    var callsLostAt: MonotonicTime?
     /// Whether a joining replica has copied all records and the deduplication table.
     package private(set) var hasAllPages = false
     /// How up to date the store's existing records were when this replica was created.
