@@ -35,6 +35,8 @@ final class LogNotes: Sendable {
         }
     }
 
+    func isUnwritten(_ name: String) -> Bool { state.withLock { $0.unwritten.contains(name) } }
+
     /// Returns a frame with all notes, or with those that were set lately. Returns nil if there are none.
     func takeFrame(all: Bool) -> Frame? {
         state.withLock { state in

@@ -103,8 +103,11 @@ package final class RecordLog: Sendable {
     }
 
     /// Stores a small named metadata value, such as the record count, replacing any earlier value of that name. It is
-    /// durable after the next successful flush.
+    /// durable after the next successful flush, unless it `isUnwritten` then.
     package func setNote(_ name: String, to bytes: [UInt8]) { notes.set(name, to: bytes) }
+
+    /// Whether a note still waits for a flush. One that finds the disk full succeeds, and leaves it for the next file.
+    package func isUnwritten(note name: String) -> Bool { notes.isUnwritten(name) }
 
     package func note(_ name: String) -> [UInt8]? { notes[name] }
 

@@ -101,6 +101,17 @@ import Testing
         #expect(loaded.faults.isEmpty && loaded.rows["k"]?.kind == .live)
     }
 
+    /// A node must not take its label for written, or its next start would see an older disk than the registry knows.
+    @Test func aNoteThatAFullDiskCannotTakeStaysUnwritten() throws {
+        log.setNote("label", to: [1])
+        #expect(log.flush(now: 0) && !log.isUnwritten(note: "label"))
+        fillDisk()
+        let label = [UInt8](repeating: 2, count: 2000)
+        log.setNote("label", to: label)
+        #expect(log.flush(now: 0) && log.isUnwritten(note: "label"))
+        #expect(try reload().logReplay.notes["label"] == [1])
+    }
+
     @Test func notesOutliveTheirSegments() throws {
         log.setNote("incarnation", to: [1])
         log.setNote("floor", to: [7])

@@ -103,6 +103,7 @@ final class NodeDisk: Sendable {
         log.label = DiskLabel(id: log.diskID, incarnation: incarnation)
         log.records.setNote(NodeNote.cleanStop, to: [])
         return log.records.flush(now: node.environment.now.milliseconds)
+            && !log.records.isUnwritten(note: NodeNote.label)
     }
 
     /// Saves the start time of each shard's newest write, which only a clean stop preserves. A recovery then need not
