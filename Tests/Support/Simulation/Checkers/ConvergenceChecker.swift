@@ -26,7 +26,7 @@ struct ConvergenceChecker {
         cluster.network.conditions.delayMilliseconds = cluster.network.conditions.delayMilliseconds
             .clamped(to: 0...lease / 16)
         cluster.after(scenario.loadEndsWithFaults ? 0 : 4 * lease, load.stop)
-        if cluster.lostHost != nil { checkRecoveryWithoutHost() }
+        if cluster.lostHost != nil { checkRecoveryWithoutHost(person) }
         // A node tries a full disk every 5 s, whatever the lease is.
         _ = cluster.run(atMost: 5500) { cluster.processes.values.allSatisfy { $0.log?.state.reason == nil } }
         let start = cluster.now
@@ -77,10 +77,12 @@ struct ConvergenceChecker {
     private func settle(_ map: ShardMap) -> Bool { cluster.run(atMost: 200 * lease) { cluster.isSettled(map) } }
 
     /// The shards give a silent node 30 leases, and then resume without it. Afterwards a new machine takes its place.
-    private func checkRecoveryWithoutHost() {
+    private func checkRecoveryWithoutHost(_ person: SimulatedOperator) {
         var waiting = (1...scenario.shardCount).filter { checkers[$0].mustRecover }
         for _ in 1...50 where !waiting.isEmpty {
             cluster.run(milliseconds: lease)
+            // The first attempt fails if no node has started yet. A map file does not follow nodes that have moved.
+            person.placement.resumePlanning()
             waiting.removeAll { cluster.runningMembers(of: $0).count >= 2 }
         }
         for shard in waiting {
