@@ -102,7 +102,7 @@ extension Scenario {
         }
         // The estimate is about a twelfth too high, so the fullest sessions reach the limit.
         if let population, population.limitBytes != nil, has("fullMemory", chance: 0.3) {
-            let percent = max(100, number("fullMemory", 90...110))
+            let percent = number("fullMemory", 100...110)
             self.population?.limitBytes = population.estimatedBytes * 100 / percent
         }
         guard var slices = thresholds.slices else { return }
