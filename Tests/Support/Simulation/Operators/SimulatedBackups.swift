@@ -169,8 +169,9 @@ final class SimulatedBackups {
             if expires, abs(found.ttlMillisecondsRemaining - Self.lifeMilliseconds) > 200_000 {
                 doubt("after a restore of a key with an hour to live, a Get returns \(found)", since: start)
             }
-            // A recovery may have cost the restored value, and a value that expires may be gone.
-            guard cluster.losses.count == lossCount, found.wasFound || !expires else { continue }
+            // A recovery may have cost the restored value. An expired one is gone, or was left out by the restore.
+            let hasExpired = expires && (!found.wasFound || found.value == [0])
+            guard cluster.losses.count == lossCount, !hasExpired else { continue }
             checkers.verdict.count(.linearizability)
             if found.value == record.value, (found.ttlMillisecondsRemaining != 0) == expires,
                 found.version > record.version
