@@ -7,9 +7,6 @@ internal import KVWire
 
 /// Checks that a write is refused for lack of memory only if the live data, by the shards' entries, fills the limit.
 /// A primary learns from messages that a member has room again, so the data may have been deleted two leases ago.
-///
-/// If the sessions alone need the whole limit, the tombstones count too. In so small a memory they reach a tenth of it
-/// in the two seconds of one sweep.
 final class MemoryChecker {
     /// What the partly used and the spare slabs of all size classes take, if slabs are tiny.
     static let partlyUsedSlabBytes = 32 << 10
@@ -22,7 +19,6 @@ final class MemoryChecker {
     private let shards: [ShardChecker]
     private let limitBytes: Int
     private let largestWriteBytes: Int
-    private let needsWholeLimit: Bool
     /// When the live data last filled the limit, by the time that the machines were awake.
     private var fullAt: UInt64?
 
@@ -34,15 +30,13 @@ final class MemoryChecker {
         self.shards = shards
         self.limitBytes = limitBytes
         largestWriteBytes = population.batchBytes
-        needsWholeLimit = population.estimatedBytes >= limitBytes
     }
 
     /// A process has answered a client's write.
     func noteAnswer(_ result: Result<some Any, RPCError>) {
         verdict.count(.memory)
         let liveBytes = shards.reduce(Self.partlyUsedSlabBytes) { $0 + $1.liveBytes }
-        let tombstoneBytes = needsWholeLimit ? cluster.processes.values.map(\.node.pool.tombstoneBytes).max() ?? 0 : 0
-        if isFull(liveBytes + tombstoneBytes) { fullAt = cluster.awake }
+        if isFull(liveBytes) { fullAt = cluster.awake }
         guard case .failure(let error) = result, error.reason == .memoryFull else { return }
         if let fullAt, cluster.awake <= fullAt + 2 * cluster.times.lease { return }
         let used = cluster.processes.sorted { $0.key < $1.key }.map { name, process in
