@@ -109,6 +109,7 @@ struct SimulateCommand: AsyncParsableCommand {
             }
             return true
         }
+        if lastTrace == nil { throw ValidationError("no seed has all faults of --with: raise --histories") }
         // The shrinker may leave out a feature before the steps that need it.
         if journal == nil, firstBad == nil, let wanted = try trace(), let lastTrace {
             try requireAllNames(of: wanted, in: lastTrace)
