@@ -85,6 +85,13 @@ struct SimulateCommand: AsyncParsableCommand {
         if skipCostly, plannedNodes != nil { throw ValidationError("--skip-costly excludes --planned-nodes") }
         if jobs < 1 { throw ValidationError("--jobs must be above 0") }
         if eachRule && !unsafeOff.isEmpty { throw ValidationError("--each-rule and --unsafe-off exclude each other") }
+        #if !ABLATIONS
+            if eachRule || !unsafeOff.isEmpty {
+                throw ValidationError(
+                    "this build keeps all rules: use scripts/test.sh simulate, which can switch them off"
+                )
+            }
+        #endif
         if let shrinkSeconds, !(0..<1e6 ~= shrinkSeconds) { throw ValidationError("--shrink-seconds is out of range") }
         if try trace() != nil, maxHistories > 1 { throw ValidationError("--replay runs one history") }
     }
