@@ -14,27 +14,38 @@ import Testing
         var sweeper = Sweeper()
         var now = MonotonicTime(milliseconds: 1_000_000)
         // How many there are, the first pass tells.
-        pass(&sweeper, now: &now)
+        sweepForTwoSeconds(&sweeper, now: &now)
         let start = now
-        let pauses = pass(&sweeper, now: &now)
+        let pauses = sweepForTwoSeconds(&sweeper, now: &now).pauses
         #expect((2000...2001).contains(now.milliseconds(since: start)))
         #expect((10...101).contains(pauses))
     }
 
-    /// Returns how often the thread slept.
+    @Test func passesHurryWhileTombstonesCrowdTheMemory() {
+        var sweeper = Sweeper()
+        var now = MonotonicTime(milliseconds: 1_000_000)
+        #expect((19...20).contains(sweepForTwoSeconds(&sweeper, now: &now, isCrowded: true).passes))
+        #expect(sweepForTwoSeconds(&sweeper, now: &now).passes == 1)
+    }
+
+    /// Returns how often the thread slept, and how many passes it finished.
     @discardableResult
-    private func pass(_ sweeper: inout Sweeper, now: inout MonotonicTime) -> Int {
+    private func sweepForTwoSeconds(_ sweeper: inout Sweeper, now: inout MonotonicTime, isCrowded: Bool = false)
+        -> (pauses: Int, passes: Int)
+    {
         let end = now + 2000
-        var pauses = 0
+        var (pauses, passes) = (0, 0)
         while now < end {
-            let pause = sweeper.sweep(shardCount: 1, now: now, planning: nil) { [now] _, _, budget in
-                store.sweep(now: now.milliseconds, tombstoneRetentionMilliseconds: 0, removable: .none, budget: budget)
-                { _ in false
+            let pause = sweeper.sweep(shardCount: 1, now: now, isCrowded: isCrowded, planning: nil) { _, _, budget in
+                let result = store.sweep(now: 0, tombstoneRetentionMilliseconds: 0, removable: .none, budget: budget) {
+                    _ in false
                 }
+                if result.finishedPass { passes += 1 }
+                return result
             }
             now += UInt64(pause)
             if pause > 0 { pauses += 1 }
         }
-        return pauses
+        return (pauses, passes)
     }
 }

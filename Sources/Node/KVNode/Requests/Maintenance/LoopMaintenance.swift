@@ -11,6 +11,8 @@ import KVWire
 final class LoopMaintenance {
     /// The estimated work of freeing erased shards in one slice, in nanoseconds.
     private static let releaseBudget = 100_000
+    /// How often a sweep that pauses looks whether tombstones have begun to crowd the memory, in milliseconds.
+    private static let crowdingCheckInterval = 250
 
     private let loop: LoopContext
     private let node: Node
@@ -35,7 +37,7 @@ final class LoopMaintenance {
             gate.trim()
             trimAt = now + Housekeeping.period
         }
-        let pause = min(sweepIfDue(now: now), trees.slice(now: now) ?? .max)
+        let pause = min(sweepIfDue(now: now), Self.crowdingCheckInterval, trees.slice(now: now) ?? .max)
         // The sweep runs after the event loop has sent this iteration's writes. Wake the loop again to replicate the
         // tombstones of expired values.
         if loop.hasDueShards { loop.wake() }
@@ -43,10 +45,12 @@ final class LoopMaintenance {
     }
 
     private func sweepIfDue(now: MonotonicTime) -> Int {
-        if now < sweepDueAt { return Int(sweepDueAt.milliseconds(since: now)) }
+        let isCrowded = node.budget.hasCrowdedTombstones
+        if now < sweepDueAt, sweeper.isHurrying || !isCrowded { return Int(sweepDueAt.milliseconds(since: now)) }
         let loopCount = node.replicas.inboxes.loopCount
+        let pool = loop.index == 0 ? loop.pool : nil
         let pause = loop.withStores {
-            sweeper.sweep(shardCount: node.shardCount, now: now, planning: loop.index == 0 ? loop.pool : nil) {
+            sweeper.sweep(shardCount: node.shardCount, now: now, isCrowded: isCrowded, planning: pool) {
                 shard,
                 lag,
                 budget in

@@ -7,6 +7,8 @@ import KVStorage
 /// A pass is split into short slices, and is paced to take about two seconds regardless of the data size. Slices run
 /// back to back until they are well ahead of schedule, and only then pause, because waking a thread costs as much as a
 /// small slice. With a backlog, there are no pauses within a pass.
+///
+/// While tombstones crowd the memory, a pass takes a tenth of a second, because writes may soon need their room.
 struct Sweeper {
     /// The shard at which the next slice starts.
     private var shard = 1
@@ -15,11 +17,13 @@ struct Sweeper {
     private var passStartedAt = MonotonicTime.zero
     /// Whether the last slice found many records to expire, remove or move.
     private var hasBacklog = false
+    /// Whether tombstones crowded the memory at the last slice.
+    private(set) var isHurrying = false
     /// The estimated work of a slice, in nanoseconds. The estimate is low if the records are not in a cache.
     private let budget: Int
 
     /// How long a pass should take.
-    private static let passMilliseconds = 2000
+    private var passMilliseconds: Int { isHurrying ? 100 : 2000 }
     /// Within a pass, pauses shorter than this are skipped.
     private static let pauseMilliseconds = 20
     /// How long, in addition to one pass, an expired record may stay in memory unless there is a backlog. A longer lag
@@ -32,11 +36,13 @@ struct Sweeper {
 
     /// Runs one slice, and returns the milliseconds until the next one is due, or 0 to continue at once.
     /// - Parameters:
+    ///   - isCrowded: `MemoryBudget.hasCrowdedTombstones`.
     ///   - pool: the pool whose compaction to plan at the start of each pass, or nil if another thread does that.
     ///   - slice: sweeps a shard, as `ShardStore.sweep` does. It returns nil if this thread has no work there.
     mutating func sweep(
         shardCount: Int,
         now: MonotonicTime,
+        isCrowded: Bool,
         planning pool: MemoryPool?,
         slice: (_ shard: Int, _ lag: UInt64, _ budget: Int) -> SweepResult?
     ) -> Int {
@@ -45,6 +51,7 @@ struct Sweeper {
             pool?.planCompaction()
         }
         slices += 1
+        isHurrying = isCrowded
         let elapsed = Int(clamping: now.milliseconds(since: passStartedAt))
         var cost = 0
         var changes = 0
@@ -67,14 +74,14 @@ struct Sweeper {
 
     /// Returns how far the pass is ahead of its schedule, or 0 if that is too little for a pause.
     private func pauseWithinPass(elapsed: Int) -> Int {
-        let pace = min(Self.passMilliseconds, Self.passMilliseconds * slices / slicesOfLastPass)
+        let pace = min(passMilliseconds, passMilliseconds * slices / slicesOfLastPass)
         let pause = pace - elapsed
         return pause < Self.pauseMilliseconds ? 0 : pause
     }
 
     /// Resets the state for the next pass, and returns the pause before it, in milliseconds.
     private mutating func finishPass(elapsed: Int) -> Int {
-        let pause = max(1, Self.passMilliseconds - elapsed)
+        let pause = max(1, passMilliseconds - elapsed)
         slicesOfLastPass = slices
         shard = 1
         slices = 0
