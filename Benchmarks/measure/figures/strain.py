@@ -51,7 +51,8 @@ def take_turns(clusters: Sequence[ReferenceCluster], seconds: int) -> float:
         time.sleep(TURN_SECONDS)
         stopped_at[name] = time.monotonic()
         for cluster in clusters:
-            cluster.send(signal.SIGSTOP, name)
+            # `send` would wait until the node stands still, and so lengthen the pauses of the others.
+            os.kill(cluster.nodes[name].process.id, signal.SIGSTOP)
     for cluster in clusters:
         cluster.send(signal.SIGCONT)
     return longest

@@ -74,7 +74,14 @@ package final class Child: Sendable {
     package var isRunning: Bool { exitCode == nil }
     package var hasSucceeded: Bool { exitCode == 0 }
 
-    package func signal(_ number: Int32) { status.withLock { if $0 == nil { kill(identifier, number) } } }
+    /// After SIGSTOP it waits until the process stands still: on a busy machine its threads run on for a while.
+    package func signal(_ number: Int32) {
+        status.withLock { status in
+            guard status == nil, kill(identifier, number) == 0, number == SIGSTOP else { return }
+            var change = siginfo_t()
+            while waitid(P_PID, id_t(identifier), &change, WSTOPPED | WEXITED | WNOWAIT) != 0, errno == EINTR {}
+        }
+    }
 
     /// Waits for its end, and kills it if that takes too long.
     /// - Returns: whether it ended in time.

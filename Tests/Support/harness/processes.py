@@ -60,7 +60,11 @@ class Process:
         self._errors.close()
 
     def send(self, number: int) -> None:
+        """After SIGSTOP it waits until the process stands still: on a busy machine its threads run on for a while."""
         self._process.send_signal(number)
+        if number == signal.SIGSTOP:
+            with contextlib.suppress(ChildProcessError):
+                os.waitid(os.P_PID, self.id, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def terminate(self) -> None:
         self.send(signal.SIGTERM)
