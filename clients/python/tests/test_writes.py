@@ -197,10 +197,11 @@ def test_the_first_call_to_a_shard_has_the_clock_of_an_earlier_refusal() -> None
 async def test_a_refusal_of_a_call_in_doubt_leaves_the_doubt(cluster: FakeCluster, refusal: Refusal) -> None:
     async with cluster, cluster.client() as client:
         lose_first_answer(cluster["n1"], refusal)
-        with pytest.raises(IndeterminateWriteError):
+        with pytest.raises(IndeterminateWriteError) as caught:
             await client.set("key", "value")
     first, last = cluster.requests(Method.SET)
     assert first.call == last.call
+    assert [failure.reason for failure in caught.value.replica_failures] == [Reason.INDETERMINATE, refusal.reason]
 
 
 @pytest.mark.parametrize(("late_answer", "ids"), [("too old", 2), ("done", 1), ("none", 1)])

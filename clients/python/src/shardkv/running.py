@@ -50,6 +50,11 @@ class Wait(NamedTuple):
     """A newer view of the shard would help."""
 
 
+def _kind(node: str, error: ReplicaError) -> tuple[str, bool, bool]:
+    """An error that only tells the deadline hides no other, and none hides the reason why a write is in doubt."""
+    return node, error.code is StatusCode.DEADLINE_EXCEEDED, error.may_have_executed
+
+
 class RunningCall(ABC, Generic[Response]):
     """What all calls have in common. The subclasses decide which node to ask, when, and what an answer means.
 
@@ -67,8 +72,8 @@ class RunningCall(ABC, Generic[Response]):
         self._deadline = deadline
         self._hold = hold
         self._attempts: list[Attempt] = []
-        self._failures: dict[tuple[str, bool], ReplicaError] = {}
-        """Each node's last error, in the order in which they came. One that only tells the deadline hides no other."""
+        self._failures: dict[tuple[str, bool, bool], ReplicaError] = {}
+        """Each node's last error of each `_kind`, in the order in which they came."""
         self._is_looking_for_view = False
         self._is_budget_exhausted = False
         """A retry was due, and was not allowed."""
@@ -187,7 +192,7 @@ class RunningCall(ABC, Generic[Response]):
         except ReplicaError as error:
             self._link.failed(attempt.node, error)
             self._follow_route()
-            key = attempt.node, error.code is StatusCode.DEADLINE_EXCEEDED
+            key = _kind(attempt.node, error)
             self._failures.pop(key, None)
             self._failures[key] = error
             self._failed(attempt, error)
@@ -199,15 +204,15 @@ class RunningCall(ABC, Generic[Response]):
         """`silence` is what is said of the nodes that have yet to answer."""
         if self._cluster.is_closed and not self._may_have_happened:
             return ClientClosedError("the client was closed")
-        failures = self._failures | {(attempt.node, True): silence for attempt in self._in_flight}
+        failures = self._failures | {(attempt.node, True, False): silence for attempt in self._in_flight}
         failure = failure_of(
-            [ReplicaFailure.of(node, error) for (node, _), error in failures.items()],
+            [ReplicaFailure.of(node, error) for (node, *_), error in failures.items()],
             is_indeterminate=self._may_have_happened,
             is_budget_exhausted=self._is_budget_exhausted,
         )
         # Behind a forwarder, wrong peers at the nodes' own addresses are normal, so only those at the seeds count.
         seeds = self._cluster.fallback.seeds
-        wrong_peers = [node for (node, _), error in failures.items() if error.reason is Reason.WRONG_PEER]
+        wrong_peers = [node for (node, *_), error in failures.items() if error.reason is Reason.WRONG_PEER]
         is_replaced = any(node in seeds or not seeds for node in wrong_peers)
         failure.is_wrong_cluster = is_replaced and all(error.is_silence for error in failures.values())
         return failure
