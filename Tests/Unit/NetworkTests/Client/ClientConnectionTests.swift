@@ -516,13 +516,17 @@ import Testing
         var iterator = requests.makeAsyncIterator()
         var last = 1
         for _ in 0..<(isAlive ? 5 : 100) where last == 1 {
-            let call = Task { try await get(connections) }
+            let call = Task {
+                // The connection may be given up before the server has read this request.
+                defer { if !Task.isCancelled { requested.yield(1) } }
+                return try await get(connections)
+            }
             last = await iterator.next() ?? 0
             call.cancel()
             _ = await error { try await call.value }
             try await Task.sleep(for: .milliseconds(2))
         }
-        #expect(last == (isAlive ? 1 : 2))
+        #expect(isAlive ? last == 1 : last > 1)
         await connections.close()
         try await server.stop()
     }
