@@ -139,6 +139,9 @@ package final class MemoryBudget: Sendable {
         pool.limitBytes > 0 && pool.tombstoneBytes > max(0, pool.limitBytes - pool.allocatedBytes)
     }
 
+    /// Whether records and tombstones take over three quarters of their limit.
+    package var isNearlyFull: Bool { pool.limitBytes > 0 && pool.allocatedBytes > pool.limitBytes / 4 * 3 }
+
     // MARK: For the status
 
     package var parts: [MemoryPart] {

@@ -56,6 +56,22 @@ import Testing
         #expect(server.node.pool.tombstoneBytes < 400_000)
     }
 
+    /// The deletes come just after the sweep has begun a pause. The tombstones take as much room as the records did.
+    @Test func aFullNodeSoonRemovesItsTombstones() throws {
+        let server = Server()
+        let keys = (0..<10_000).map { Array("key \($0)".utf8) }
+        for key in keys { _ = try server.call(SetRequest(key: key, value: [1])) }
+        server.node.pool.limitBytes = server.node.pool.allocatedBytes
+        var pause = 0
+        while pause == 0 { pause = server.handler.maintain(now: server.now) }
+        for key in keys { _ = try server.call(DeleteRequest(key: key)) }
+        #expect(server.node.budget.hasCrowdedTombstones)
+        #expect(pause <= 250)
+        server.now += 250
+        server.maintain(milliseconds: 200)
+        #expect(!server.node.budget.hasCrowdedTombstones)
+    }
+
     @Test func tombstonesOfTheFirstSecondsGo() {
         let server = Server(shardCount: 1)
         for key: UInt8 in 1...100 {
