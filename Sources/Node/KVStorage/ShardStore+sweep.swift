@@ -13,6 +13,9 @@ package struct SweepResult: Hashable, Sendable {
     package var moved = 0
     /// Whether the sweep reached the end of the store. If so, the next call starts from the beginning.
     package var finishedPass = false
+    /// Whether the caller has accepted as many keys as it can for now, so that others must wait for the next pass. The
+    /// caller sets it.
+    package var isSaturated = false
 
     package init() {}
 }

@@ -28,6 +28,16 @@ import Testing
         #expect(sweepForTwoSeconds(&sweeper, now: &now).passes == 1)
     }
 
+    @Test func passesHurryForAWhileAfterASliceHasSkippedExpiredValues() {
+        var sweeper = Sweeper()
+        var now = MonotonicTime(milliseconds: 1_000_000)
+        var saturated = SweepResult()
+        (saturated.isSaturated, saturated.finishedPass) = (true, true)
+        #expect(sweeper.sweep(shardCount: 1, now: now, isCrowded: false, planning: nil) { _, _, _ in saturated } == 100)
+        #expect((19...20).contains(sweepForTwoSeconds(&sweeper, now: &now).passes))
+        #expect(sweepForTwoSeconds(&sweeper, now: &now).passes == 1)
+    }
+
     /// Returns how often the thread slept, and how many passes it finished.
     @discardableResult
     private func sweepForTwoSeconds(_ sweeper: inout Sweeper, now: inout MonotonicTime, isCrowded: Bool = false)

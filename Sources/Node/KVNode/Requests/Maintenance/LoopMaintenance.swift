@@ -70,7 +70,7 @@ final class LoopMaintenance {
             let mayExpire = replica.maySweep
             var keys = [[UInt8]]()
             var bytes = 0
-            let result = replica.store?.sweep(
+            var result = replica.store?.sweep(
                 now: now.milliseconds,
                 tombstoneRetentionMilliseconds: isCrowded ? 0 : node.context.slices.tombstoneMilliseconds,
                 removable: replica.removableTombstones,
@@ -82,7 +82,10 @@ final class LoopMaintenance {
                 bytes += key.count
                 return true
             }
-            if !keys.isEmpty { replica.expire(swept: keys, ReplicaContext(now: now)) }
+            if !keys.isEmpty {
+                replica.expire(swept: keys, ReplicaContext(now: now))
+                result?.isSaturated = bytes >= node.context.slices.expiredBytes || !replica.maySweep
+            }
             if let result, result.moved > 0 { RareBranch.recordsCompacted.reach() }
             if let result, result.dropped > 0, !isCrowded { RareBranch.oldTombstonesRemoved.reach() }
             if result?.finishedPass == true { trees.notice(replica, now: now) }

@@ -8,7 +8,8 @@ import KVStorage
 /// back to back until they are well ahead of schedule, and only then pause, because waking a thread costs as much as a
 /// small slice. With a backlog, there are no pauses within a pass.
 ///
-/// While tombstones crowd the memory, a pass takes a tenth of a second, because writes may soon need their room.
+/// A pass takes only a tenth of a second while tombstones crowd the memory, because writes may soon need their room.
+/// So it does after more values have expired than a primary could delete at once, because the sweep has skipped some.
 struct Sweeper {
     /// The shard at which the next slice starts.
     private var shard = 1
@@ -17,13 +18,16 @@ struct Sweeper {
     private var passStartedAt = MonotonicTime.zero
     /// Whether the last slice found many records to expire, remove or move.
     private var hasBacklog = false
-    /// Whether tombstones crowded the memory at the last slice.
+    /// Whether the last slice went at the faster pace.
     private(set) var isHurrying = false
+    /// Until then, expired values that a saturated slice has skipped may still wait.
+    private var behindUntil = MonotonicTime.zero
     /// The estimated work of a slice, in nanoseconds. The estimate is low if the records are not in a cache.
     private let budget: Int
 
     /// How long a pass should take.
-    private var passMilliseconds: Int { isHurrying ? 100 : 2000 }
+    private var passMilliseconds: Int { isHurrying ? 100 : Self.usualPassMilliseconds }
+    private static let usualPassMilliseconds = 2000
     /// Within a pass, pauses shorter than this are skipped.
     private static let pauseMilliseconds = 20
     /// How long, in addition to one pass, an expired record may stay in memory unless there is a backlog. A longer lag
@@ -51,7 +55,7 @@ struct Sweeper {
             pool?.planCompaction()
         }
         slices += 1
-        isHurrying = isCrowded
+        isHurrying = isCrowded || now < behindUntil
         let elapsed = Int(clamping: now.milliseconds(since: passStartedAt))
         var cost = 0
         var changes = 0
@@ -65,6 +69,7 @@ struct Sweeper {
                 shard += 1
                 continue
             }
+            if result.isSaturated { (isHurrying, behindUntil) = (true, now + UInt64(Self.usualPassMilliseconds)) }
             cost += result.cost
             changes += result.expired + result.dropped + result.moved
             if result.finishedPass { shard += 1 }
