@@ -155,7 +155,12 @@ extension SimulatedCluster {
     /// Takes a snapshot of what the machine's disk has flushed.
     /// - Returns: a function that restores the snapshot. The machine's process must have ended by then.
     package func snapshotDisk(of name: String) -> () -> Void {
-        { [self, snapshot = disk(name).flushedCopy()] in disks[name] = snapshot }
+        let snapshot = disk(name).flushedCopy()
+        let positions = (checkers?.shards ?? []).map { ($0, $0.holderChecker.position(of: disk(name))) }
+        return { [self] in
+            disks[name] = snapshot
+            for (checker, position) in positions { checker.holderChecker.noteRestore(of: snapshot, takenAt: position) }
+        }
     }
 
     /// Flips a bit of a value that is on the machine's disk.

@@ -8,6 +8,8 @@ internal import SimulatedDisk
 struct HolderChecker {
     /// The greatest exact position that each disk has flushed. Later damage is the business of the recovery.
     private var flushed: [ObjectIdentifier: Version] = [:]
+    /// Keeps the identifiers of restored snapshots from being used again.
+    private var snapshots: [SimulatedDisk] = []
     private var view: ShardView?
     private(set) var newestTold = Version.none
     /// The same, among the answers of views that claimed copies.
@@ -18,6 +20,12 @@ struct HolderChecker {
     mutating func noteFlush(of position: CopyPosition, on disk: SimulatedDisk) {
         let id = ObjectIdentifier(disk)
         if !position.isInconsistent { flushed[id] = max(position.version, flushed[id] ?? .none) }
+    }
+
+    /// A disk has been replaced by its snapshot, which has what the disk had flushed when it was taken.
+    mutating func noteRestore(of snapshot: SimulatedDisk, takenAt position: Version) {
+        snapshots.append(snapshot)
+        flushed[ObjectIdentifier(snapshot)] = position
     }
 
     func position(of disk: SimulatedDisk) -> Version { flushed[ObjectIdentifier(disk)] ?? .none }
