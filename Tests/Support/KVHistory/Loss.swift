@@ -5,7 +5,7 @@ package struct Loss: Sendable, Hashable {
         case nothing
         /// Each key has one of its earlier values, or none. This is for observers that cannot see the replication log.
         case older
-        /// At the end of the span these keys have these values, or none. No write of another key is undone.
+        /// By the end of the span these keys have these values, or none. No write of another key is undone.
         case exactly([[UInt8]: [UInt8]?], isInconsistent: Bool)
         /// No write is undone.
         case all
@@ -27,6 +27,13 @@ package struct Loss: Sendable, Hashable {
     package var remains: Remains
     /// The servers' clocks were so wrong that the shard's new cutoff may be below calls that it had executed.
     package var repeatsCalls: Bool
+    /// When the new view was written, if the span goes on until its first entry. Its member may answer reads meanwhile.
+    package var viewWrittenAt: UInt64?
+
+    private static let repeatSuffix = " again"
+
+    /// Each key gets its remaining value at one instant in this time.
+    private var moment: Span { Span(viewWrittenAt ?? span.end, span.end) }
 
     package init(shard: Int, span: Span, remains: Remains = .nothing, repeatsCalls: Bool = false) {
         self.shard = shard
@@ -37,9 +44,11 @@ package struct Loss: Sendable, Hashable {
 
     /// Lets each write of one key that was under way take effect a second time, if the loss `repeatsCalls`. Nobody can
     /// tell which of the two a later caller saw, so those sightings prove nothing.
-    func allowingRepeats(_ operations: [Operation]) -> [Operation] {
+    package func allowingRepeats(_ operations: [Operation]) -> [Operation] {
         func mayRepeat(_ operation: Operation) -> Bool {
-            guard case .write(_, let condition) = operation.action else { return false }
+            // A write takes effect once more for each loss. Repeating its repeats too would double them each time.
+            guard case .write(_, let condition) = operation.action, !operation.client.hasSuffix(Self.repeatSuffix)
+            else { return false }
             // Its first effect may be what the condition failed at.
             return (operation.outcome != .failed || condition != .none) && !operation.span.precedes(span)
                 && !span.precedes(operation.span)
@@ -57,6 +66,7 @@ package struct Loss: Sendable, Hashable {
             guard mayRepeat(operation) else { return [first] }
             (first.outcome, first.span.end, first.version) = (.unknown, Span.never, 0)
             var second = first
+            second.client += Self.repeatSuffix
             second.action = .write(value.map { Self.again($0, after: span) }, condition)
             second.span.begin = max(operation.span.begin, span.begin)
             return [first, second]
@@ -72,7 +82,6 @@ package struct Loss: Sendable, Hashable {
     /// value gets a new name from then on. For several losses, begin with the last.
     func addingRollback(of key: [UInt8], to operations: [Operation]) -> [Operation] {
         guard let remaining = value(of: key) else { return operations }
-        let moment = Span(span.end, span.end)
         var write = Operation(client: "recovery", key: key, action: .write(nil, .none), span: moment)
         guard let value = remaining else { return operations + [write] }
         let renamed = value + Array(" since \(span.end)".utf8)
@@ -100,7 +109,7 @@ package struct Loss: Sendable, Hashable {
 
     /// Whether an operation may have read the value to which the recovery has set its key back.
     func explains(_ operation: Operation) -> Bool {
-        guard case .read(let value?) = operation.action, operation.span.end >= span.end else { return false }
+        guard case .read(let value?) = operation.action, operation.span.end >= moment.begin else { return false }
         return self.value(of: operation.key) == .some(value)
     }
 

@@ -509,6 +509,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// - Returns: the index of the loss that the recovery ends.
     func noteRecovery(of shard: Int, remains: Loss.Remains) -> Int? {
         guard let index = losses.lastIndex(where: { $0.shard == shard }) else { return nil }
+        losses[index].viewWrittenAt = losses[index].viewWrittenAt ?? losses[index].span.end
         (losses[index].span.end, losses[index].remains) = (instant(), remains)
         return index
     }

@@ -93,6 +93,22 @@ import Testing
         #expect(violations([write("a", 0...3)] + seen, after: [wrongClocks]).count == 1, "it was not under way")
     }
 
+    @Test func aWriteRepeatsOnceForEachLoss() {
+        let losses = (1...10 as ClosedRange<UInt64>).map {
+            Loss(shard: 1, span: Span(2000 * $0, 2000 * $0 + 500), remains: .all, repeatsCalls: true)
+        }
+        #expect(losses.reduce([write("a", 0...50)]) { $1.allowingRepeats($0) }.count == 11)
+    }
+
+    @Test func aRecoverysCopyIsReadFromItsViewOn() {
+        let first = write("a", 0...1)
+        var loss = Loss(shard: 1, span: Span(2000, 9000), remains: .exactly([first.key: nil], isInconsistent: true))
+        loss.viewWrittenAt = 5000
+        #expect(violations([first, read(nil, 6...7)], after: [loss]).isEmpty)
+        #expect(violations([first, read(nil, 3...4)], after: [loss]).count == 1)
+        #expect(violations([first, read(nil, 6...6), read("a", 7...8)], after: [loss]).count == 1)
+    }
+
     @Test func aLossFromMemoryAloneTakesNoValue() {
         let loss = Loss(shard: 1, span: Span(5000, 8000), remains: .all)
         #expect(violations([write("a", 0...1), read(nil, 10...11)], after: [loss]).count == 1)
