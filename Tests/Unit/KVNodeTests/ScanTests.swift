@@ -1,4 +1,5 @@
 import KVCore
+import KVStorage
 import KVWire
 import Testing
 
@@ -42,6 +43,14 @@ import Testing
             #expect(token[7] == 0)
             #expect(token[6] < 32)
         }
+    }
+
+    @Test func aFollowerWithThePrimarysIdentityDoesNotContinueItsNumericCursor() {
+        let identity = NumericCursor.identity(process: 7, replicaID: 1)
+        let token = ScanToken(shard: 1, page: PageToken(incarnation: identity, store: 0, cursor: .start))
+        #expect(NumericCursor.identity(process: 6, replicaID: 2) == identity)
+        #expect(token.isOfTable(process: 7, replicaID: 1, isPrimary: true))
+        #expect(!token.isOfTable(process: 6, replicaID: 2, isPrimary: false))
     }
 
     @Test func theLargestValuesFitIntoAnswers() throws {

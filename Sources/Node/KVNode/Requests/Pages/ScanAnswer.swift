@@ -13,11 +13,13 @@ struct ScanToken {
     /// Whether another node has forwarded the request, in which case its recipient must not forward it again.
     var isForwarded = false
 
-    func isOfTable(process: UInt64, replicaID: UInt64) -> Bool {
+    /// Only the primary continues a numeric cursor. Its 16 bits may also name a follower's table, and every scan
+    /// through that follower would then miss keys.
+    func isOfTable(process: UInt64, replicaID: UInt64, isPrimary: Bool) -> Bool {
         guard let page else { return false }
         let identity = NumericCursor.identity(process: process, replicaID: replicaID)
         return (page.incarnation, page.store) == (process, replicaID)
-            || (page.incarnation, page.store) == (identity, 0)
+            || isPrimary && (page.incarnation, page.store) == (identity, 0)
     }
 
     var bytes: [UInt8] {

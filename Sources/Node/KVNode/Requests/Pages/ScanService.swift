@@ -54,10 +54,9 @@ struct ScanService {
     func scanPlace(_ token: ScanToken, now: MonotonicTime) -> ScanAnswer.Place? {
         loop.withReplica(token.shard) { replica in
             guard let store = replica.store else { return nil }
-            let isOwn = token.isOfTable(process: node.process, replicaID: replica.replicaID)
-            guard isOwn || replica.role.isPrimary, let proof = replica.confirmPage(ReplicaContext(now: now)) else {
-                return nil
-            }
+            let isPrimary = replica.role.isPrimary
+            let isOwn = token.isOfTable(process: node.process, replicaID: replica.replicaID, isPrimary: isPrimary)
+            guard isOwn || isPrimary, let proof = replica.confirmPage(ReplicaContext(now: now)) else { return nil }
             let cursor = isOwn ? token.page?.cursor : nil
             var dependency = replica.dependencyOfEmptyPage(rule: .holdPage)
             dependency.include(proof)
