@@ -164,9 +164,9 @@ struct LogTree {
         keyIndices[record.key].flatMap { values[Record(key: $0, version: record.version)] }
     }
 
-    /// The memory that the values after an entry need, with their keys.
-    func liveBytes(after version: Version) -> Int {
-        (entries[version]?.state.versions ?? []).enumerated().reduce(0) { sum, key in
+    /// The memory that the values after the newest entry need, with their keys.
+    var liveBytes: Int {
+        (entries[tip]?.state.versions ?? []).enumerated().reduce(0) { sum, key in
             guard let value = values[Record(key: key.offset, version: key.element)] else { return sum }
             return sum + MemoryChecker.footprint(ofRecordBytes: keys[key.offset].count + value.byteCount)
         }

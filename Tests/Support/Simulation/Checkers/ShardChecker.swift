@@ -213,13 +213,7 @@ final class ShardChecker {
         fail(.wrongCopy, "has a backup that lacks \(describe(write))")
     }
 
-    /// The memory of the live values. A value is live until its delete has reached all members, because nobody can
-    /// learn of the delete before then.
-    var liveBytes: Int {
-        let members = (newestView?.members ?? []).compactMap { cluster.living($0.process) }
-        let oldest = members.map { $0.node.observedReplica(of: shard).last }.min() ?? tree.tip
-        return max(tree.liveBytes(after: tree.tip), oldest == tree.tip ? 0 : tree.liveBytes(after: oldest))
-    }
+    var liveBytes: Int { tree.liveBytes }
 
     /// The watched keys in which a watcher's copy differs from the shard after its newest entry.
     func differences(of copy: [[UInt8]: Version], where isWatched: ([UInt8]) -> Bool) -> [String] {
