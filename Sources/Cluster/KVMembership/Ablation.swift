@@ -146,6 +146,8 @@ public enum Ablation: String, Sendable, CaseIterable {
     case emptyEntry = "empty-entry"
     /// S6: a Touch with slack relies on a deadline that an earlier primary has set.
     case ownDeadline = "own-deadline"
+    /// S6: a page leaves out a value that is past its deadline, without expiring it.
+    case pageExpires = "page-expires"
     /// S7: a new primary accepts writes before it has collected the other replicas' entries.
     case gather
     /// S8: a joining replica does not skip ahead when its primary's committed version is beyond its own last entry.

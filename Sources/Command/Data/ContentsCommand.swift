@@ -47,7 +47,8 @@ struct ContentsCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await options.withSession { session throws(CommandFailure) in
-            try await ShardReader(session).read(shard) { records throws(CommandFailure) in
+            let reader = try await ShardReader(session)
+            try await reader.read(shard, staleAllowed: options.node != nil) { records throws(CommandFailure) in
                 try StandardStream.output.write(records.flatMap(line))
             }
         }

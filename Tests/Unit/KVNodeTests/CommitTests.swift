@@ -146,6 +146,39 @@ import Testing
         #expect(isDurable ? read.error?.code == .unavailable && n1.last == last : read.response?.wasFound == false)
     }
 
+    @Test(arguments: [nil, Ablation.pageExpires], [false, true])
+    func aPageWaitsForTheExpiryOfAValueThatItLeavesOut(without rule: Ablation?, isScan: Bool) {
+        let replicas = Replicas(hasDisks: true, ablations: Ablations(only: rule))
+        _ = replicas.n1.submit(replicas.set([1], [1], ttl: 1000))
+        replicas.settle()
+        replicas.flush(replicas.all)
+        replicas.n1.now += 1000
+        let scan = isScan ? replicas.n1.submit(ScanRequest()) : nil
+        let contents = isScan ? nil : replicas.n1.submit(GetShardContentsRequest(shard: 1))
+        func count() -> Int? { scan?.response?.items.count ?? contents?.response?.values.count }
+        replicas.settle()
+        #expect(count() == (rule == nil ? nil : 0))
+        replicas.flush(replicas.all)
+        #expect(count() == 0)
+        // By the clock of the next primary, the deadline has not passed.
+        replicas.publish([replicas.n2, replicas.n3])
+        replicas.settle()
+        replicas.flush(replicas.all)
+        #expect(replicas.n2.submit(GetRequest(key: [1])).response?.wasFound == (rule != nil))
+    }
+
+    @Test func aLoneSurvivorRefusesOnlyThePagesThatNeedAnExpiry() {
+        commit([1], ttl: 1000)
+        commit([2])
+        leaveAlone()
+        n1.now += 1000
+        #expect(n1.submit(ScanRequest()).error?.reason == .notReady)
+        #expect(n1.submit(GetShardContentsRequest(shard: 1)).error?.reason == .notReady)
+        #expect(n1.submit(ScanRequest(prefix: [2])).response?.items.count == 1)
+        #expect(n1.submit(GetShardContentsRequest(shard: 1, staleAllowed: true)).response?.values.count == 1)
+        #expect(n1.submit(GetShardContentsRequest(shard: 1, snapshot: true)).response?.values.count == 1)
+    }
+
     @Test(arguments: [nil, Ablation.firstCommit]) func aRecoverysWinnerShowsNothingBeforeACommit(
         without rule: Ablation?
     ) {

@@ -47,7 +47,6 @@ import Testing
         let second = try server.call(SetRequest(key: [2], value: [2], withVersion: true)).version
         _ = try server.call(DeleteRequest(key: [2]))
         server.now += 10
-        #expect(try server.call(GetShardContentsRequest(shard: 1)).values.isEmpty)
         func copy(since: Version = .none) throws -> [[UInt8]: RecordKind] {
             let request = GetShardContentsRequest(shard: 1, copy: ShardCopy(part: .records, view: 0, since: since))
             return Dictionary(uniqueKeysWithValues: try server.call(request).values.map { ($0.key, $0.kind) })
@@ -57,6 +56,7 @@ import Testing
         server.handler.access.update(1) { $0.isMember = true }
         #expect(try copy() == [[1]: .live, [2]: .deleted])
         #expect(try copy(since: second) == [[2]: .deleted])
+        #expect(try server.call(GetShardContentsRequest(shard: 1)).values.isEmpty)
     }
 
     /// Others are served between two steps, and between two pages.

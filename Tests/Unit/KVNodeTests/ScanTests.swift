@@ -45,12 +45,29 @@ import Testing
         }
     }
 
-    @Test func aFollowerWithThePrimarysIdentityDoesNotContinueItsNumericCursor() {
-        let identity = NumericCursor.identity(process: 7, replicaID: 1)
-        let token = ScanToken(shard: 1, page: PageToken(incarnation: identity, store: 0, cursor: .start))
-        #expect(NumericCursor.identity(process: 6, replicaID: 2) == identity)
-        #expect(token.isOfTable(process: 7, replicaID: 1, isPrimary: true))
-        #expect(!token.isOfTable(process: 6, replicaID: 2, isPrimary: false))
+    /// A numeric cursor names its table by 16 bits, which a follower's table may share with the primary's.
+    @Test(arguments: [0, 8]) func aFollowerContinuesNoScanEvenOfItsOwnTable(tokenBytes: Int) throws {
+        let replicas = Replicas()
+        for number in 1...9 as ClosedRange<UInt8> { replicas.store([number], [number]) }
+        var request = ScanRequest(pageToken: Array(repeating: 0, count: tokenBytes), maxPageBytes: 1)
+        request.pageToken = try replicas.n1.call(request).nextPageToken
+        replicas.publish([replicas.n2, replicas.n1, replicas.n3])
+        replicas.settleCommits()
+        let page = replicas.n1.submit(request)
+        #expect(page.isWaiting)
+        replicas.settle()
+        #expect(page.response != nil)
+    }
+
+    @Test func aPageEndsAfterManyExpiries() throws {
+        let server = Server(shardCount: 1)
+        for number in 0..<3000 {
+            let key = Array("\(number)".utf8) + Array(repeating: 0, count: 80)
+            _ = try server.call(SetRequest(key: key, value: [1], ttlMilliseconds: 5))
+        }
+        server.now += 5
+        let pages = try pages(ScanRequest(), at: server)
+        #expect(pages.count > 1 && pages.allSatisfy(\.items.isEmpty))
     }
 
     @Test func theLargestValuesFitIntoAnswers() throws {

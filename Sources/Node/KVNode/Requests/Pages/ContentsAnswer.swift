@@ -19,6 +19,8 @@ final class ContentsAnswer: ShardPage {
     /// Includes the records that the page has examined.
     private(set) var dependency: Dependency
     private let first: ScanCursor
+    /// Whether the page expires the values that it leaves out because of their deadlines. Only a primary's can.
+    private let expiresValues: Bool
     /// The position at which the scan continues, or nil at the end of the shard.
     private var cursor: ScanCursor?
     private var bytesLeft: Int
@@ -33,12 +35,14 @@ final class ContentsAnswer: ShardPage {
         _ request: GetShardContentsRequest,
         store: ShardStore,
         dependency: Dependency,
-        from cursor: ScanCursor
+        from cursor: ScanCursor,
+        expiresValues: Bool
     ) {
         self.loop = loop
         self.request = request
         self.store = store
         self.dependency = dependency
+        self.expiresValues = expiresValues
         first = cursor
         self.cursor = cursor
         let pageSteps = request.copy == nil ? 4 : 8
@@ -75,6 +79,7 @@ final class ContentsAnswer: ShardPage {
         let buckets = request.copy.flatMap { $0.buckets.isEmpty ? nil : BucketSet(bits: $0.buckets) }
         let since = request.copy?.since ?? .none
         let budget = request.copy == nil ? LoopContext.stepBudget : 16 * LoopContext.stepBudget
+        var expired: [[UInt8]] = []
         let isThere = loop.withStores {
             guard isStillThere else { return false }
             cursor = store.scan(from: position, since: since, maxBytes: bytesLeft, budget: budget) { record in
@@ -82,7 +87,8 @@ final class ContentsAnswer: ShardPage {
                 dependency.include(record.version)
                 if let copy = request.copy {
                     guard record.version > copy.since, isChosen(record, by: buckets) else { return false }
-                } else if record.kind != .live || record.isExpired(at: now) {
+                } else if !record.hasValue(at: now) {
+                    if expiresValues, record.kind == .live { expired.append(Array(record.key)) }
                     return false
                 }
                 part.values.append(ShardValue(record, now: now))
@@ -92,6 +98,7 @@ final class ContentsAnswer: ShardPage {
             return true
         }
         guard isThere else { throw .stalePage(of: request.shard) }
+        try loop.expire(omitted: expired, from: &dependency, now: now)
         stepsLeft -= 1
         return part
     }

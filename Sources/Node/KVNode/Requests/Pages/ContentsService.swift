@@ -34,14 +34,14 @@ struct ContentsService {
         if request.copy != nil, loop.access.verdict(on: .appendEntries, of: frame.connection) != .allowed {
             throw loop.access.denial(ofNonMember: frame.connection, "\(frame.method.name) with the field copy")
         }
-        let (store, empty, view, isMember) = loop.withReplica(shard) {
-            ($0.store, $0.dependencyOfEmptyPage(for: request), $0.view, $0.role.isMember)
+        let (store, empty, view, role) = loop.withReplica(shard) {
+            ($0.store, $0.dependencyOfEmptyPage(for: request), $0.view, $0.role)
         }
         var dependency = empty
         if let copy = request.copy {
             // The source of a copy must be in sync, and must already know the view (replica list) that added the
             // joining replica. Otherwise it could lack writes that were never sent to that replica (R9).
-            guard isMember, view >= copy.view, !node.replicas.deadlines.isCorrecting(shard) else {
+            guard role.isMember, view >= copy.view, !node.replicas.deadlines.isCorrecting(shard) else {
                 throw node.directory.notReady(shard)
             }
         } else if let proof = confirm(request, isRouted: frame.isRouted, now: now) {
@@ -70,7 +70,8 @@ struct ContentsService {
         if request.maxPageBytes == 0 && store.statistics.liveBytes > maxBytes {
             throw .shardTooLarge(shard, limit: maxBytes)
         }
-        return ContentsAnswer(loop, request, store: store, dependency: dependency, from: cursor)
+        let expires = role.isPrimary && !request.staleAllowed
+        return ContentsAnswer(loop, request, store: store, dependency: dependency, from: cursor, expiresValues: expires)
     }
 
     /// Returns a version that a client's page must wait for besides its records, or nil if this replica must forward or

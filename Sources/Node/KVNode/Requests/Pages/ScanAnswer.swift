@@ -13,13 +13,11 @@ struct ScanToken {
     /// Whether another node has forwarded the request, in which case its recipient must not forward it again.
     var isForwarded = false
 
-    /// Only the primary continues a numeric cursor. Its 16 bits may also name a follower's table, and every scan
-    /// through that follower would then miss keys.
-    func isOfTable(process: UInt64, replicaID: UInt64, isPrimary: Bool) -> Bool {
+    func isOfTable(process: UInt64, replicaID: UInt64) -> Bool {
         guard let page else { return false }
         let identity = NumericCursor.identity(process: process, replicaID: replicaID)
         return (page.incarnation, page.store) == (process, replicaID)
-            || isPrimary && (page.incarnation, page.store) == (identity, 0)
+            || (page.incarnation, page.store) == (identity, 0)
     }
 
     var bytes: [UInt8] {
@@ -57,6 +55,7 @@ final class ScanAnswer: ShardPage {
     /// A page ends after this many steps or milliseconds, even if it is empty.
     private static let maxSteps = 256
     private static let maxMilliseconds = UInt64(50)
+    private static let maxExpiredBytes = 64 << 10
 
     private let loop: LoopContext
     private let service: ScanService
@@ -68,6 +67,8 @@ final class ScanAnswer: ShardPage {
     private var place: Place
     private var bytes = 0
     private var stepsLeft = ScanAnswer.maxSteps
+    /// The size of the keys that the page has expired. A limit on it makes a scan wait for the replication.
+    private var expiredBytes = 0
 
     var dependency: Dependency { place.dependency }
 
@@ -88,11 +89,16 @@ final class ScanAnswer: ShardPage {
         endAt = now + Self.maxMilliseconds
     }
 
-    func step(now: MonotonicTime, _ parts: borrowing ResponseParts<ScanResponse>) -> Bool {
+    func step(now: MonotonicTime, _ parts: borrowing ResponseParts<ScanResponse>) throws(RPCError) -> Bool {
         let isFirst = stepsLeft == Self.maxSteps
-        if isFirst || bytes < request.maxPageBytes && stepsLeft > 0 && now < endAt {
+        let hasRoom = bytes < request.maxPageBytes && expiredBytes < Self.maxExpiredBytes
+        if isFirst || hasRoom && stepsLeft > 0 && now < endAt {
             stepsLeft -= 1
-            if place.cursor != nil || beginNextShard(now: now), loop.withStores({ read(now: now, parts) }) {
+            if place.cursor != nil || beginNextShard(now: now),
+                let expired = loop.withStores({ read(now: now, parts) })
+            {
+                try loop.expire(omitted: expired, from: &place.dependency, now: now)
+                expiredBytes += expired.reduce(0) { $0 + $1.count }
                 return false
             }
         }
@@ -111,22 +117,26 @@ final class ScanAnswer: ShardPage {
         return true
     }
 
-    /// Appends the records of one step. Returns false, and appends nothing, if they do not fit into the page or the
-    /// replica is gone.
-    private func read(now: MonotonicTime, _ parts: borrowing ResponseParts<ScanResponse>) -> Bool {
+    /// Appends the records of one step, and returns the keys that it has left out because of their deadlines. Returns
+    /// nil, and appends nothing, if the records do not fit into the page or the replica is gone.
+    private func read(now: MonotonicTime, _ parts: borrowing ResponseParts<ScanResponse>) -> [[UInt8]]? {
         let store = place.store
         guard let from = place.cursor, loop.table.store(place.shard)?.takeUnretainedValue() === store else {
-            return false
+            return nil
         }
         // If the first records overflow the response, try again with a single record.
         for maxBytes in [request.maxPageBytes - bytes, 1] {
             var part = ScanResponse()
             var added = 0
+            var expired: [[UInt8]] = []
             func take(_ record: RecordView) -> Bool {
                 guard record.key.begins(with: request.prefix) else { return false }
                 // Count omitted records too: a key's absence must not be revealed before its deletion is committed.
                 place.dependency.include(record.version)
-                guard record.hasValue(at: now) else { return false }
+                guard record.hasValue(at: now) else {
+                    if record.kind == .live { expired.append(Array(record.key)) }
+                    return false
+                }
                 part.items.append(item(record, now: now))
                 added += record.key.count + (request.keysOnly ? 0 : record.value.count)
                 return true
@@ -141,14 +151,14 @@ final class ScanAnswer: ShardPage {
             let isEmpty = bytes == 0
             let size = parts.byteCount + added + Self.itemBytes * part.items.count + 128
             guard size <= loop.settings.maxResponseBytes || isEmpty && maxBytes == 1 else {
-                if isEmpty { continue } else { return false }
+                if isEmpty { continue } else { return nil }
             }
             if !part.items.isEmpty { parts.append(part) }
             place.cursor = next
             bytes += added
-            break
+            return expired
         }
-        return true
+        return nil
     }
 
     private func item(_ record: RecordView, now: MonotonicTime) -> ScanResponse.Item {

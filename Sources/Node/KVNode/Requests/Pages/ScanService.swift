@@ -49,14 +49,14 @@ struct ScanService {
 
     /// Where the token's page starts in the local replica, or nil if this node cannot answer.
     ///
-    /// A cursor is valid only in the hash table that it came from. So the scan of each shard starts at its primary, and
-    /// a token from another table restarts the shard.
+    /// Only the primary answers, because only it can expire values. A cursor is valid only in the hash table that it
+    /// came from, so a token from another table restarts the shard.
     func scanPlace(_ token: ScanToken, now: MonotonicTime) -> ScanAnswer.Place? {
         loop.withReplica(token.shard) { replica in
-            guard let store = replica.store else { return nil }
-            let isPrimary = replica.role.isPrimary
-            let isOwn = token.isOfTable(process: node.process, replicaID: replica.replicaID, isPrimary: isPrimary)
-            guard isOwn || isPrimary, let proof = replica.confirmPage(ReplicaContext(now: now)) else { return nil }
+            guard let store = replica.store, replica.role.isPrimary,
+                let proof = replica.confirmPage(ReplicaContext(now: now))
+            else { return nil }
+            let isOwn = token.isOfTable(process: node.process, replicaID: replica.replicaID)
             let cursor = isOwn ? token.page?.cursor : nil
             var dependency = replica.dependencyOfEmptyPage(rule: .holdPage)
             dependency.include(proof)
