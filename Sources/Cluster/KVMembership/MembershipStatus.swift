@@ -1,5 +1,5 @@
 package import KVCluster
-import KVCore
+package import KVCore
 package import KVPlanner
 package import KVSharding
 import KVWire
@@ -25,11 +25,13 @@ package struct MembershipStatus: Sendable {
     private let known: ClusterState
     private let replicas: [Replica]
     private let planning: PlanningSchedule
+    private let nodesInRepair: Set<String>
 
     private var roster: Roster { known.roster }
     var links: LinkMonitor { known.links }
 
-    init(_ known: ClusterState, _ replicas: [Replica], _ planning: PlanningSchedule) {
+    init(_ known: ClusterState, _ replicas: [Replica], _ planning: PlanningSchedule, _ neighborhood: Neighborhood) {
+        nodesInRepair = neighborhood.nodesInRepair
         self.known = known
         self.planning = planning
         self.replicas = replicas
@@ -128,6 +130,19 @@ package struct MembershipStatus: Sendable {
     package func mayFillMemory(with shard: Int) -> Bool {
         guard let view = replicas[shard - 1].view, !known.areMembersNearlyFull(in: view) else { return true }
         return view.hasTooFewMembers && replicas.contains { $0.member == nil && needsCopy(of: $0.shard) }
+    }
+
+    /// Whether the shard's lack of memory may end without a delete (R13). It may if each full member is either silent,
+    /// so that it will report again or be dropped, or has records that the end of a repair may free.
+    /// - Parameter isFullHere: whether this node lacks the memory for the write.
+    package func mayRegainMemory(in shard: Int, isFullHere: Bool, now: MonotonicTime) -> Bool {
+        let members = replicas[shard - 1].view?.members.map(\.node) ?? []
+        let full = members.filter { $0 == known.node ? isFullHere : !links.condition(of: $0).hasRoom }
+        guard !full.isEmpty, known.keeps(.makingRoom) else { return false }
+        let recently = now.earlier(by: known.times.silence)
+        return full.allSatisfy { name in
+            nodesInRepair.contains(name) || name != known.node && !links.hasAnswered(name, since: recently)
+        }
     }
 
     /// Whether a recovery of the shard may need the copy on this node's disk (R15).

@@ -12,6 +12,8 @@ struct Neighborhood: Sendable {
     private var dispensablePartners: Set<String> = []
     /// The shards that this node leads although the map prefers another primary.
     private(set) var borrowedShards: [Int] = []
+    /// The nodes that keep records of a shard without being its member: they join it, or a recovery may need them.
+    private(set) var nodesInRepair: Set<String> = []
 
     init() {}
 
@@ -20,6 +22,10 @@ struct Neighborhood: Sendable {
             let owners = roster.owners(of: replica.shard)
             let listed = replica.view.map { $0.replicas.map(\.node) + $0.former.map(\.replica.node) } ?? []
             nodesInViews.formUnion(listed)
+            if let view = replica.view {
+                let keepers = view.joining.map(\.node) + view.spares.map(\.replica.node)
+                nodesInRepair.formUnion(keepers.filter { view.member($0) == nil })
+            }
             guard owners.contains(roster.node) || listed.contains(roster.node) else { continue }
             partners.formUnion(owners + listed)
             let minMembers = replica.view?.minMembers ?? roster.map?.minMembers(of: replica.shard)

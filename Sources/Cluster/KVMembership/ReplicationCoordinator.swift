@@ -100,7 +100,7 @@ package struct ReplicationCoordinator: Sendable {
         published = Array(repeating: nil, count: shardCount)
     }
 
-    package var status: MembershipStatus { MembershipStatus(known, replicas, planning) }
+    package var status: MembershipStatus { MembershipStatus(known, replicas, planning, neighborhood) }
 
     package var servingConditions: ServingConditions {
         ServingConditions(change: changeCount, revision: registryRevision, contacts: known.links.contacts)

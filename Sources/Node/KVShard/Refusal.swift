@@ -56,6 +56,8 @@ package enum Refusal: Error {
     case memoryFull
     /// Another replica of the shard has no memory left.
     case replicaFull(shard: Int)
+    /// A member has no memory left, but a failover or the end of a repair may change that.
+    case awaitsMemory(shard: Int)
     /// A Redis database has reached its own memory limit, here or at another replica of the shard.
     case databaseFull(Int)
     /// A Redis database publishes faster than the memory of its older messages can be freed.
@@ -75,7 +77,7 @@ package enum Refusal: Error {
         switch self {
         case .tooOld, .forgotten, .clockAhead, .idReused: false
         case .notHosted, .notReady, .wrongView, .memoryFull, .replicaFull, .noDisk, .diskFails, .overloaded: false
-        case .databaseFull, .tooManyMessages: false
+        case .awaitsMemory, .databaseFull, .tooManyMessages: false
         // The first reaches no caller, and the second rests on a committed record.
         case .lockIsHeld, .shardedDatabase: false
         default: true

@@ -249,6 +249,45 @@ import Testing
         #expect(story.members == ["n1", "n2"], story.log)
     }
 
+    @Test func aWriteOutlastsAFullMemberThatHasFallenSilent() throws {
+        let story = try Story(all) { $0.memoryLimits["n3"] = 1 << 20 }
+        let cluster = story.cluster
+        for key in sessions(of: 1, in: cluster) {
+            _ = cluster.set(key, Self.session, on: "n1")
+            cluster.run(milliseconds: 300)
+        }
+        #expect(cluster.set("login", "new", on: "n1").contains("memory limit"), story.log)
+        cluster.registry.cutOff = Set(all)
+        cluster.hang("n3")
+        cluster.run(milliseconds: 1000)
+        let answer = Story.Answer<MutationResponse>()
+        let request = SetRequest(key: Array("login".utf8), value: [1])
+        cluster.send(request, from: "client", to: "n1", isRouted: true, timeoutMilliseconds: 10_000) {
+            answer.result = $0
+        }
+        cluster.run(milliseconds: 500)
+        cluster.registry.cutOff = []
+        #expect(cluster.run(atMost: 10_000) { answer.response != nil }, story.log)
+    }
+
+    @Test(arguments: [["n1", "n3"], ["n3", "n1"]])
+    func aFullMemberAsksForARetryOnlyWhileItCatchesUp(owners: [String]) throws {
+        let (cluster, map) = try makeCluster([owners, ["n1", "n2"]])
+        cluster.run(milliseconds: 5000)
+        let keys = sessions(of: 1, in: cluster)
+        for key in keys.dropFirst() { #expect(cluster.set(key, Self.session, on: owners[0]) == "done") }
+        cluster.network.holds = { $0.method == .getShardContents }
+        cluster.publish(try makeMap([owners, all]))
+        #expect(cluster.run(atMost: 5000) { cluster.view(of: 2)?.joining.isEmpty == false })
+        cluster.processes["n3"]?.node.pool.limitBytes = 1 << 20
+        cluster.run(milliseconds: 500)
+        let large = String(repeating: "x", count: 500_000)
+        #expect(cluster.set(keys[0], large, on: owners[0]).contains("is catching up or silent"))
+        cluster.publish(map)
+        cluster.run(milliseconds: 5000)
+        #expect(cluster.set(keys[0], large, on: owners[0]).contains("memory limit"))
+    }
+
     // MARK: Returning disks (R16)
 
     /// n3 is in maintenance when the power fails. n1's disk is replaced by its snapshot, and n2 boots late.

@@ -72,6 +72,14 @@ extension Refusal {
                 "another replica of shard \(shard) has reached its memory limit: delete something, or raise --max-memory there",
                 reason: .memoryFull
             )
+        case .awaitsMemory(let shard):
+            RPCError(
+                .unavailable,
+                "a replica of shard \(shard) is out of memory, and is catching up or silent: retry, and see shardkv status",
+                reason: .notReady,
+                retryAfterMilliseconds: 50,
+                view: node.directory.view(of: shard)
+            )
         case .databaseFull(let database):
             RPCError(
                 .resourceExhausted,

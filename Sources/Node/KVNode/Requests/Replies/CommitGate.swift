@@ -159,15 +159,31 @@ final class CommitGate {
         -> Refusal?
     {
         let request = exchange.request.pointee
-        // The forwarder retries a write on behalf of a caller that leaves routing to the node.
-        if case .notReady = refusal, request.isRouted, request.method.writeRequest != nil {
+        var refusal = refusal
+        if mayRegainMemory(after: refusal, of: shard, now: exchange.now) { refusal = .awaitsMemory(shard: shard) }
+        switch refusal {
+        case .notReady, .awaitsMemory:
+            // The forwarder retries a write on behalf of a caller that leaves routing to the node.
+            guard request.isRouted, request.method.writeRequest != nil else { break }
             return router.forward(request, of: shard, now: exchange.now)
+        default: break
         }
         guard let dependency else { return refusal }
         let start = channel.output(of: exchange).count
         router.refuse(refusal, exchange)
         finish(from: start, after: dependency, exchange)
         return nil
+    }
+
+    /// Whether the refusal is for a lack of memory that may end by itself (R13).
+    private func mayRegainMemory(after refusal: Refusal, of shard: Int, now: MonotonicTime) -> Bool {
+        let isFullHere: Bool
+        switch refusal {
+        case .memoryFull: isFullHere = true
+        case .replicaFull: isFullHere = !node.budget.hasRoomForRecords
+        default: return false
+        }
+        return node.membership.read { $0.mayRegainMemory(in: shard, isFullHere: isFullHere, now: now) }
     }
 
     // MARK: Pages
