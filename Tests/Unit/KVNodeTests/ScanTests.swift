@@ -1,6 +1,8 @@
 import KVCore
+import KVShard
 import KVStorage
 import KVWire
+import Synchronization
 import Testing
 
 @testable import KVNode
@@ -59,15 +61,29 @@ import Testing
         #expect(page.response != nil)
     }
 
-    @Test func aPageEndsAfterManyExpiries() throws {
-        let server = Server(shardCount: 1)
-        for number in 0..<3000 {
-            let key = Array("\(number)".utf8) + Array(repeating: 0, count: 80)
-            _ = try server.call(SetRequest(key: key, value: [1], ttlMilliseconds: 5))
+    @Test(arguments: [false, true], [false, true])
+    func manyExpiriesEndAPageEarlyAndCostNoKey(isScan: Bool, lacksWorkingMemory: Bool) throws {
+        let replicas = Replicas()
+        let keys = (0..<1200).map { Array("\($0)".utf8) + Array(repeating: 0, count: 90) }
+        for (number, key) in keys.enumerated() {
+            _ = replicas.n1.submit(replicas.set(key, [1], ttl: number < 50 ? 0 : 1000))
         }
-        server.now += 5
-        let pages = try pages(ScanRequest(), at: server)
-        #expect(pages.count > 1 && pages.allSatisfy(\.items.isEmpty))
+        replicas.settle()
+        replicas.n1.now += 1000
+        if lacksWorkingMemory { replicas.n1.node.budget.unlimitedBytes.store(0, ordering: .relaxed) }
+        var found: [[UInt8]] = []
+        var token: [UInt8] = []
+        repeat {
+            let request = GetShardContentsRequest(shard: 1, pageToken: token, maxPageBytes: 1 << 20)
+            let contents = isScan ? nil : replicas.n1.submit(request)
+            let scan = isScan ? replicas.n1.submit(ScanRequest(pageToken: token)) : nil
+            #expect(replicas.n1.tailBytes < 90 << 10)
+            replicas.settle()
+            found += scan?.response?.items.map(\.key) ?? []
+            found += contents?.response?.values.map(\.key) ?? []
+            token = try #require(isScan ? scan?.response?.nextPageToken : contents?.response?.nextPageToken)
+        } while !token.isEmpty
+        #expect(found.count == 50 && Set(found) == Set(keys[..<50]))
     }
 
     @Test func theLargestValuesFitIntoAnswers() throws {

@@ -87,16 +87,6 @@ final class LoopContext {
         return result
     }
 
-    /// Lets a client's page wait for the expiry of the values that it has left out (S6 of docs/replication.md).
-    /// - Throws: NOT_READY if this node cannot expire them now.
-    func expire(omitted keys: [[UInt8]], from page: inout Dependency, now: MonotonicTime) throws(RPCError) {
-        if keys.isEmpty || node.ablations.contains(.pageExpires) { return }
-        let shard = page.shard
-        guard withReplica(shard, { $0.expire(omitted: keys, from: &page, ReplicaContext(now: now)) }) else {
-            throw node.directory.notReady(shard)
-        }
-    }
-
     /// Runs `body`. No store that it finds in `table` is freed before it returns. Calls may be nested.
     func withStores<Result>(_ body: () -> Result) -> Result {
         assertIsCurrent()

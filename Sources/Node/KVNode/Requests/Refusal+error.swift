@@ -75,7 +75,8 @@ extension Refusal {
         case .awaitsMemory(let shard):
             RPCError(
                 .unavailable,
-                "a replica of shard \(shard) is out of memory, and is catching up or silent: retry, and see shardkv status",
+                "a replica of shard \(shard) is out of memory, and is catching up or silent: "
+                    + "retry; if this lasts, raise --max-memory where shardkv status says so",
                 reason: .notReady,
                 retryAfterMilliseconds: 50,
                 view: node.directory.view(of: shard)

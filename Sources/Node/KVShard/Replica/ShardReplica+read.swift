@@ -129,18 +129,6 @@ extension ShardReplica {
         return last
     }
 
-    /// Expires the values that a client's page has left out because of their deadlines, and lets the page wait for
-    /// their tombstones. Otherwise a later primary, whose deadlines may be later, could return them (S6).
-    /// - Returns: false if a key still has a value, as when nothing can commit. The page must then be refused.
-    package mutating func expire(omitted keys: [[UInt8]], from page: inout Dependency, _ context: ReplicaContext)
-        -> Bool
-    {
-        guard let store, replicaID == page.replicaID else { return false }
-        expire(keys, context)
-        page.include(lastChange)
-        return keys.allSatisfy { key in store.withRecord(key) { $0.kind } != .live }
-    }
-
     // MARK: Receipts
 
     /// A larger result is left to the primary, because sending it from every member would take longer than one hop.

@@ -19,8 +19,8 @@ final class ContentsAnswer: ShardPage {
     /// Includes the records that the page has examined.
     private(set) var dependency: Dependency
     private let first: ScanCursor
-    /// Whether the page expires the values that it leaves out because of their deadlines. Only a primary's can.
-    private let expiresValues: Bool
+    /// Nil if the page only shows this replica's copy, as a follower's or a stale one does.
+    private var expiry: PageExpiry?
     /// The position at which the scan continues, or nil at the end of the shard.
     private var cursor: ScanCursor?
     private var bytesLeft: Int
@@ -42,7 +42,7 @@ final class ContentsAnswer: ShardPage {
         self.request = request
         self.store = store
         self.dependency = dependency
-        self.expiresValues = expiresValues
+        if expiresValues { expiry = request.maxPageBytes == 0 ? PageExpiry(loop, maxKeyBytes: .max) : PageExpiry(loop) }
         first = cursor
         self.cursor = cursor
         let pageSteps = request.copy == nil ? 4 : 8
@@ -88,7 +88,7 @@ final class ContentsAnswer: ShardPage {
                 if let copy = request.copy {
                     guard record.version > copy.since, isChosen(record, by: buckets) else { return false }
                 } else if !record.hasValue(at: now) {
-                    if expiresValues, record.kind == .live { expired.append(Array(record.key)) }
+                    if expiry != nil, record.kind == .live { expired.append(Array(record.key)) }
                     return false
                 }
                 part.values.append(ShardValue(record, now: now))
@@ -98,7 +98,12 @@ final class ContentsAnswer: ShardPage {
             return true
         }
         guard isThere else { throw .stalePage(of: request.shard) }
-        try loop.expire(omitted: expired, from: &dependency, now: now)
+        if try expiry?.expire(expired, for: &dependency, now: now) == false {
+            guard request.maxPageBytes > 0 else { throw Overload.error }
+            cursor = position
+            stepsLeft = 0
+            return GetShardContentsResponse()
+        }
         stepsLeft -= 1
         return part
     }

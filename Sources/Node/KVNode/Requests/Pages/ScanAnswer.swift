@@ -50,12 +50,21 @@ final class ScanAnswer: ShardPage {
         var cursor: ScanCursor?
     }
 
+    /// What one step has read.
+    private struct Slice {
+        let part: ScanResponse
+        /// The size of the part's keys and values.
+        let bytes: Int
+        /// The keys that were left out because of their deadlines.
+        let expired: [[UInt8]]
+        let next: ScanCursor?
+    }
+
     /// An upper bound on an item's encoding overhead, in addition to its key and value.
     private static let itemBytes = 48
     /// A page ends after this many steps or milliseconds, even if it is empty.
     private static let maxSteps = 256
     private static let maxMilliseconds = UInt64(50)
-    private static let maxExpiredBytes = 64 << 10
 
     private let loop: LoopContext
     private let service: ScanService
@@ -67,8 +76,7 @@ final class ScanAnswer: ShardPage {
     private var place: Place
     private var bytes = 0
     private var stepsLeft = ScanAnswer.maxSteps
-    /// The size of the keys that the page has expired. A limit on it makes a scan wait for the replication.
-    private var expiredBytes = 0
+    private var expiry: PageExpiry
 
     var dependency: Dependency { place.dependency }
 
@@ -84,6 +92,7 @@ final class ScanAnswer: ShardPage {
         self.service = service
         self.request = request
         self.place = place
+        expiry = PageExpiry(loop)
         lastShard = shards.upperBound
         numeric = NumericCursor(likeToken: request.pageToken, shards: shards)
         endAt = now + Self.maxMilliseconds
@@ -91,14 +100,15 @@ final class ScanAnswer: ShardPage {
 
     func step(now: MonotonicTime, _ parts: borrowing ResponseParts<ScanResponse>) throws(RPCError) -> Bool {
         let isFirst = stepsLeft == Self.maxSteps
-        let hasRoom = bytes < request.maxPageBytes && expiredBytes < Self.maxExpiredBytes
-        if isFirst || hasRoom && stepsLeft > 0 && now < endAt {
+        if isFirst || bytes < request.maxPageBytes && stepsLeft > 0 && now < endAt {
             stepsLeft -= 1
             if place.cursor != nil || beginNextShard(now: now),
-                let expired = loop.withStores({ read(now: now, parts) })
+                let slice = loop.withStores({ read(now: now, after: parts.byteCount) }),
+                try expiry.expire(slice.expired, for: &place.dependency, now: now)
             {
-                try loop.expire(omitted: expired, from: &place.dependency, now: now)
-                expiredBytes += expired.reduce(0) { $0 + $1.count }
+                if !slice.part.items.isEmpty { parts.append(slice.part) }
+                place.cursor = slice.next
+                bytes += slice.bytes
                 return false
             }
         }
@@ -117,9 +127,8 @@ final class ScanAnswer: ShardPage {
         return true
     }
 
-    /// Appends the records of one step, and returns the keys that it has left out because of their deadlines. Returns
-    /// nil, and appends nothing, if the records do not fit into the page or the replica is gone.
-    private func read(now: MonotonicTime, _ parts: borrowing ResponseParts<ScanResponse>) -> [[UInt8]]? {
+    /// Reads the records of one step. Returns nil if they do not fit into the page, or the replica is gone.
+    private func read(now: MonotonicTime, after frameBytes: Int) -> Slice? {
         let store = place.store
         guard let from = place.cursor, loop.table.store(place.shard)?.takeUnretainedValue() === store else {
             return nil
@@ -149,14 +158,11 @@ final class ScanAnswer: ShardPage {
             )
             if let numeric, let cursor = next { next = numeric.advance(cursor, in: store, take) }
             let isEmpty = bytes == 0
-            let size = parts.byteCount + added + Self.itemBytes * part.items.count + 128
+            let size = frameBytes + added + Self.itemBytes * part.items.count + 128
             guard size <= loop.settings.maxResponseBytes || isEmpty && maxBytes == 1 else {
                 if isEmpty { continue } else { return nil }
             }
-            if !part.items.isEmpty { parts.append(part) }
-            place.cursor = next
-            bytes += added
-            return expired
+            return Slice(part: part, bytes: added, expired: expired, next: next)
         }
         return nil
     }
