@@ -167,6 +167,13 @@ import Testing
         #expect(replicas.n2.submit(GetRequest(key: [1])).response?.wasFound == (rule != nil))
     }
 
+    @Test(arguments: [true, false]) func aLoneSurvivorCountsKeysIfTheyAreCommitted(areCommitted: Bool) {
+        commit(Array("{db0}:a".utf8))
+        if !areCommitted { _ = n1.submit(replicas.set(Array("{db0}:b".utf8), [1])) }
+        leaveAlone()
+        #expect((n1.submit(RunRequest(database: 0, readOnly: true)).response != nil) == areCommitted)
+    }
+
     @Test func aLoneSurvivorRefusesOnlyThePagesThatNeedAnExpiry() {
         commit([1], ttl: 1000)
         commit([2])

@@ -86,7 +86,7 @@ extension ShardReplica {
             let response = draft.makeResponse()
             do throws(Refusal) {
                 let newestRead = try runs.run(in: &draft, response)
-                let newest = runs.countsKeys ? last : newestRead
+                let newest = runs.countsKeys ? lastChange : newestRead
                 // Only the primary can record that a script is still in use.
                 guard role.isPrimary || runs.scriptsToRenew.isEmpty,
                     let version = try settle(draft, newest: newest, hasLease: hasLease, context)
