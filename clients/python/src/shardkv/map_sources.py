@@ -142,6 +142,8 @@ class MapServers(MapSource):
         self._ask_at = 0.0
         self._turn = 0
         """Names the node to ask. It stays while that node answers."""
+        self._taken: tuple[bytes, object] | None = None
+        """The last answer, and the cluster's `last_change` after it."""
 
     def prepare(self, cluster: Cluster) -> None:
         cluster.set_seeds(self._addresses, self._is_routed)
@@ -199,9 +201,12 @@ class MapServers(MapSource):
 
         link.ask(name, Method.GET_SHARD_MAP, b"", link.cluster.options.timeout, take)
 
-    @staticmethod
-    def _take(link: Link, payload: bytes) -> None:
-        cluster, answer = link.cluster, decoded(kv_pb2.GetShardMapResponse, payload)
+    def _take(self, link: Link, payload: bytes) -> None:
+        """Reading hundreds of views takes milliseconds, so it skips an answer that can change nothing."""
+        cluster = link.cluster
+        if self._taken == (payload, cluster.last_change) and not cluster.routing.has_disputed_views:
+            return
+        answer = decoded(kv_pb2.GetShardMapResponse, payload)
         if not cluster.has_map or answer.epoch > cluster.routing.epoch:
             shard_map = parse_shard_map(answer.json)
             # In a planned cluster a node may move to another address.
@@ -210,6 +215,7 @@ class MapServers(MapSource):
             cluster.follow(shard_map, answer.epoch)
         for view in answer.views:
             cluster.learn(view)
+        self._taken = payload, cluster.last_change
         link.notice_changes()
 
 

@@ -49,6 +49,11 @@ class Routing:
         self._disputed_since: dict[int, float] = {}
         """By shard: since when failing calls have heard only of other views than the known one."""
 
+    @property
+    def has_disputed_views(self) -> bool:
+        """A known view will be given up unless a server confirms it."""
+        return bool(self._disputed_since)
+
     def route(self, shard: int) -> Route:
         if view := self._views.get(shard):
             return view
