@@ -21,6 +21,8 @@ struct LoadShedder {
     /// on time for as long.
     static let intervalMilliseconds: UInt64 = 100
     private static let timeoutFactor: UInt64 = 4
+    /// A forwarded request has the timeout of one attempt, which is half of a Redis command's.
+    private static let forwardedTimeoutFactor: UInt64 = 2
     private static let maxCreditNanoseconds = 20_000_000
 
     /// The wait after which a simple request of an overloaded caller is refused, however long its timeout. With 0,
@@ -57,7 +59,8 @@ struct LoadShedder {
             return Shedding(timeouts: waited)
         }
         let allSimple = counted >= maxWaitMilliseconds && !isForwarded
-        return Shedding(timeouts: max(waited, counted * Self.timeoutFactor), allSimple: allSimple)
+        let factor = isForwarded ? Self.forwardedTimeoutFactor : Self.timeoutFactor
+        return Shedding(timeouts: max(waited, counted * factor), allSimple: allSimple)
     }
 
     /// Records a turn of the caller.

@@ -49,6 +49,14 @@ import Testing
         #expect(shedder.shedding(waited: 99, now: now + 100) == Shedding(timeouts: 99), "none was late for a while")
     }
 
+    /// A Redis command has 4 s, and one attempt to forward it 2 s.
+    @Test func aRedisCommandMayWaitASecondAlsoIfItIsForwarded() {
+        var shedder = overloaded()
+        let now = Self.start + 101
+        #expect(shedder.shedding(waited: 1000, now: now) == Shedding(timeouts: 4000, allSimple: true))
+        #expect(shedder.shedding(waited: 1000, isForwarded: true, now: now) == Shedding(timeouts: 2000))
+    }
+
     /// Views change during the first 300 ms, and the backlog is gone 140 ms later. A longer one is an overload.
     @Test func onlyTheWaitSinceTheLastChangeOfAViewCounts() {
         var shedder = LoadShedder(maxWaitMilliseconds: 100)
