@@ -154,7 +154,7 @@ import Testing
         }
         func tidy(after milliseconds: UInt64) {
             replicas.pass(milliseconds: milliseconds)
-            n1.node.replicas.withReplica(1) { $0.runHousekeeping(n1.node.context.replicaContext) }
+            n1.node.replicas.withReplica(1) { $0.runHousekeeping(now: n1.node.environment.now) }
         }
         n1.node.budget.peerHasCrowdedCalls.store(true, ordering: .relaxed)
         let first = lock(1)

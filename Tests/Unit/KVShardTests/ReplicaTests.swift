@@ -83,7 +83,6 @@ private final class Host {
     private let table: ShardTable
 
     private var name: String { "n\(number)" }
-    private var context: ReplicaContext { ReplicaContext(now: clocks.now) }
     private var shift: ClockShift { ClockShift(theirs: clocks.now.milliseconds, ours: clocks.now) }
 
     init(_ number: Int) throws {
@@ -131,7 +130,7 @@ private final class Host {
         state.role = ReplicaRole(isMember: true, isPrimary: state.isFirstMember && hasGathered)
         state.others = members.filter { $0 !== self }.map(\.name)
         state.flushQuorum = min(2, members.count)
-        withReplica { $0.adoptView(state, context) }
+        withReplica { $0.adoptView(state, now: clocks.now) }
     }
 
     /// Executes an Increment, and returns what its reply waits for.
@@ -148,7 +147,7 @@ private final class Host {
             let write = Write(mutation, owner: .unrestricted)
             let reply = Reply(frames: .passUnretained(frames), output: .passUnretained(output), requestID: 1)
             return withReplica {
-                $0.execute(mutation, at: KeyPlace(mutation.key, pool), as: write, context, reply: reply)
+                $0.execute(mutation, at: KeyPlace(mutation.key, pool), as: write, now: clocks.now, reply: reply)
             }
         }
         guard case .reply(let dependency) = outcome else { throw RPCError(.internal, "\(outcome)") }
@@ -184,7 +183,7 @@ private final class Host {
 
     private func receive(_ batch: EntryBatch, _ entries: [UInt8]) -> FollowerPosition {
         withReplica { replica in
-            guard entries.withUnsafeBytes({ replica.receive(batch, $0, shift: shift, context) }) else {
+            guard entries.withUnsafeBytes({ replica.receive(batch, $0, shift: shift, now: clocks.now) }) else {
                 return FollowerPosition()
             }
             return FollowerPosition(view: batch.view, last: replica.last, flushed: replica.flushed)
@@ -204,6 +203,6 @@ private final class Host {
     func gather(from other: Host) {
         let last = withReplica { $0.last }
         let entries = other.withReplica { $0.entries(after: last) }
-        withReplica { replica in entries.withUnsafeBytes { replica.extend($0, shift: shift, context) } }
+        withReplica { replica in entries.withUnsafeBytes { replica.extend($0, shift: shift, now: clocks.now) } }
     }
 }

@@ -60,10 +60,6 @@ final class NodeContext: Sendable {
 
     var shardCount: Int { cluster.shardCount }
 
-    /// The current time, in the form that `ShardReplica` takes. Event loops use the time of their current iteration
-    /// instead.
-    var replicaContext: ReplicaContext { ReplicaContext(now: environment.now) }
-
     /// The percentage of their memory limit that the records use, or 0 if there is no limit.
     var memoryPercent: Int {
         pool.limitBytes == 0 ? 0 : Int(100 * Double(pool.allocatedBytes) / Double(pool.limitBytes))

@@ -62,13 +62,13 @@ extension ShardReplica {
         in store: ShardStore,
         ignoresLimit: Bool,
         logs: Bool = true,
-        _ context: ReplicaContext
+        now: MonotonicTime
     )
         -> Bool
     {
         let deadline = TimeToLive.deadline(
             ttlMilliseconds: max(0, value.ttlMillisecondsRemaining),
-            now: context.now.milliseconds
+            now: now.milliseconds
         )
         return value.key.withUnsafeBytes { key in
             value.value.withUnsafeBytes { bytes in
@@ -76,7 +76,7 @@ extension ShardReplica {
                 if value.kind == .live {
                     record = .init(key: key, value: bytes, deadline: min(deadline, TimeToLive.latest), kind: .live)
                 }
-                return put(record, value.version, in: store, ignoresLimit: ignoresLimit, logs: logs, context)
+                return put(record, value.version, in: store, ignoresLimit: ignoresLimit, logs: logs, now: now)
             }
         }
     }

@@ -71,13 +71,13 @@ extension ShardReplica {
 
     /// Call this once the entry of a Run has been appended.
     @inline(__always)
-    mutating func tidyUp(after run: RunExecutor, _ draft: borrowing Draft, _ context: ReplicaContext) {
-        if !run.scriptsToRenew.isEmpty { renewScripts(run.scriptsToRenew, context) }
-        if draft.mayUseAllowances { trim(run.database, after: draft, context) }
+    mutating func tidyUp(after run: RunExecutor, _ draft: borrowing Draft, now: MonotonicTime) {
+        if !run.scriptsToRenew.isEmpty { renewScripts(run.scriptsToRenew, now: now) }
+        if draft.mayUseAllowances { trim(run.database, after: draft, now: now) }
     }
 
     @inline(never)
-    private mutating func trim(_ database: Int, after draft: borrowing Draft, _ context: ReplicaContext) {
+    private mutating func trim(_ database: Int, after draft: borrowing Draft, now: MonotonicTime) {
         let bytesBefore = published?.bytes(of: database) ?? 0
         var hasStoredScript = false
         for index in 0..<draft.count {
@@ -89,14 +89,14 @@ extension ShardReplica {
             published?.append(item, to: database)
         }
         if let added = published.map({ $0.bytes(of: database) - bytesBefore }), added > 0 {
-            dropMessages(of: database, added: added, context)
+            dropMessages(of: database, added: added, now: now)
         }
-        if hasStoredScript { forgetScripts(of: database, context) }
+        if hasStoredScript { forgetScripts(of: database, now: now) }
     }
 
     /// Drops the oldest messages of a database that has exceeded its allowance, but none of the `added` bytes. A
     /// subscriber that has yet to read one of them is disconnected (F1).
-    private mutating func dropMessages(of database: Int, added: Int, _ context: ReplicaContext) {
+    private mutating func dropMessages(of database: Int, added: Int, now: MonotonicTime) {
         guard let published, let store, mayAppend else { return }
         // A large excess, as when the node has just filled up, is spread over several Runs.
         var excess = min(settings.databases.bytes(of: .message, in: database) - messageAllowance, 2 * added + 64 << 10)
@@ -110,13 +110,13 @@ extension ShardReplica {
             excess -= MemoryPool.bytesOfRecord(key: key.count, value: valueBytes)
             dropped.append(key)
         }
-        rewrite(dropped, context) { ReplicationEntry.Record(key: $0.key) }
+        rewrite(dropped, now: now) { ReplicationEntry.Record(key: $0.key) }
     }
 
     // MARK: Scripts
 
     /// Deletes the least recently used scripts of EVAL, until the database has no more than it may keep.
-    private mutating func forgetScripts(of database: Int, _ context: ReplicaContext) {
+    private mutating func forgetScripts(of database: Int, now: MonotonicTime) {
         guard let store else { return }
         let list = ScriptList.kept(database: database)
         let surplus = store.withScripts(list) { scripts -> [[UInt8]] in
@@ -128,17 +128,17 @@ extension ShardReplica {
         for key in surplus where store.withRecord(key, \.expiresAt) ?? 0 == 0 {
             store.withScripts(list) { $0.remove(key) }
         }
-        rewrite(surplus, context) { $0.expiresAt == 0 ? nil : ReplicationEntry.Record(key: $0.key) }
+        rewrite(surplus, now: now) { $0.expiresAt == 0 ? nil : ReplicationEntry.Record(key: $0.key) }
     }
 
     /// Gives scripts of EVAL a new version, which tells all replicas that they are the most recently used ones. It also
     /// takes the real deadline from those of release 0.2.0.
     @inline(never)
-    mutating func renewScripts(_ keys: [[UInt8]], _ context: ReplicaContext) {
-        let mark = ReplicationEntry.Record.deadline(ttlMilliseconds: ScriptRetention.markMilliseconds, now: context.now)
+    mutating func renewScripts(_ keys: [[UInt8]], now: MonotonicTime) {
+        let mark = ReplicationEntry.Record.deadline(ttlMilliseconds: ScriptRetention.markMilliseconds, now: now)
         let sendsValues = hasJoiningReplica
-        rewrite(keys, context) { script in
-            guard script.expiresAt != 0, !script.isExpired(at: context.now) else { return nil }
+        rewrite(keys, now: now) { script in
+            guard script.expiresAt != 0, !script.isExpired(at: now) else { return nil }
             var record = ReplicationEntry.Record(key: script.key, deadline: mark, kind: .live)
             if sendsValues { record.value = script.value } else { record.renewed = script.version }
             return record
@@ -147,7 +147,7 @@ extension ShardReplica {
 
     /// Keeps the scripts that release 0.2.0 has stored for a day, as far as there is room. Otherwise one that is used
     /// every few hours could expire before its next use.
-    mutating func adoptExpiringScripts(_ context: ReplicaContext) {
+    mutating func adoptExpiringScripts(now: MonotonicTime) {
         guard let store, store.hasListedScripts, !hasJoiningReplica, mayAppend else { return }
         for database in 0..<RedisPartition.databaseCount {
             let expiring = store.withScripts(.expiring(database: database)) {
@@ -157,14 +157,14 @@ extension ShardReplica {
             let kept = store.withScripts(.kept(database: database)) { $0.ordered }
             let adopted = expiring.suffix(max(0, ScriptRetention.maxCount - kept.count))
             // The scripts that have been used since must stay the more recent ones.
-            if !adopted.isEmpty { renewScripts(adopted + kept, context) }
+            if !adopted.isEmpty { renewScripts(adopted + kept, now: now) }
         }
     }
 
     /// Appends entries that replace the values of these distinct keys. `change` returns nil to leave one alone.
     private mutating func rewrite(
         _ keys: [[UInt8]],
-        _ context: ReplicaContext,
+        now: MonotonicTime,
         _ change: (RecordView) -> ReplicationEntry.Record?
     ) {
         guard let store, !keys.isEmpty, mayAppend else { return }
@@ -173,10 +173,10 @@ extension ShardReplica {
             var next: [UInt8] = []
             store.withRecord(key) { if $0.kind == .live, let record = change($0) { next.append(record) } }
             if !records.isEmpty, records.count + next.count > settings.messageBytes {
-                append(records: exchange(&records, with: []), context)
+                append(records: exchange(&records, with: []), now: now)
             }
             records += next
         }
-        if !records.isEmpty { append(records: records, context) }
+        if !records.isEmpty { append(records: records, now: now) }
     }
 }

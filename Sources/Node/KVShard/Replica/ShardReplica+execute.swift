@@ -75,11 +75,11 @@ extension ShardReplica {
         _ mutation: Mutation,
         at place: KeyPlace,
         as write: Write,
-        _ context: ReplicaContext,
+        now: MonotonicTime,
         reply: borrowing Reply
     ) -> Outcome {
         guard role.isPrimary, let store else { return .needsPrimary() }
-        if let early = admit(write, context, reply) { return early }
+        if let early = admit(write, now: now, reply) { return early }
         let header = nextHeader(call: write.call, flags: [])
         let steps = mutation.steps
         return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: steps + 1), alignment: 8) { scratch in
@@ -89,15 +89,15 @@ extension ShardReplica {
                 firstPlace: place,
                 steps: steps,
                 scratch: scratch,
-                now: context.now
+                now: now
             )
             let response = draft.makeResponse()
             do throws(Refusal) {
                 try mutation.run(in: &draft, response)
                 if settings.interests.wantsEvents, case .run = mutation { areEventsNamed = true }
-                try append(draft, header, response, as: write, context, reply)
+                try append(draft, header, response, as: write, now: now, reply)
                 if areEventsNamed { noteEvents(of: mutation, header.version) }
-                if case .run(let run) = mutation { tidyUp(after: run.executor.takeUnretainedValue(), draft, context) }
+                if case .run(let run) = mutation { tidyUp(after: run.executor.takeUnretainedValue(), draft, now: now) }
                 return .reply(after: dependency(on: last, .write, rule: .holdWrite))
             } catch {
                 areEventsNamed = false
@@ -107,7 +107,7 @@ extension ShardReplica {
                         header,
                         at: RefusedStep(lastOf: response, byLimit: byLimit),
                         write,
-                        context,
+                        now: now,
                         reply
                     )
                 }
@@ -134,7 +134,7 @@ extension ShardReplica {
         _ header: ReplicationEntry.Header,
         _ response: Draft.Response,
         as write: Write,
-        _ context: ReplicaContext,
+        now: MonotonicTime,
         _ reply: borrowing Reply
     ) throws(Refusal) {
         let renews = !hasJoiningReplica || !keeps(.wholeRecords)
@@ -169,7 +169,7 @@ extension ShardReplica {
         let entry = ReplicationEntry(start: start)
         tail.giveBack(totals.entryBytes - entry.bytes)
         let place = isSingle ? draft.items.pointee.place : nil
-        guard applyLast(entry, at: place, ignoresLimit: !totals.leavesLimitToStore, context) else {
+        guard applyLast(entry, at: place, ignoresLimit: !totals.leavesLimitToStore, now: now) else {
             precondition(isSingle, "the system has no memory for the rest of a transaction")
             throw .memoryFull
         }
@@ -186,14 +186,14 @@ extension ShardReplica {
         _ header: ReplicationEntry.Header,
         at step: RefusedStep,
         _ write: Write,
-        _ context: ReplicaContext,
+        now: MonotonicTime,
         _ reply: borrowing Reply
     ) -> Outcome {
         // The refusal may rest on the expiry of a value, which must therefore never come back.
         var body: [UInt8] = []
         for index in 0..<draft.count {
             let item = draft.item(at: index)
-            if hasExpired(item.key, item.place, now: context.now) {
+            if hasExpired(item.key, item.place, now: now) {
                 body.append(ReplicationEntry.Record(key: item.key))
             }
         }
@@ -210,7 +210,7 @@ extension ShardReplica {
             header.digest = write.digest
             header.referenceBytes = UInt32(CallResult.refusalMark.count)
             header.resultBytes = UInt32(result.count)
-            append(header, body: body, context)
+            append(header, body: body, now: now)
             guard last == header.version else { return .refuse(.memoryFull) }
         }
         reply.write(step)
@@ -219,7 +219,7 @@ extension ShardReplica {
 
     /// Returns the earlier result of a retried write, or a refusal. Returns nil if the write should be executed.
     @inline(__always)
-    private func admit(_ write: Write, _ context: ReplicaContext, _ reply: borrowing Reply) -> Outcome? {
+    private func admit(_ write: Write, now: MonotonicTime, _ reply: borrowing Reply) -> Outcome? {
         switch keeps(.deduplication) ? calls.find(write.call, digest: write.digest) : .new {
         case .known(let version, let kept):
             if let step = kept.refusedStep {
@@ -240,7 +240,7 @@ extension ShardReplica {
         case .reused: return .refuse(.idReused)
         case .new: break
         }
-        guard let refusal = refusal(of: write, context) ?? diskRefusal(of: write) else { return nil }
+        guard let refusal = refusal(of: write, now: now) ?? diskRefusal(of: write) else { return nil }
         return .refuse(refusal)
     }
 
@@ -271,8 +271,8 @@ extension ShardReplica {
 
     /// Returns why this replica cannot accept the call now, or nil if it can.
     @inline(__always)
-    func refusal(of write: Write, _ context: ReplicaContext) -> Refusal? {
-        let wall = settings.wall(at: context.now)
+    func refusal(of write: Write, now: MonotonicTime) -> Refusal? {
+        let wall = settings.wall(at: now)
         if write.call.began > wall.milliseconds &+ CallTimes.ahead, write.call.began - 1 > calls.cutoff {
             return write.hasRequestID ? .clockAhead(idTime: write.call.began) : tooOld(write)
         }
@@ -334,37 +334,37 @@ extension ShardReplica {
     // MARK: Entries without a call
 
     /// Starts a view (a new replica list) as its primary, by appending the view's no-op entry (S1).
-    mutating func beginView(_ replicaState: ReplicaState, _ context: ReplicaContext) {
+    mutating func beginView(_ replicaState: ReplicaState, now: MonotonicTime) {
         housekeeping.calls = nil
         // A recovered shard has lost its deduplication table, and cannot tell which calls have taken effect. In that
         // case, raise the cutoff to reject every call that may still be in flight.
         if !commit.isNone { callsLostAt = nil }
-        if replicaState.hasEarlierLog, last.count == 0, keeps(.lossCutoff) { callsLostAt = context.now }
-        showCopy(logStart: replicaState.logStart, now: context.now)
+        if replicaState.hasEarlierLog, last.count == 0, keeps(.lossCutoff) { callsLostAt = now }
+        showCopy(logStart: replicaState.logStart, now: now)
         // This node's clock may be behind, so each view until the first commit goes by the clocks heard since.
         var cutoff = callsLostAt.map { (settings.clock.latest(at: $0) + CallTimes.afterLoss).milliseconds } ?? 0
         // If the shard was recovered from a copy with all earlier writes, no call that began after that copy's newest
         // one has taken effect, so the cutoff need not be higher.
         if let ceiling = inheritedCallCeiling, !replicaState.isAfterGap { cutoff = min(cutoff, ceiling) }
-        append(flags: .noOp, cutoff: cutoff, context)
+        append(flags: .noOp, cutoff: cutoff, now: now)
         wantWatermarks(through: last)
     }
 
     /// Appends tombstones for those of the keys whose values have expired.
-    package mutating func expire(_ keys: [[UInt8]], _ context: ReplicaContext) {
+    package mutating func expire(_ keys: [[UInt8]], now: MonotonicTime) {
         var records: [UInt8] = []
         for key in keys where mayAppend {
             key.withUnsafeBytes { key in
-                guard hasExpired(key, KeyPlace(key, settings.pool), now: context.now) else { return }
+                guard hasExpired(key, KeyPlace(key, settings.pool), now: now) else { return }
                 if RecordGroup(ofRecord: key)?.kind == .key { settings.expiredRedisKeys.add(1, ordering: .relaxed) }
                 let tombstone = ReplicationEntry.Record(key: key)
                 if !records.isEmpty, records.count + tombstone.bytes > settings.messageBytes {
-                    append(records: exchange(&records, with: []), context)
+                    append(records: exchange(&records, with: []), now: now)
                 }
                 records.append(tombstone)
             }
         }
-        if !records.isEmpty { append(records: records, context) }
+        if !records.isEmpty { append(records: records, now: now) }
     }
 
     /// Appends an entry that belongs to no client's call, such as tombstones, a new cutoff, or an empty entry.
@@ -372,21 +372,21 @@ extension ShardReplica {
         flags: ReplicationEntry.Flags = [],
         cutoff: UInt64 = 0,
         records: [UInt8] = [],
-        _ context: ReplicaContext
+        now: MonotonicTime
     ) {
         let header = nextHeader(call: CallID(client: 0, number: 0, firstOpen: 0, began: cutoff), flags: flags)
-        append(header, body: records, context)
+        append(header, body: records, now: now)
     }
 
     /// Appends an entry whose parts after the header are already encoded.
-    private mutating func append(_ header: ReplicationEntry.Header, body: [UInt8], _ context: ReplicaContext) {
+    private mutating func append(_ header: ReplicationEntry.Header, body: [UInt8], now: MonotonicTime) {
         var header = header
         header.bytes += UInt32(body.count)
         var bytes: [UInt8] = []
         bytes.append(bytesOf: header)
         bytes += body
-        let shift = ClockShift(theirs: context.now.milliseconds, ours: context.now)
-        bytes.withUnsafeBytes { apply(ReplicationEntry(start: $0.baseAddress!), shift: shift, context) }
+        let shift = ClockShift(theirs: now.milliseconds, ours: now)
+        bytes.withUnsafeBytes { apply(ReplicationEntry(start: $0.baseAddress!), shift: shift, now: now) }
         replicate()
     }
 

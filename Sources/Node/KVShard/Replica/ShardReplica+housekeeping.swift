@@ -77,14 +77,14 @@ extension ShardReplica {
         mayAppend && (housekeeping.sweep.last <= readable || housekeeping.sweep.count < settings.slices.sweptEntries)
     }
 
-    package mutating func expire(swept keys: [[UInt8]], _ context: ReplicaContext) {
-        expire(keys, context)
+    package mutating func expire(swept keys: [[UInt8]], now: MonotonicTime) {
+        expire(keys, now: now)
         noteSweptEntry()
     }
 
     /// Appends the encoded records that background work has written, as one entry.
-    package mutating func append(swept records: [UInt8], _ context: ReplicaContext) {
-        append(records: records, context)
+    package mutating func append(swept records: [UInt8], now: MonotonicTime) {
+        append(records: records, now: now)
         noteSweptEntry()
     }
 
@@ -96,39 +96,39 @@ extension ShardReplica {
     package var needsNewView: Bool { role.isPrimary && last.view == view && last.count > settings.slices.viewEntries }
 
     /// Frees old call results, snapshots and buffers. It is called once every `Housekeeping.period`.
-    package mutating func runHousekeeping(_ context: ReplicaContext) {
+    package mutating func runHousekeeping(now: MonotonicTime) {
         housekeeping.commits = (readable, housekeeping.commits.newer)
         tail.trim()
         calls.moveCount = 0
         calls.forgetLargeResponses { [settings] lane, began, _ in settings.lanes.isOver(lane: lane, began: began) }
-        snapshots.removeAll { context.now > $0.readAt + ShardSnapshot.idleMilliseconds }
-        housekeeping.forgetPasses(idleFor: settings.slices.tombstoneMilliseconds, now: context.now)
-        if settings.clock.vote.hasMajority { calls.correctCutoff(at: settings.clock.latest(at: context.now)) }
+        snapshots.removeAll { now > $0.readAt + ShardSnapshot.idleMilliseconds }
+        housekeeping.forgetPasses(idleFor: settings.slices.tombstoneMilliseconds, now: now)
+        if settings.clock.vote.hasMajority { calls.correctCutoff(at: settings.clock.latest(at: now)) }
         let earlier = exchange(&housekeeping.last, with: last)
-        published?.forgetExpired(now: context.now)
+        published?.forgetExpired(now: now)
         if published?.isEmpty == true { published = nil }
         guard role.isPrimary else { return }
-        adoptExpiringScripts(context)
+        adoptExpiringScripts(now: now)
         // Raise the cutoff, the start time up to which calls are forgotten. That is always safe: a late retry then gets
         // an unknown outcome, but never runs twice.
         if settings.budget.forgetsCallsEarly, earlier <= commit, mayAppend {
             RareBranch.callsForgottenEarly.reach()
-            let hasWaiters = context.now < housekeeping.lockWaitsUntil + Housekeeping.period
+            let hasWaiters = now < housekeeping.lockWaitsUntil + Housekeeping.period
             let age = Housekeeping.period + (hasWaiters ? CallTimes.longestLockWait : 0)
-            let cutoff = min(calls.newestBegan, settings.wall(at: context.now).earlier(by: age).milliseconds)
-            if cutoff > calls.cutoff { append(cutoff: cutoff, context) }
+            let cutoff = min(calls.newestBegan, settings.wall(at: now).earlier(by: age).milliseconds)
+            if cutoff > calls.cutoff { append(cutoff: cutoff, now: now) }
         }
         if let sample = housekeeping.calls {
             let retention = CallTimes.retention
             // Keep the calls while their writes are unacknowledged, because their clients may still retry them.
-            guard context.now >= sample.at + retention, sample.last <= commit, mayAppend else { return }
+            guard now >= sample.at + retention, sample.last <= commit, mayAppend else { return }
             // Cap the cutoff by this node's clock, so that a client with a fast clock cannot expire other clients'
             // calls (S5).
-            let wall = settings.wall(at: context.now)
+            let wall = settings.wall(at: now)
             let cutoff = min(sample.newestBegan, wall.earlier(by: retention).milliseconds)
-            if cutoff > calls.cutoff { append(cutoff: cutoff, context) }
+            if cutoff > calls.cutoff { append(cutoff: cutoff, now: now) }
         }
         housekeeping.calls =
-            calls.newestBegan == 0 ? nil : .init(at: context.now, newestBegan: calls.newestBegan, last: last)
+            calls.newestBegan == 0 ? nil : .init(at: now, newestBegan: calls.newestBegan, last: last)
     }
 }

@@ -14,18 +14,18 @@ extension ShardReplica {
         key: UnsafeRawBufferPointer,
         at place: KeyPlace,
         returnsValue: Bool,
-        _ context: ReplicaContext,
+        now: MonotonicTime,
         respond: (RecordView?) -> Void
     ) -> Outcome {
         guard let stripe = store?.stripe(place.hash) else { return .refuse(.notHosted(shard: shard)) }
-        let hasLease = hasLease(at: context.now)
-        let isExpired = hasExpired(key, place, now: context.now) && keeps(.primaryExpires)
+        let hasLease = hasLease(at: now)
+        let isExpired = hasExpired(key, place, now: now) && keeps(.primaryExpires)
         var needed = Version.none
         if role.isPrimary, isExpired || !hasLease && keeps(.emptyEntry) {
             guard mayAppend else { return .refuse(refusalToAppend) }
             // Append an entry: a tombstone if the value has expired, and otherwise an empty one. Its commit proves that
             // this replica is still the primary.
-            if isExpired { expire([Array(key)], context) } else { append(context) }
+            if isExpired { expire([Array(key)], now: now) } else { append(now: now) }
             needed = last
         }
         stripe.lock()
@@ -34,7 +34,7 @@ extension ShardReplica {
         guard role.isPrimary || hasLease && !isExpired else {
             return .needsPrimary(answerBytes: returnsValue ? record?.value.count ?? 0 : 0)
         }
-        respond(record?.hasValue(at: context.now) == true ? record : nil)
+        respond(record?.hasValue(at: now) == true ? record : nil)
         return .reply(after: dependency(on: max(needed, record?.version ?? .none), .read))
     }
 
@@ -44,11 +44,11 @@ extension ShardReplica {
         _ touch: TouchWrite,
         at place: KeyPlace,
         as write: Write,
-        _ context: ReplicaContext,
+        now: MonotonicTime,
         reply: borrowing Reply
     ) -> Outcome {
         // An earlier attempt may have written, and then its result counts (S5).
-        guard role.isPrimary, hasLease(at: context.now), let store,
+        guard role.isPrimary, hasLease(at: now), let store,
             write.hasAssignedID || calls.find(write.call, digest: write.digest).isNew
         else { return .needsPrimary() }
         return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: 2), alignment: 8) { scratch in
@@ -58,7 +58,7 @@ extension ShardReplica {
                 firstPlace: place,
                 steps: 1,
                 scratch: scratch,
-                now: context.now
+                now: now
             )
             let response = draft.makeResponse()
             let view = keeps(.ownDeadline) ? view : nil
@@ -71,8 +71,8 @@ extension ShardReplica {
     /// Executes the current Run of `runs`, which only reads. Usually the replica's lease and commit prove that all the
     /// records were current at one moment. Otherwise the primary must execute it and append an empty entry, whose
     /// commit gives that proof.
-    package mutating func read(_ runs: RunExecutor, _ context: ReplicaContext, reply: borrowing Reply) -> Outcome {
-        let hasLease = hasLease(at: context.now)
+    package mutating func read(_ runs: RunExecutor, now: MonotonicTime, reply: borrowing Reply) -> Outcome {
+        let hasLease = hasLease(at: now)
         guard let store, role.isPrimary || hasLease else { return .needsPrimary() }
         return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: 1), alignment: 8) { scratch in
             var draft = Draft(
@@ -81,7 +81,7 @@ extension ShardReplica {
                 firstPlace: .unknown,
                 steps: 0,
                 scratch: scratch,
-                now: context.now
+                now: now
             )
             let response = draft.makeResponse()
             do throws(Refusal) {
@@ -89,10 +89,10 @@ extension ShardReplica {
                 let newest = runs.countsKeys ? lastChange : newestRead
                 // Only the primary can record that a script is still in use.
                 guard role.isPrimary || runs.scriptsToRenew.isEmpty,
-                    let version = try settle(draft, newest: newest, hasLease: hasLease, context)
+                    let version = try settle(draft, newest: newest, hasLease: hasLease, now: now)
                 else { return .needsPrimary() }
                 reply.write(response, maxBytes: draft.maxBytes(of: response))
-                renewScripts(runs.scriptsToRenew, context)
+                renewScripts(runs.scriptsToRenew, now: now)
                 return .reply(after: dependency(on: version, .read))
             } catch {
                 runs.note(error)
@@ -102,7 +102,7 @@ extension ShardReplica {
     }
 
     /// Returns the version whose commit confirms what a draft has read, or nil if only the primary can confirm it.
-    private mutating func settle(_ draft: borrowing Draft, newest: Version, hasLease: Bool, _ context: ReplicaContext)
+    private mutating func settle(_ draft: borrowing Draft, newest: Version, hasLease: Bool, now: MonotonicTime)
         throws(Refusal) -> Version?
     {
         var expired: [[UInt8]] = []
@@ -113,19 +113,19 @@ extension ShardReplica {
         if hasLease || !keeps(.emptyEntry), expired.isEmpty { return newest }
         guard role.isPrimary else { return nil }
         // `expire` stops early only once it may append no more. If it still may afterwards, it has handled every key.
-        expire(expired, context)
+        expire(expired, now: now)
         guard mayAppend else { throw refusalToAppend }
-        append(context)
+        append(now: now)
         return last
     }
 
     /// Returns the version whose commit proves that a client's page, if it is read from now on, lacks no acknowledged
     /// write. That is `.none` under a lease. A primary without one appends an empty entry, as it does for a Get.
     /// - Returns: nil if this replica cannot serve the page.
-    package mutating func confirmPage(_ context: ReplicaContext) -> Version? {
-        if hasLease(at: context.now) || role.isPrimary && !keeps(.emptyEntry) { return Version.none }
+    package mutating func confirmPage(now: MonotonicTime) -> Version? {
+        if hasLease(at: now) || role.isPrimary && !keeps(.emptyEntry) { return Version.none }
         guard mayAppend else { return nil }
-        append(context)
+        append(now: now)
         return last
     }
 

@@ -8,13 +8,6 @@ package import KVStorage
 package import KVWire
 package import Synchronization
 
-/// The inputs that the calling thread passes to each operation on a replica.
-package struct ReplicaContext: Sendable {
-    package let now: MonotonicTime
-
-    package init(now: MonotonicTime) { self.now = now }
-}
-
 /// The configuration and resources that all shards of a node share.
 package final class ReplicaSettings: Sendable {
     package let pool: MemoryPool
@@ -374,7 +367,7 @@ package struct ShardReplica: ~Copyable {
     // MARK: Views
 
     /// Adopts a new view, or a new role in the current view.
-    package mutating func adoptView(_ next: ReplicaState, _ context: ReplicaContext) {
+    package mutating func adoptView(_ next: ReplicaState, now: MonotonicTime) {
         precondition(next.view >= view, "views follow each other")
         let beginsView = next.role.isPrimary && (next.view != view || !role.isPrimary)
         view = next.view
@@ -386,7 +379,7 @@ package struct ShardReplica: ~Copyable {
         hasEnoughMembers = next.tooFewMembers == nil || !keeps(.minMembers)
         let wasBlocked = isBlocked
         let canCommit = !isDurable || hasEnoughMembers && next.lackOfDisks == nil
-        blockedSince = canCommit ? nil : blockedSince ?? context.now
+        blockedSince = canCommit ? nil : blockedSince ?? now
         if isBlocked, hasEnoughMembers { RareBranch.viewLacksDisks.reach() }
         if next.role.isMember || next.isFirstMember {
             if last.view < next.logStart { begin(in: next.logStart) }
@@ -405,7 +398,7 @@ package struct ShardReplica: ~Copyable {
         guard beginsView else { return }
         let members = next.redirect.members.map(\.node)
         followers = Followers(next.others.map { Follower(node: $0, isMember: members.contains($0)) })
-        beginView(next, context)
+        beginView(next, now: now)
     }
 
     /// Starts a new replication log on this member, when the shard is created or recovered.
@@ -433,9 +426,9 @@ package struct ShardReplica: ~Copyable {
         _ batch: EntryBatch,
         _ entries: UnsafeRawBufferPointer,
         shift: ClockShift,
-        _ context: ReplicaContext
+        now: MonotonicTime
     ) -> Bool {
-        if context.now < leaseWaitEnd { return false }
+        if now < leaseWaitEnd { return false }
         guard store != nil, view > 0, !role.isPrimary, batch.view == view || !keeps(.oneView),
             batch.watermarks.replicated.view <= view
         else {
@@ -449,7 +442,7 @@ package struct ShardReplica: ~Copyable {
             tail.skip(to: batch.watermarks.replicated)
             publishWatermarks()
         }
-        extend(entries, shift: shift, context)
+        extend(entries, shift: shift, now: now)
         // Without a flush to wait for, the receipts for the new entries are due now (S10).
         if !isDurable { loops.notifyWaiting() }
         raise(to: batch.watermarks)
@@ -457,17 +450,17 @@ package struct ShardReplica: ~Copyable {
     }
 
     /// Applies those of the entries that follow `last` without a gap.
-    package mutating func extend(_ entries: UnsafeRawBufferPointer, shift: ClockShift, _ context: ReplicaContext) {
+    package mutating func extend(_ entries: UnsafeRawBufferPointer, shift: ClockShift, now: MonotonicTime) {
         ReplicationEntry.forEach(in: entries) { entry in
             let header = entry.header
             guard header.previous == last || !keeps(.inOrder), header.version > last, header.version.view <= view
             else { return }
-            apply(entry, shift: shift, context)
+            apply(entry, shift: shift, now: now)
         }
     }
 
     /// Copies an entry into the tail, with its deadlines by this node's clock, and applies it.
-    mutating func apply(_ entry: ReplicationEntry, shift: ClockShift, _ context: ReplicaContext) {
+    mutating func apply(_ entry: ReplicationEntry, shift: ClockShift, now: MonotonicTime) {
         let copy = tail.reserve(entry.bytes)
         copy.copyMemory(from: entry.start, byteCount: entry.bytes)
         entry.forEachRecord { record, offset in
@@ -477,7 +470,7 @@ package struct ShardReplica: ~Copyable {
         }
         // A replica stores accepted entries regardless of its memory limit (R13). If the system itself is out of
         // memory, `last` does not advance, and the primary resends the entry.
-        _ = applyLast(ReplicationEntry(start: copy), ignoresLimit: keeps(.fullReplica), context)
+        _ = applyLast(ReplicationEntry(start: copy), ignoresLimit: keeps(.fullReplica), now: now)
     }
 
     /// Applies the entry at the end of the tail, and makes it the last one.
@@ -489,7 +482,7 @@ package struct ShardReplica: ~Copyable {
         _ entry: ReplicationEntry,
         at place: KeyPlace? = nil,
         ignoresLimit: Bool,
-        _ context: ReplicaContext
+        now: MonotonicTime
     )
         -> Bool
     {
@@ -519,7 +512,7 @@ package struct ShardReplica: ~Copyable {
                 at: place,
                 ignoresLimit: ignoresLimit,
                 logs: !isLoggedTogether,
-                context
+                now: now
             ) {
                 isStored = false
             }
@@ -533,7 +526,7 @@ package struct ShardReplica: ~Copyable {
         tail.accept(header.version)
         if hasRecords { newestRecord = last }
         if !hasRecords { logWithoutRecords(header) } else if isLoggedTogether { log?.appendRecords(of: entry) }
-        if settings.isObserved, role.isPrimary { show(entry, now: context.now) }
+        if settings.isObserved, role.isPrimary { show(entry, now: now) }
         guard header.call.isNone else { return true }
         calls.raiseCutoff(to: header.call.began)
         if !keeps(.cutoff), header.flags.isEmpty { calls.forgetCutoff() }
@@ -737,15 +730,15 @@ extension ShardReplica {
         at place: KeyPlace? = nil,
         ignoresLimit: Bool,
         logs: Bool = true,
-        _ context: ReplicaContext
+        now: MonotonicTime
     ) -> Bool {
         let place = place ?? KeyPlace(record.key, settings.pool)
         if calls.shared.count > 0, record.renewed.isNone { copyForResults(before: record, hash: place.hash, in: store) }
         let stripe = store.stripe(place.hash)
         stripe.lock()
-        if !snapshots.isEmpty { saveForSnapshots(record.key, hash: place.hash, in: stripe, now: context.now) }
+        if !snapshots.isEmpty { saveForSnapshots(record.key, hash: place.hash, in: stripe, now: now) }
         let before =
-            settings.interests.wantsEvents ? valueState(of: record.key, place.hash, in: stripe, now: context.now) : nil
+            settings.interests.wantsEvents ? valueState(of: record.key, place.hash, in: stripe, now: now) : nil
         let outcome =
             record.renewed.isNone
             ? stripe.merge(
@@ -757,7 +750,7 @@ extension ShardReplica {
                 expiresAt: record.deadline,
                 kind: record.kind,
                 ignoresLimit: ignoresLimit,
-                now: context.now.milliseconds
+                now: now.milliseconds
             )
             : stripe.renew(
                 record.key,

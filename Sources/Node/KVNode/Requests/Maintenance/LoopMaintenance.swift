@@ -83,7 +83,7 @@ final class LoopMaintenance {
                 return true
             }
             if !keys.isEmpty {
-                replica.expire(swept: keys, ReplicaContext(now: now))
+                replica.expire(swept: keys, now: now)
                 result?.isSaturated = bytes >= node.context.slices.expiredBytes || !replica.maySweep
             }
             if let result, result.moved > 0 { RareBranch.recordsCompacted.reach() }

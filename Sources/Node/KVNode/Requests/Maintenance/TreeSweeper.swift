@@ -99,7 +99,7 @@ final class TreeSweeper {
                 return 20
             }
             let records = advance(&pass, in: store, replica.settings)
-            if !records.isEmpty { replica.append(swept: records, ReplicaContext(now: now)) }
+            if !records.isEmpty { replica.append(swept: records, now: now) }
             let count = store.bookmarks.withLock { $0.keys.count }
             if pass.remaining > 0 {
                 passes.append(pass)

@@ -82,7 +82,7 @@ struct ContentsService {
             // ones) are always answered by the primary.
             guard !isRouted || replica.role.isPrimary else { return nil }
             return request.staleAllowed && replica.role.isMember
-                ? Version.none : replica.confirmPage(ReplicaContext(now: now))
+                ? Version.none : replica.confirmPage(now: now)
         }
     }
 

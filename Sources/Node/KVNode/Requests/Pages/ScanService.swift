@@ -54,7 +54,7 @@ struct ScanService {
     func scanPlace(_ token: ScanToken, now: MonotonicTime) -> ScanAnswer.Place? {
         loop.withReplica(token.shard) { replica in
             guard let store = replica.store, replica.role.isPrimary,
-                let proof = replica.confirmPage(ReplicaContext(now: now))
+                let proof = replica.confirmPage(now: now)
             else { return nil }
             let isOwn = token.isOfTable(process: node.process, replicaID: replica.replicaID)
             let cursor = isOwn ? token.page?.cursor : nil

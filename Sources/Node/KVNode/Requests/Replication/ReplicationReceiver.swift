@@ -30,12 +30,11 @@ final class ReplicationReceiver {
         guard loop.table.checkAndPrefetch(batches) else { return .malformed }
         if !request.views.isEmpty { node.membership.take(views: request.views.map { $0.copied() }) }
         let shift = ClockShift(theirs: request.now, ours: exchange.now)
-        let context = ReplicaContext(now: exchange.now)
         var response = AppendEntriesResponse(positions: Swift.exchange(&spareBytes, with: []))
         var flush: UInt64 = 0
         EntryBatch.forEach(in: batches) { batch, entries in
             let position = loop.withReplica(Int(batch.shard)) { replica in
-                guard replica.receive(batch, entries, shift: shift, context) else {
+                guard replica.receive(batch, entries, shift: shift, now: exchange.now) else {
                     let wait = replica.leaseWaitEnd.milliseconds(since: exchange.now)
                     response.waitMilliseconds = max(response.waitMilliseconds, Int(wait))
                     return FollowerPosition()

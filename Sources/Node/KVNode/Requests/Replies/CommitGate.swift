@@ -92,7 +92,7 @@ final class CommitGate {
                 mutation,
                 at: place,
                 as: write,
-                ReplicaContext(now: exchange.now),
+                now: exchange.now,
                 reply: reply
             )
             notes.loggedBytes = replica.appendedBytes - before

@@ -37,11 +37,12 @@ struct ReadService {
         case .refused(let refusal): return refusal
         case .elsewhere(let shard): return .notHosted(shard: shard)
         case .here(let target):
-            let context = ReplicaContext(now: exchange.now)
             return gate.serve(.init(shard: target.shard, key: key, mayForward: mayForward), exchange) {
                 replica,
                 reply in
-                replica.read(key: key, at: target.place, returnsValue: returnsValue, context) { respond($0, reply) }
+                replica.read(key: key, at: target.place, returnsValue: returnsValue, now: exchange.now) {
+                    respond($0, reply)
+                }
             }
         }
     }
@@ -58,7 +59,7 @@ struct ReadService {
             needsID: write.hasAssignedID
         )
         let refusal = gate.serve(call, exchange) { replica, reply in
-            replica.read(touch, at: target.place, as: write, ReplicaContext(now: exchange.now), reply: reply)
+            replica.read(touch, at: target.place, as: write, now: exchange.now, reply: reply)
         }
         return refusal == nil ? nil : gate.execute(mutation, at: target.place, of: target.shard, exchange)
     }

@@ -37,7 +37,7 @@ final class RunService {
         let mayForward = options.view == View.Number.none || exchange.request.pointee.isRouted
         let call = CommitGate.Call(shard: runs.shard, key: runs.tag, mayForward: mayForward, needsID: !options.hasID)
         return gate.serve(call, exchange) { replica, reply in
-            replica.read(runs, ReplicaContext(now: exchange.now), reply: reply)
+            replica.read(runs, now: exchange.now, reply: reply)
         }
     }
 

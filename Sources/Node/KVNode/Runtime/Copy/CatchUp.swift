@@ -132,7 +132,7 @@ final class CatchUp: Sendable {
     /// is either correct, or has prevented the merge of the member's record and must be replaced by it.
     @Sendable private func settle(_ page: GetShardContentsResponse) {
         notePurgeVersion(of: page)
-        let context = node.replicaContext
+        let now = node.environment.now
         // These will be exact once the time is agreed, which the member's may never be.
         let provisional = copier.handle.replicas.deadlines.provisional(in: copier.handle.shard)
         for value in page.values {
@@ -148,7 +148,7 @@ final class CatchUp: Sendable {
                     in: store,
                     ignoresLimit: true,
                     logs: replica.keeps(.suspects),
-                    context
+                    now: now
                 )
                 precondition(isStored, "the system has no memory left")
             }

@@ -128,7 +128,7 @@ struct ShardCopier: Sendable {
             switch result {
             case .failure(let error): completion(.failure(error))
             case .success(let page):
-                merge(page, node.replicaContext) { result in
+                merge(page, now: node.environment.now) { result in
                     guard case .success = result else { return completion(result) }
                     visit(page)
                     goOn(with: part, after: page, isFirst: token.isEmpty, visit: visit, completion)
@@ -187,11 +187,11 @@ struct ShardCopier: Sendable {
     ///
     /// Many pages may arrive together, on the event loop for whose answers all commits wait. So that loop merges only
     /// the first slice of each, and a timer's thread the others.
-    /// - Parameter context: that of the page's arrival, from which its times to live count.
+    /// - Parameter now: the time of the page's arrival, from which its times to live count.
     private func merge(
         _ page: GetShardContentsResponse,
         from first: Int = 0,
-        _ context: ReplicaContext,
+        now: MonotonicTime,
         _ completion: @escaping Completion
     ) {
         guard isCurrent, handle.exists else { return completion(.failure(.replicaEnded)) }
@@ -206,21 +206,21 @@ struct ShardCopier: Sendable {
         var mergedBytes = 0
         for (index, value) in zip(first..., page.values[first...]) {
             guard mergedBytes < node.slices.pageBytes else {
-                return node.environment.after(milliseconds: 0) { merge(page, from: index, context, completion) }
+                return node.environment.after(milliseconds: 0) { merge(page, from: index, now: now, completion) }
             }
             switch admittedBytes > 0 ? .now : admission() {
             case .now: if admittedBytes <= 0 { admittedBytes = node.pool.limitBytes / 512 }
             case .later:
                 RareBranch.copyWaitsForMemory.reach()
                 return node.environment.after(milliseconds: Self.memoryMilliseconds) {
-                    merge(page, from: index, context, completion)
+                    merge(page, from: index, now: now, completion)
                 }
             case .never: return completion(.failure(lackOfMemory()))
             }
             let bytes = value.key.count + value.value.count + Self.recordOverheadBytes
             admittedBytes -= bytes
             mergedBytes += bytes
-            guard let isStored = handle.change({ $0.put(value, in: $1, ignoresLimit: true, context) }) else {
+            guard let isStored = handle.change({ $0.put(value, in: $1, ignoresLimit: true, now: now) }) else {
                 return completion(.failure(.replicaEnded))
             }
             if !isStored { return completion(.failure(lackOfMemory())) }

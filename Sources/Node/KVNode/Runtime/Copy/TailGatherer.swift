@@ -55,13 +55,13 @@ struct TailGatherer: Sendable {
                 }
                 return end(isDone: false)
             }
-            let context = handle.node.replicaContext
+            let now = handle.node.environment.now
             let isTaken = handle.replicas.withReplica(handle.shard) { replica in
                 guard replica.replicaID == handle.replicaID, replica.view == view, !replica.role.isPrimary
                 else { return false }
                 return response.entries.withUnsafeBytes { entries in
                     guard ReplicationEntry.check(entries) else { return false }
-                    replica.extend(entries, shift: ClockShift(theirs: response.now, ours: context.now), context)
+                    replica.extend(entries, shift: ClockShift(theirs: response.now, ours: now), now: now)
                     if replica.last > after { RareBranch.entriesGathered.reach() }
                     return entries.isEmpty || replica.last > after
                 }

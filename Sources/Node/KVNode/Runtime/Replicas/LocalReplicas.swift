@@ -97,9 +97,9 @@ final class LocalReplicas: Sendable {
     /// Applies a new view and role to the shard. After this returns, no request uses the old ones.
     func publish(_ shard: Int, _ replicaState: ReplicaState) {
         directory.set(replicaState, of: shard, now: node.environment.stopwatch)
-        let context = node.replicaContext
+        let now = node.environment.now
         let store = withReplica(shard) { replica in
-            if replica.store != nil { replica.adoptView(replicaState, context) }
+            if replica.store != nil { replica.adoptView(replicaState, now: now) }
             return replica.store
         }
         store?.fence()
@@ -187,12 +187,12 @@ final class LocalReplicas: Sendable {
 
     /// Runs the timers of all replicas, and calls `step` when a shard needs a new view.
     func tick(notifying step: (ReplicationInput) -> Void) {
-        let context = node.replicaContext
-        guard beginHousekeeping(now: context.now) else { return }
-        table.settings.interests.forgetUnused(now: context.now)
+        let now = node.environment.now
+        guard beginHousekeeping(now: now) else { return }
+        table.settings.interests.forgetUnused(now: now)
         for shard in 1...node.shardCount where table.store(shard) != nil {
             let usedUpView = withReplica(shard) { replica in
-                replica.runHousekeeping(context)
+                replica.runHousekeeping(now: now)
                 return replica.needsNewView ? replica.view : nil
             }
             if let usedUpView { step(.raiseView(shard: shard, above: usedUpView)) }

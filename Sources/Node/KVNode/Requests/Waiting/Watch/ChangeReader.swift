@@ -137,7 +137,7 @@ struct ChangeReader {
         if deadline > now.milliseconds {
             found.expiresAt = MonotonicTime(milliseconds: deadline)
         } else if replica.role.isPrimary {
-            replica.expire([key], ReplicaContext(now: now))
+            replica.expire([key], now: now)
         } else {
             found.expiresAt = now
         }
