@@ -15,22 +15,6 @@ package struct RoundRobinBalancer: Balancer {
     }
 }
 
-package struct RandomBalancer: Balancer {
-    package init() {}
-
-    package func first(of nodes: [NodeState], route: Route, now: UInt64) -> Int {
-        Int(RandomBalancer.mixed(route.nextTurn()) % UInt64(nodes.count))
-    }
-
-    /// Turns consecutive numbers into pseudo-random ones (SplitMix64). The system's generator would cost a system call.
-    static func mixed(_ number: UInt64) -> UInt64 {
-        var word = number &* 0x9e37_79b9_7f4a_7c15
-        word = (word ^ (word >> 30)) &* 0xbf58_476d_1ce4_e5b9
-        word = (word ^ (word >> 27)) &* 0x94d0_49bb_1331_11eb
-        return (word ^ (word >> 31)) >> 8
-    }
-}
-
 /// Chooses the less busy of two random replicas. If all callers chose the least busy one, they would overload it. Two
 /// random choices spread them, and avoid a slow replica nearly as well.
 package struct LeastCostBalancer: Balancer {
@@ -38,10 +22,18 @@ package struct LeastCostBalancer: Balancer {
 
     package func first(of nodes: [NodeState], route: Route, now: UInt64) -> Int {
         if nodes.count == 1 { return 0 }
-        let random = RandomBalancer.mixed(route.nextTurn())
+        let random = Self.mixed(route.nextTurn())
         let first = Int(random % UInt64(nodes.count))
         var second = Int((random >> 24) % UInt64(nodes.count - 1))
         if second >= first { second += 1 }
         return nodes[second].cost(now: now) < nodes[first].cost(now: now) ? second : first
+    }
+
+    /// Turns consecutive numbers into pseudo-random ones (SplitMix64). The system's generator would cost a system call.
+    private static func mixed(_ number: UInt64) -> UInt64 {
+        var word = number &* 0x9e37_79b9_7f4a_7c15
+        word = (word ^ (word >> 30)) &* 0xbf58_476d_1ce4_e5b9
+        word = (word ^ (word >> 27)) &* 0x94d0_49bb_1331_11eb
+        return (word ^ (word >> 31)) >> 8
     }
 }

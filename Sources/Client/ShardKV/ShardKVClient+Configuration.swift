@@ -21,8 +21,6 @@ extension ShardKVClient {
     public enum Balancing: String, Sendable, CaseIterable {
         /// Each replica in turn.
         case roundRobin = "round-robin"
-        /// Any replica, at random.
-        case random
         /// Picks two random replicas, and takes the one with the lower product of latency and requests in flight.
         case leastCost = "least-cost"
     }

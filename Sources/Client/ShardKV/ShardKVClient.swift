@@ -71,7 +71,6 @@ public final class ShardKVClient: Sendable {
         let balancer: any Balancer =
             switch configuration.balancing {
             case .roundRobin: RoundRobinBalancer()
-            case .random: RandomBalancer()
             case .leastCost: LeastCostBalancer()
             }
         cluster = ClusterClient(

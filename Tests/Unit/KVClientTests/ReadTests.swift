@@ -169,7 +169,7 @@ import Testing
         cluster.world.run()
     }
 
-    @Test(arguments: [RandomBalancer(), RoundRobinBalancer(), LeastCostBalancer()] as [any Balancer])
+    @Test(arguments: [RoundRobinBalancer(), LeastCostBalancer()] as [any Balancer])
     func spreadsReadsOverTwoReplicas(balancer: any Balancer) throws {
         let cluster = try TestCluster(["n1", "n2"], balancer: balancer)
         for _ in 0..<1000 { _ = try cluster.get() }

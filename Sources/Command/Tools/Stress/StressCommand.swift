@@ -88,7 +88,7 @@ struct StressCommand: AsyncParsableCommand {
     )
     var latencyLog: String?
 
-    @Option(help: "How reads are spread over the replicas: least-cost, round-robin or random.")
+    @Option(help: "How reads are spread over the replicas: least-cost or round-robin.")
     var balancing = ShardKVClient.Balancing.leastCost
 
     @Flag(help: "Ask a second replica while the first takes unusually long.")
