@@ -15,8 +15,7 @@ package struct Target {
     package let client: UInt64
 }
 
-/// Validates Gets and writes, and finds the shard and the stripe (a separately locked part of the shard's hash table)
-/// of their keys. It takes no lock.
+/// Validates Gets and writes, and finds the shard and the stripe of their keys. It takes no lock.
 package final class KeyLocator {
     package enum Location {
         case here(Target)

@@ -19,7 +19,7 @@ package struct CatchUpPoint: Sendable {
     /// Whether the copy may lack tombstones up to `version`, beside those that its tombstone purge version covers.
     package var mayLackTombstones = false
     /// An upper bound on the start times of all calls applied to the copy, in wall-clock milliseconds, or nil if it is
-    /// unknown. If the shard is recovered from the copy, a call (a client's write) that began later cannot be a retry
+    /// unknown. If the shard is recovered from the copy, a call that began later cannot be a retry
     /// of one of them (S5).
     package var callCeiling: UInt64?
 

@@ -333,7 +333,7 @@ extension ShardReplica {
 
     // MARK: Entries without a call
 
-    /// Starts a view (a new replica list) as its primary, by appending the view's no-op entry (S1).
+    /// Starts a view as its primary, by appending the no-op entry (S1).
     mutating func beginView(_ replicaState: ReplicaState, now: MonotonicTime) {
         housekeeping.calls = nil
         // A recovered shard has lost its deduplication table, and cannot tell which calls have taken effect. In that

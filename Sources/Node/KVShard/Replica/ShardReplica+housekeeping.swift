@@ -4,7 +4,7 @@ import Synchronization
 
 /// The history from which a replica decides when old tombstones and the results kept for retries can be removed.
 package struct Housekeeping {
-    /// The newest call (client's write) and the newest version at one moment. Once the retention time has passed, the
+    /// The newest call and the newest version at one moment. Once the retention time has passed, the
     /// primary can forget the results of the calls up to that one.
     struct CallSample {
         let at: MonotonicTime

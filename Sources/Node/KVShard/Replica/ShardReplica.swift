@@ -84,7 +84,7 @@ package final class ReplicaSettings: Sendable {
 
 /// One node's replica of one shard, as a state machine without I/O. It implements the S rules of docs/replication.md.
 ///
-/// The primary of the shard's view (its replica list) orders writes into a replication log, and starts each view with
+/// The primary of the shard's view orders writes into a replication log, and starts each view with
 /// a no-op entry. An entry is *replicated* once all replicas have it in memory, and *committed* once enough
 /// members have also flushed it. Members are in sync, while a joining replica still copies older records in pages. A
 /// call is a client's write together with its retries; `calls` keeps its result, so that it takes effect only once.

@@ -3,7 +3,7 @@ import KVCore
 import KVStorage
 import KVWire
 
-/// The working set of one call (a client's request): the keys that it reads and writes, before its writes become an
+/// The working set of one call: the keys that it reads and writes, before its writes become an
 /// entry in the shard's replication log. A draft sees its own writes, and does not change the shard's table.
 ///
 /// Keys and values are not copied, but point into the request or the table. A draft is therefore valid only under the

@@ -10,7 +10,7 @@ import KVWire
 import Synchronization
 
 /// The shard data on this node. For each shard it has a replica, a copy that it has kept from an earlier replica, or
-/// nothing. A view is the shard's list of replicas.
+/// nothing.
 ///
 /// Only `MembershipDriver` creates, changes and drops replicas, and requests continue meanwhile. Event loops reach the
 /// replicas through their `LoopContext`; other threads use `withReplica` and `withStores`. Rules such as R15 are those
