@@ -4,26 +4,26 @@ internal import KVMembership
 internal import KVServing
 internal import KVWire
 
-/// The connections between nodes. As in the server's `LoopDialer`, each `Lane` has its own, which the first request
-/// opens, and a request whose connection does not open takes the lane's detour.
+/// The connections between nodes. As in the server's `LoopDialer`, each `TrafficClass` has its own, which the first
+/// request opens, and a request whose connection does not open takes the traffic class's detour.
 struct Connections {
     struct Connection: Hashable {
         let link: Link
         private let dialer: UInt64
         private let listener: UInt64
-        fileprivate var lane: Lane
+        fileprivate var trafficClass: TrafficClass
 
         init<Request: RequestMessage>(for request: Request, from: SimulatedProcess, to: SimulatedProcess) {
             link = Link(from.name, to.name)
             dialer = from.number
             listener = to.number
-            lane = Lane(of: Request.method, for: request.onBehalfOf)
+            trafficClass = TrafficClass(of: Request.method, for: request.onBehalfOf)
         }
 
-        /// The connection of another lane between the same processes.
-        fileprivate func of(_ lane: Lane) -> Connection {
+        /// The connection of another traffic class between the same processes.
+        fileprivate func of(_ trafficClass: TrafficClass) -> Connection {
             var other = self
-            other.lane = lane
+            other.trafficClass = trafficClass
             return other
         }
     }
@@ -57,15 +57,19 @@ struct Connections {
         }
         guard blocks[connection.link, default: 0] > 0 else {
             states[connection] = .open
-            if connection.lane == .heartbeats { states[connection.of(.spare)] = .open }
+            if connection.trafficClass == .heartbeats { states[connection.of(.spare)] = .open }
             return nil
         }
         // The dialer takes a dead connection for open until it has given it up.
         states = states.filter { if case .ending(let end) = $0.value { now < end } else { true } }
-        let open = states.keys.filter { $0 == connection.of($0.lane) }.map(\.lane)
-        switch connection.lane.detour(among: takesDetours ? open : [], hasDialFailed: true, isIdle: { _ in true }) {
+        let open = states.keys.filter { $0 == connection.of($0.trafficClass) }.map(\.trafficClass)
+        switch connection.trafficClass.detour(
+            among: takesDetours ? open : [],
+            hasDialFailed: true,
+            isIdle: { _ in true }
+        ) {
         case nil: return (RPCError(.unavailable, "no new connection to \(connection.link.to)"), now + 1)
-        case .share(let lane): return use(connection.of(lane), now: now)
+        case .share(let trafficClass): return use(connection.of(trafficClass), now: now)
         case .move(let source, let target):
             states[connection.of(target)] = states.removeValue(forKey: connection.of(source))
             return use(connection.of(target), now: now)
@@ -74,7 +78,7 @@ struct Connections {
 
     /// Closes the connections that a server closes when they are idle.
     mutating func closeIdle(on links: [Link]) {
-        states = states.filter { !links.contains($0.key.link) || $0.key.lane.staysOpen }
+        states = states.filter { !links.contains($0.key.link) || $0.key.trafficClass.staysOpen }
     }
 
     /// The open connections lose all packets from now on.

@@ -50,7 +50,7 @@ package struct Network {
     }
 
     /// One direction of a connection. A node has up to five connections to another one.
-    private struct Lane: Hashable {
+    private struct Flow: Hashable {
         var link: Link
         var isAnswer: Bool
         var number: Int
@@ -71,7 +71,7 @@ package struct Network {
     /// Chooses the messages that wait until `SimulatedCluster.release`.
     package var holds: (Packet) -> Bool = { _ in false }
     var held: [(packet: Packet, arrive: () -> Void)] = []
-    private var lastArrivals: [Lane: UInt64] = [:]
+    private var lastArrivals: [Flow: UInt64] = [:]
     /// Links that are slow for a while.
     package var slow: [Link: ClosedRange<UInt64>] = [:]
     /// On which no connection is accepted.
@@ -94,7 +94,7 @@ package struct Network {
             last = max(last, time)
             return last
         }
-        return advance(&lastArrivals[Lane(packet), default: 0])
+        return advance(&lastArrivals[Flow(packet), default: 0])
     }
 
     mutating func cut(_ link: Link, holds: Bool) {

@@ -55,7 +55,7 @@ extension DialedConnection {
     /// Sends the requests that have waited long enough for the connection by another way, if they have one.
     func divertWaiting(now: LoopTime) {
         guard now >= detourAt else { return loop.planTimeout(at: detourAt) }
-        // All have the same lane, so the others have a way if the first has one.
+        // All have the same traffic class, so the others have a way if the first has one.
         guard let first = waiting.first, loop.hasDetour(for: first) else { return }
         for request in exchange(&waiting, with: []) { loop.divert(request, orFail: Self.notReached) }
     }

@@ -32,8 +32,8 @@ final class DialedConnection {
     let address: NodeAddress
     /// On whose account the other node serves the connection.
     let account: Account
-    /// The lane that the connection serves, or has served last.
-    var lane: Lane
+    /// The traffic class that the connection serves, or has served last.
+    var trafficClass: TrafficClass
     let token: UInt64
     unowned(unsafe) let loop: LoopDialer
     let lookup: HostLookup
@@ -75,11 +75,11 @@ final class DialedConnection {
     /// No request times out before this time, because a large message is moving.
     @exclusivity(unchecked) var transferEndsAt = LoopTime.zero
 
-    init(to node: String, at address: NodeAddress, lane: Lane, token: UInt64, loop: LoopDialer) {
+    init(to node: String, at address: NodeAddress, trafficClass: TrafficClass, token: UInt64, loop: LoopDialer) {
         self.node = node
         self.address = address
-        self.lane = lane
-        account = lane.account
+        self.trafficClass = trafficClass
+        account = trafficClass.account
         self.token = token
         self.loop = loop
         lookup = HostLookup(address, waking: loop.mailbox)

@@ -13,8 +13,8 @@ final class DialedPeer {
     let node: String
     let address: NodeAddress
     /// The connections that take requests. They may not be open yet.
-    private(set) var lanes: [Lane: DialedConnection] = [:]
-    /// The connection of the lane `replication` too, which then needs no hashing.
+    private(set) var assigned: [TrafficClass: DialedConnection] = [:]
+    /// The connection of the traffic class `replication` too, which then needs no hashing.
     private(set) var replication: DialedConnection?
     /// The connection that will replace the spare one once it is open.
     var nextSpare: DialedConnection?
@@ -23,7 +23,7 @@ final class DialedPeer {
     /// Connections that have fallen silent. They stay until a new one opens, because perhaps none can.
     var suspended: [DialedConnection] = []
     private var failedAttempts = 0
-    /// The error of the last attempt to connect. No lane makes another before `retryAt`.
+    /// The error of the last attempt to connect. No traffic class makes another before `retryAt`.
     private(set) var failure: (error: RPCError, retryAt: LoopTime)?
 
     init(_ node: String, at address: NodeAddress) {
@@ -31,31 +31,33 @@ final class DialedPeer {
         self.address = address
     }
 
-    var connections: [DialedConnection] { lanes.values + suspended + [nextSpare].compactMap(\.self) }
+    var connections: [DialedConnection] { assigned.values + suspended + [nextSpare].compactMap(\.self) }
 
-    func isOpen(_ lane: Lane) -> Bool { lanes[lane]?.isOpen == true }
+    func isOpen(_ trafficClass: TrafficClass) -> Bool { assigned[trafficClass]?.isOpen == true }
 
     /// Whether the node gets heartbeats, and has not left one unanswered for `milliseconds`.
     func isHeard(within milliseconds: UInt64, now: LoopTime) -> Bool {
-        guard let heartbeats = lanes[.heartbeats], heartbeats.isOpen else { return false }
+        guard let heartbeats = assigned[.heartbeats], heartbeats.isOpen else { return false }
         return now < heartbeats.usedAt + Self.forgottenMilliseconds
             && now < (heartbeats.silentSince ?? now) + milliseconds
     }
 
-    func detour(for lane: Lane) -> Lane.Detour? {
-        lane.detour(among: lanes.keys.filter(isOpen), hasDialFailed: failure != nil) { lanes[$0]?.isIdle == true }
+    func detour(for trafficClass: TrafficClass) -> TrafficClass.Detour? {
+        trafficClass.detour(among: assigned.keys.filter(isOpen), hasDialFailed: failure != nil) {
+            assigned[$0]?.isIdle == true
+        }
     }
 
-    /// Gives a connection to a lane, and returns the one that it replaces.
-    func assign(_ connection: DialedConnection, to lane: Lane) -> DialedConnection? {
+    /// Gives a connection to a traffic class, and returns the one that it replaces.
+    func assign(_ connection: DialedConnection, to trafficClass: TrafficClass) -> DialedConnection? {
         remove(connection)
-        connection.lane = lane
-        if lane == .replication { replication = connection }
-        return lanes.updateValue(connection, forKey: lane)
+        connection.trafficClass = trafficClass
+        if trafficClass == .replication { replication = connection }
+        return assigned.updateValue(connection, forKey: trafficClass)
     }
 
     func remove(_ connection: DialedConnection) {
-        if lanes[connection.lane] === connection { lanes[connection.lane] = nil }
+        if assigned[connection.trafficClass] === connection { assigned[connection.trafficClass] = nil }
         if replication === connection { replication = nil }
         if nextSpare === connection { nextSpare = nil }
         suspended.removeAll { $0 === connection }

@@ -18,7 +18,7 @@ package final class Dialer: Sendable {
     package struct Options: Sendable {
         /// The timeout for the TCP connection, and for a request's wait until the peer has authenticated.
         package var connectTimeoutMilliseconds: UInt64 = 1000
-        /// How long a request waits for its lane's new connection, before it takes one that is open.
+        /// How long a request waits for its traffic class's new connection, before it takes one that is open.
         package var detourMilliseconds: UInt64 = 100
         /// How often the spare connection to a node is replaced. A failed attempt is repeated five times as soon.
         package var renewalMilliseconds: UInt64 = 5000

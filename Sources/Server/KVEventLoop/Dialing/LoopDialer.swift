@@ -8,10 +8,10 @@ internal import Synchronization
 
 /// The connections that one loop has made to other nodes. Only the loop's thread uses it.
 ///
-/// Each `Lane` has its own connection. If that does not open, the first loop sends the request on another one, and the
-/// other loops hand it to the first. So the first loop alone sends heartbeats, and keeps a spare connection beside
-/// theirs, which also carries all Gathers. It renews the spare every few seconds, and so learns whether new connections
-/// work.
+/// Each `TrafficClass` has its own connection. If that does not open, the first loop sends the request on another one,
+/// and the other loops hand it to the first. So the first loop alone sends heartbeats, and keeps a spare connection
+/// beside theirs, which also carries all Gathers. It renews the spare every few seconds, and so learns whether new
+/// connections work.
 final class LoopDialer {
     /// The epoll tokens of dialled connections have this bit, which no pointer has.
     static let tokenBit: UInt64 = 1 << 63
@@ -69,23 +69,29 @@ final class LoopDialer {
         let method = request.method
         if method == .appendEntries, let connection = peer.replication { return connection.send(request) }
         if method == .heartbeat || method == .gather, !isFirst { return shared.queue(request) }
-        let lane = Lane(of: method, for: request.caller)
-        if let connection = peer.lanes[lane] { return connection.send(request) }
-        open(lane, to: peer, for: request)
+        let trafficClass = TrafficClass(of: method, for: request.caller)
+        if let connection = peer.assigned[trafficClass] { return connection.send(request) }
+        open(trafficClass, to: peer, for: request)
     }
 
     @inline(never)
-    private func open(_ lane: Lane, to peer: DialedPeer, for request: any DialedRequest) {
+    private func open(_ trafficClass: TrafficClass, to peer: DialedPeer, for request: any DialedRequest) {
         if let failure = peer.failure, Dialer.now < failure.retryAt { return divert(request, orFail: failure.error) }
-        let connection = makeConnection(to: peer, for: lane)
-        _ = peer.assign(connection, to: lane)
+        let connection = makeConnection(to: peer, for: trafficClass)
+        _ = peer.assign(connection, to: trafficClass)
         connection.send(request)
         if !connection.connect() { resolving.append(connection) }
     }
 
-    private func makeConnection(to peer: DialedPeer, for lane: Lane) -> DialedConnection {
+    private func makeConnection(to peer: DialedPeer, for trafficClass: TrafficClass) -> DialedConnection {
         lastToken += 1
-        let connection = DialedConnection(to: peer.node, at: peer.address, lane: lane, token: lastToken, loop: self)
+        let connection = DialedConnection(
+            to: peer.node,
+            at: peer.address,
+            trafficClass: trafficClass,
+            token: lastToken,
+            loop: self
+        )
         // After a failed attempt, no request waits for the next if it has another way.
         if peer.failure != nil { connection.detourAt = .zero }
         connections[lastToken] = connection
@@ -110,30 +116,30 @@ final class LoopDialer {
     // MARK: Without a new connection
 
     func hasDetour(for request: any DialedRequest) -> Bool {
-        !isFirst || peers[request.node]?.detour(for: Lane(of: request.method, for: request.caller)) != nil
+        !isFirst || peers[request.node]?.detour(for: TrafficClass(of: request.method, for: request.caller)) != nil
     }
 
-    /// Sends a request whose lane has had no open connection by another way, or fails it if there is none.
+    /// Sends a request whose traffic class has had no open connection by another way, or fails it if there is none.
     func divert(_ request: any DialedRequest, orFail error: RPCError) {
         guard let peer = peers[request.node] else { return fail(request, error) }
         guard isFirst else { return shared.queue(HandedOverRequest(request, returningTo: returned)) }
-        var lane = Lane(of: request.method, for: request.caller)
-        // An earlier request may just have moved a connection to the lane.
-        if !peer.isOpen(lane) {
-            switch peer.detour(for: lane) {
+        var trafficClass = TrafficClass(of: request.method, for: request.caller)
+        // An earlier request may just have moved a connection to the traffic class.
+        if !peer.isOpen(trafficClass) {
+            switch peer.detour(for: trafficClass) {
             case nil: return fail(request, error)
-            case .share(let other): lane = other
+            case .share(let other): trafficClass = other
             case .move(let source, let target):
-                assign(peer.lanes[source]!, to: target, of: peer)
-                lane = target
+                assign(peer.assigned[source]!, to: target, of: peer)
+                trafficClass = target
             }
         }
-        peer.lanes[lane]!.send(request)
+        peer.assigned[trafficClass]!.send(request)
     }
 
-    /// Gives an open connection to a lane, with the requests that have waited for the lane's own.
-    private func assign(_ connection: DialedConnection, to lane: Lane, of peer: DialedPeer) {
-        guard let replaced = peer.assign(connection, to: lane) else { return }
+    /// Gives an open connection to a traffic class, with the requests that have waited for the class's own.
+    private func assign(_ connection: DialedConnection, to trafficClass: TrafficClass, of peer: DialedPeer) {
+        guard let replaced = peer.assign(connection, to: trafficClass) else { return }
         if replaced.isOpen { return replaced.retire(DialedConnection.closed) }
         for request in replaced.abandon() { connection.send(request) }
     }
@@ -157,7 +163,7 @@ final class LoopDialer {
         if !connection.connect() { resolving.append(connection) }
     }
 
-    /// Takes a silent connection out of its lane, but keeps it. Returns false if it is not worth keeping.
+    /// Takes a silent connection out of its traffic class, but keeps it. Returns false if it is not worth keeping.
     func suspend(_ connection: DialedConnection) -> Bool {
         guard nextRenewal != .max, let peer = peer(of: connection) else { return false }
         peer.remove(connection)
@@ -165,17 +171,19 @@ final class LoopDialer {
         return true
     }
 
-    /// Puts a suspended connection that has answered back to use. Returns false if no lane needs it.
+    /// Puts a suspended connection that has answered back to use. Returns false if no traffic class needs it.
     func resume(_ connection: DialedConnection) -> Bool {
-        let lanes = [connection.lane, .spare, .replication, Lane(.others)]
-        guard let peer = peer(of: connection), let lane = lanes.first(where: { !peer.isOpen($0) }) else { return false }
-        assign(connection, to: lane, of: peer)
+        let wanted = [connection.trafficClass, .spare, .replication, TrafficClass(.others)]
+        guard let peer = peer(of: connection), let trafficClass = wanted.first(where: { !peer.isOpen($0) }) else {
+            return false
+        }
+        assign(connection, to: trafficClass, of: peer)
         return true
     }
 
     /// Whether an idle connection may be closed, because it is not needed as a detour and could be opened again.
     func mayClose(_ connection: DialedConnection) -> Bool {
-        !connection.lane.staysOpen && peer(of: connection)?.failure == nil
+        !connection.trafficClass.staysOpen && peer(of: connection)?.failure == nil
     }
 
     // MARK: The loop's pass
@@ -234,11 +242,11 @@ final class LoopDialer {
         for silent in peer.suspended { silent.end(DialedConnection.closed) }
         if connection === peer.nextSpare {
             assign(connection, to: .spare, of: peer)
-            // Heartbeats that have taken another lane's connection get one again that the other node serves first.
-            if let borrowed = peer.lanes[.heartbeats], borrowed.account != .replication {
+            // Heartbeats that have taken another class's connection get one again that the other node serves first.
+            if let borrowed = peer.assigned[.heartbeats], borrowed.account != .replication {
                 borrowed.retire(DialedConnection.closed)
             }
-        } else if connection.lane == .heartbeats {
+        } else if connection.trafficClass == .heartbeats {
             // What has ended the last connection for heartbeats may have broken the spare one too.
             renewSpare(of: peer)
             nextRenewal = min(nextRenewal, now + shared.options.renewalMilliseconds / 5)

@@ -4,7 +4,7 @@ internal import KVSharding
 internal import Synchronization
 internal import TestCluster
 
-/// Injects the faults of a round: those of one lane in their order, and all lanes at the same time.
+/// Injects the faults of a round: those of one category in their order, and all categories at the same time.
 final class Injector: Sendable {
     private let cluster: ChaosCluster
     private let round: Round
@@ -19,7 +19,7 @@ final class Injector: Sendable {
     func run() async throws {
         let start = ContinuousClock.now
         try await withThrowingTaskGroup { group in
-            for faults in Dictionary(grouping: round.faults, by: \.kind.lane).values {
+            for faults in Dictionary(grouping: round.faults, by: \.kind.category).values {
                 group.addTask {
                     defer { if self.round.isIncident, faults[0].kind.isIncident { self.end() } }
                     for fault in faults { try await self.inject(fault, after: start) }
@@ -39,7 +39,7 @@ final class Injector: Sendable {
             // These happen even if the storm is late. They prove most just after writes have returned.
             try await cluster.recorder.waitForWrites()
         } else {
-            if fault.kind.lane == .processes, cluster.scenario.isCareful {
+            if fault.kind.category == .processes, cluster.scenario.isCareful {
                 while lasts(), try await cluster.status(waitingFor: 1).exitCode != 0 {}
             }
             guard lasts() else { return }

@@ -105,8 +105,8 @@ struct Fault: CustomStringConvertible {
         case registryLostTwice = "registry-lost-twice"
     }
 
-    /// Faults of one lane wait for each other. Those of different lanes overlap.
-    enum Lane: CaseIterable { case processes, pauses, links, disks, clocks, maps, etcd, callers }
+    /// Faults of one category wait for each other. Those of different categories overlap.
+    enum Category: CaseIterable { case processes, pauses, links, disks, clocks, maps, etcd, callers }
 
     let kind: Kind
     let node: String
@@ -142,7 +142,7 @@ struct Fault: CustomStringConvertible {
         case .betterDiskReturnsLate: nil
         case .bridge, .oneWayLink: [node, other]
         case .stopsInTurn, .powerCutOfAll, .pausesInTurn, .slowLink, .mapChange, .badMap, .etcdPause, .etcdKill: nil
-        default: isWide && kind.lane != .links ? nil : [node]
+        default: isWide && kind.category != .links ? nil : [node]
         }
     }
 
@@ -199,7 +199,7 @@ struct Fault: CustomStringConvertible {
 }
 
 extension Fault.Kind {
-    var lane: Fault.Lane {
+    var category: Fault.Category {
         switch self {
         case .kill, .cleanStop, .stopsInTurn, .secondProcess, .machineDies, .powerCut, .powerCutOfAll, .flippedBits,
             .readErrors, .replacedDisk, .wrongClockAtBoot, .returnAfterTurnover, .newAddress, .rolledBackDisk,
@@ -219,7 +219,7 @@ extension Fault.Kind {
         }
     }
 
-    var needsRoot: Bool { lane == .links || [.machineDies, .throttled, .etcdCut, .newAddress].contains(self) }
+    var needsRoot: Bool { category == .links || [.machineDies, .throttled, .etcdCut, .newAddress].contains(self) }
     var isIncident: Bool { Self.allCases.drop { $0 != .daysPass }.contains(self) }
     /// It takes longer than a storm, and other faults would keep it from having its effect.
     var needsOwnRound: Bool { [.clockBreaksTLS, .returnAfterTurnover, .betterDiskReturnsLate].contains(self) }
@@ -232,12 +232,12 @@ extension Fault.Kind {
     var movesClock: Bool { [.clockJump, .wrongClockAtBoot, .clockBreaksTLS].contains(self) }
     /// The first line of `status` must name the suspects.
     var showsInStatus: Bool {
-        self == .machineDies || lane == .links && !isIncident && ![.clientCut, .refusal, .slowLink].contains(self)
+        self == .machineDies || category == .links && !isIncident && ![.clientCut, .refusal, .slowLink].contains(self)
     }
     /// The node works part of the time, so `status` may find nothing wrong.
     var isIntermittent: Bool { self == .loss || self == .flapping }
     /// It consists of many steps, and so needs more time than others.
     var isRepeated: Bool {
-        lane == .callers || [.stopsInTurn, .pausesInTurn, .shortStalls, .flapping, .daysPass].contains(self)
+        category == .callers || [.stopsInTurn, .pausesInTurn, .shortStalls, .flapping, .daysPass].contains(self)
     }
 }

@@ -166,11 +166,11 @@ struct Scenario {
     /// beside it, and a third begin without etcd.
     private mutating func drawSiege(_ kind: Fault.Kind, among kinds: [Fault.Kind]) -> Round {
         if kind.isIncident { return drawIncident(kind, among: kinds) }
-        let main = draw(kind, mayBeWide: kind.lane == .links)
+        let main = draw(kind, mayBeWide: kind.category == .links)
         let companions = kinds.filter { other in
-            other.lane != kind.lane
-                && (other == .shortStalls || other.lane == .callers
-                    || other.lane == .disks && main.suspects?.count == 1)
+            other.category != kind.category
+                && (other == .shortStalls || other.category == .callers
+                    || other.category == .disks && main.suspects?.count == 1)
         }
         var faults = [main]
         // Stalls and costly requests together could take more than a third of a node's time.
@@ -187,18 +187,18 @@ struct Scenario {
     /// An incident ends with a ready cluster, so half of these rounds add a fault that leaves all nodes healthy.
     private mutating func drawIncident(_ kind: Fault.Kind, among kinds: [Fault.Kind]) -> Round {
         var faults = [draw(kind, mayBeWide: true)]
-        let companions = kinds.filter { $0 == .shortStalls || $0.lane == .callers }
+        let companions = kinds.filter { $0 == .shortStalls || $0.category == .callers }
         if random.chance(0.5), let other = companions.randomElement(using: &random) {
             faults.append(draw(other, mayBeWide: false))
         }
         return Round(faults: faults, stormMilliseconds: nil)
     }
 
-    /// Short faults hit any nodes, and overlap freely. Each lane has a rate of its own.
+    /// Short faults hit any nodes, and overlap freely. Each category has a rate of its own.
     private mutating func drawStorm(of kinds: [Fault.Kind], milliseconds: Int) -> Round {
         var faults: [Fault] = []
-        for lane in Fault.Lane.allCases {
-            let own = kinds.filter { $0.lane == lane && $0 != .powerCutOfAll }
+        for category in Fault.Category.allCases {
+            let own = kinds.filter { $0.category == category && $0 != .powerCutOfAll }
             let pause = random.number(500...3000)
             var start = random.number(200...pause + 200)
             while start < milliseconds, let kind = own.randomElement(using: &random) {

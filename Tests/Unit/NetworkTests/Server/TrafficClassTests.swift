@@ -4,15 +4,18 @@ import KVWire
 import Testing
 
 /// Which open connection a request takes if its own does not open.
-@Suite struct LaneTests {
-    private func detour(_ method: Method, _ open: [Lane], hasDialFailed: Bool = true, busy: [Lane] = []) -> Lane.Detour?
+@Suite struct TrafficClassTests {
+    private func detour(_ method: Method, _ open: [TrafficClass], hasDialFailed: Bool = true, busy: [TrafficClass] = [])
+        -> TrafficClass.Detour?
     {
-        Lane(of: method, for: .unrestricted).detour(among: open, hasDialFailed: hasDialFailed) { !busy.contains($0) }
+        TrafficClass(of: method, for: .unrestricted).detour(among: open, hasDialFailed: hasDialFailed) {
+            !busy.contains($0)
+        }
     }
 
     @Test func aGatherHasAnOpenConnectionWithoutPages() {
-        let lane = Lane(of: .gather, for: .unrestricted)
-        #expect(lane.staysOpen && lane != Lane(of: .getShardContents, for: .unrestricted))
+        let trafficClass = TrafficClass(of: .gather, for: .unrestricted)
+        #expect(trafficClass.staysOpen && trafficClass != TrafficClass(of: .getShardContents, for: .unrestricted))
     }
 
     @Test(arguments: [Method.set, .gather, .getPositions, .getShardContents, .watch, .getStatus])

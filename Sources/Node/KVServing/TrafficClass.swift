@@ -2,15 +2,15 @@ import KVCluster
 package import KVCore
 package import KVWire
 
-/// One of a node's connections to another node. Each kind of request has its own, so that it never waits behind another
-/// kind. So has each caller, so that the other node can let the callers take turns.
+/// The requests that share a connection to another node. Each kind of request has its own, so that it never waits
+/// behind another kind. So has each caller, so that the other node can let the callers take turns.
 ///
-/// A lane's first request opens its connection. That may fail while the open connections work, as when DNS is down.
+/// A class's first request opens its connection. That may fail while the open connections work, as when DNS is down.
 /// The request then takes a `Detour` (docs/replication.md, "Connections").
-package struct Lane: Hashable, Sendable {
-    /// In the order in which their connections are offered to the requests of other lanes.
+package struct TrafficClass: Hashable, Sendable {
+    /// In the order in which their connections are offered to the requests of other classes.
     package enum Kind: Int, Sendable {
-        /// It is open whenever the lane of the heartbeats is. Its only own requests are Gathers: a shard's writes wait
+        /// It is open whenever the class of the heartbeats is. Its only own requests are Gathers: a shard's writes wait
         /// for those, so they should wait neither for a TLS handshake nor behind the pages of copies.
         case spare
         case others, waits, pages, replication, heartbeats
@@ -18,15 +18,15 @@ package struct Lane: Hashable, Sendable {
 
     /// How a request reaches a node without a new connection.
     package enum Detour: Equatable {
-        /// It uses the connection of this lane.
-        case share(Lane)
-        /// The connection of the first lane becomes that of the second, and the request uses it.
-        case move(Lane, to: Lane)
+        /// It uses the connection of this traffic class.
+        case share(TrafficClass)
+        /// The connection of the first traffic class becomes that of the second, and the request uses it.
+        case move(TrafficClass, to: TrafficClass)
     }
 
-    package static let spare = Lane(.spare)
-    package static let replication = Lane(.replication)
-    package static let heartbeats = Lane(.heartbeats)
+    package static let spare = TrafficClass(.spare)
+    package static let replication = TrafficClass(.replication)
+    package static let heartbeats = TrafficClass(.heartbeats)
 
     package let kind: Kind
     private let caller: CallerID
@@ -56,18 +56,18 @@ package struct Lane: Hashable, Sendable {
         }
     }
 
-    /// Whether the lane keeps its connection however long that is idle.
+    /// Whether the traffic class keeps its connection however long that is idle.
     package var staysOpen: Bool { [.spare, .replication, .heartbeats].contains(kind) }
 
-    /// Chooses the way of a request whose lane has no open connection, or returns nil if there is none.
+    /// Chooses the way of a request whose traffic class has no open connection, or returns nil if there is none.
     ///
-    /// Heartbeats share with no other lane, because a large message would delay them. They take a connection only if
+    /// Heartbeats share with no other class, because a large message would delay them. They take a connection only if
     /// another one remains, and give theirs up if it is the last. So two nodes that hear each other can work together.
     /// - Parameters:
-    ///   - open: the lanes that have an open connection.
+    ///   - open: the classes that have an open connection.
     ///   - hasDialFailed: whether the last attempt to connect has failed. Otherwise it is only slow.
-    ///   - isIdle: whether a lane's connection has no message under way.
-    package func detour(among open: [Lane], hasDialFailed: Bool, isIdle: (Lane) -> Bool) -> Detour? {
+    ///   - isIdle: whether a traffic class's connection has no message under way.
+    package func detour(among open: [TrafficClass], hasDialFailed: Bool, isIdle: (TrafficClass) -> Bool) -> Detour? {
         let working = open.filter { $0 != .heartbeats }
             .sorted { ($0.kind.rawValue, $0.caller.rawValue) < ($1.kind.rawValue, $1.caller.rawValue) }
         if self == .heartbeats {
