@@ -21,9 +21,10 @@ struct ReadGate: ~Copyable {
 /// hash table).
 @usableFromInline
 package struct ShardTable: @unchecked Sendable {
-    private struct Slot: ~Copyable {
+    @usableFromInline
+    struct Slot: ~Copyable {
         let lock = Mutex(())
-        var replica: ShardReplica
+        @usableFromInline var replica: ShardReplica
     }
 
     /// The lease end of a shard's only replica, whose lease never expires.
@@ -173,16 +174,15 @@ package struct ShardTable: @unchecked Sendable {
     package func withReplica<Result>(_ shard: Int, _ body: (inout ShardReplica) -> Result) -> (
         result: Result, loops: UInt64
     ) {
-        let result = body(&lock(shard).pointee)
+        let result = body(&lock(shard).pointee.replica)
         return (result, unlock(shard))
     }
 
     @usableFromInline
-    func lock(_ shard: Int) -> UnsafeMutablePointer<ShardReplica> {
+    func lock(_ shard: Int) -> UnsafeMutablePointer<Slot> {
         let slot = slots + (shard - 1)
         slot.pointee.lock._unsafeLock()
-        // A slot never moves, so the address stays valid.
-        return withUnsafeMutablePointer(to: &slot.pointee.replica) { $0 }
+        return slot
     }
 
     @usableFromInline

@@ -7,8 +7,6 @@ final class MessageBuilder {
     /// Small allocations share a block of this size.
     private static let blockBytes = 1000
     private var blocks: [UnsafeMutableRawPointer] = []
-    /// The large arrays that the message points at.
-    private var viewed: [[UInt8]] = []
     /// The unused end of the last shared block.
     @exclusivity(unchecked) private var room = UnsafeMutableRawBufferPointer(start: nil, count: 0)
 
@@ -31,13 +29,8 @@ final class MessageBuilder {
         return copy
     }
 
-    /// Returns a bytes field. A small array is copied. A large one is retained in `viewed`, and the field points into
-    /// it.
+    /// Copies the contents of a bytes field.
     func bytes(_ bytes: [UInt8]) -> ProtobufCBinaryData {
-        if bytes.count >= Self.blockBytes / 4 {
-            viewed.append(bytes)
-            return bytes.withUnsafeBytes { ProtobufCBinaryData(viewing: $0) }
-        }
         let copy = allocate(UInt8.self, count: bytes.count)
         copy.update(from: bytes, count: bytes.count)
         return ProtobufCBinaryData(len: bytes.count, data: copy)

@@ -21,7 +21,7 @@ final class Calls {
 
     private struct Call {
         let method: Method
-        let payload: [UInt8]
+        let payload: OutputBuffer
         let purpose: Purpose
         let timeoutMilliseconds: UInt32
         let completion: (Result<Bytes, RPCError>) -> Void
@@ -60,9 +60,11 @@ final class Calls {
         _ completion: @escaping (Result<Request.Response, RPCError>) -> Void
     ) -> UInt32 {
         repeat { lastID &+= 1 } while lastID == Pipeline.requestID || calls[lastID] != nil
+        let payload = OutputBuffer(capacity: request.maxEncodedBytes)
+        request.append(to: payload)
         let call = Call(
             method: Request.method,
-            payload: request.encoded(),
+            payload: payload,
             purpose: purpose,
             timeoutMilliseconds: timeoutMilliseconds
         ) { result in
@@ -98,7 +100,7 @@ final class Calls {
     func peek(connection: UInt64) -> RequestFrame? {
         while let id = ready.first, calls[id] == nil { ready.removeFirst() }
         guard let id = ready.first, let call = calls[id] else { return nil }
-        let payload = call.payload.stableBytes
+        let payload = call.payload.bytes
         let timeout = call.timeoutMilliseconds
         return RequestFrame(routing: call.method, id: id, payload, connection: connection, timeout: timeout)
     }

@@ -26,9 +26,19 @@ struct Command {
         words.reduce(64) { $0 + 48 + $1.count }
     }
 
+    /// Lends `body` a copy of the words, which is on the stack if they are short.
     func withArguments<Result>(_ body: (Arguments) -> Result) -> Result {
-        defer { withExtendedLifetime(words) {} }
-        return words.map(\.stableBytes).withUnsafeBufferPointer { body(Arguments($0)) }
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: words.reduce(0) { $0 + $1.count }) { text in
+            withUnsafeTemporaryAllocation(of: Bytes.self, capacity: words.count) { arguments in
+                var next = text.baseAddress!
+                for (index, word) in words.enumerated() {
+                    next.initialize(from: word, count: word.count)
+                    arguments.initializeElement(at: index, to: Bytes(start: next, count: word.count))
+                    next += word.count
+                }
+                return body(Arguments(UnsafeBufferPointer(rebasing: arguments[..<words.count])))
+            }
+        }
     }
 
     /// Returns a RESP array of bulk strings.
@@ -61,7 +71,5 @@ enum Slots: Equatable {
 }
 
 extension [UInt8] {
-    /// A pointer to the array's storage. It is valid only while the array is alive and unmodified.
-    var stableBytes: Bytes { withUnsafeBytes { $0 } }
     var hashSlot: Int { withUnsafeBytes(HashSlot.of) }
 }

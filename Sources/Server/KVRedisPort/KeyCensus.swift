@@ -34,7 +34,8 @@ final class KeyCensus {
                 partition,
                 done in
                 database.send(request(for: partition)) { response in
-                    total = Count(response.value).flatMap { count in total.map { $0 + count.keys } }
+                    total = response.value.withUnsafeBytes(Count.init).flatMap { count in total.map { $0 + count.keys }
+                    }
                     done()
                 }
             } then: {
@@ -70,7 +71,7 @@ final class KeyCensus {
     }
 
     private func add(_ replies: [UInt8], to database: Int) {
-        guard let count = Count(replies) else { return }
+        guard let count = replies.withUnsafeBytes(Count.init) else { return }
         counts[database]?.keys += count.keys
         counts[database]?.expiring += count.expiring
     }
@@ -78,9 +79,8 @@ final class KeyCensus {
 
 extension KeyCensus.Count {
     /// Reads the replies of one shard. There are none if the caller may not read the whole database.
-    fileprivate init?(_ replies: [UInt8]) {
-        var reader = ReplyReader(replies.stableBytes)
-        defer { extendLifetime(replies) }
+    fileprivate init?(_ replies: Bytes) {
+        var reader = ReplyReader(replies)
         guard case .integer(let keys) = reader.next(), case .integer(let expiring) = reader.next() else { return nil }
         self.init(keys: keys, expiring: expiring)
     }

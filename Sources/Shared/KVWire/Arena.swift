@@ -120,6 +120,15 @@ extension Arena {
         return copy
     }
 
+    /// Copies the contents of a bytes field into the arena.
+    @inlinable @inline(__always)
+    package mutating func bytes(_ bytes: [UInt8]) -> ProtobufCBinaryData {
+        if bytes.isEmpty { return ProtobufCBinaryData() }
+        let copy = allocate(UInt8.self, count: bytes.count)
+        copy.initialize(from: bytes, count: bytes.count)
+        return ProtobufCBinaryData(len: bytes.count, data: copy)
+    }
+
     /// The elements of a repeated field.
     @inlinable @inline(__always)
     package mutating func list<Value, Element>(

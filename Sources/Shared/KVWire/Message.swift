@@ -70,11 +70,15 @@ package protocol GeneratedMessage: Message {
     associatedtype CMessage
     static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { get }
     init(_ message: CMessage)
-    /// The C struct. It points into the arena and into this value's arrays, so both must outlive it.
-    func cMessage(in arena: inout Arena) -> CMessage
+    /// The bytes field that may be large, such as a value. It is empty if the message has none.
+    var bulk: [UInt8] { get }
+    /// The C struct, with `bulk` as that field. Its other fields point into the arena.
+    func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> CMessage
 }
 
 extension GeneratedMessage {
+    @inlinable package var bulk: [UInt8] { [] }
+
     @inlinable
     package init(decoding bytes: UnsafeRawBufferPointer) throws(RPCError) { self = try Self.unpack(bytes) }
 
@@ -94,16 +98,17 @@ extension GeneratedMessage {
     @inlinable
     package func encode(to bytes: UnsafeMutableRawPointer) -> Int { pack(to: bytes) }
 
-    /// Encodes the message with protobuf-c. The C structs of a small message are on the stack, and byte fields are
+    /// Encodes the message with protobuf-c. The C structs of a small message are on the stack, and its `bulk` is
     /// copied only once, into the output.
     @inlinable @inline(__always)
     func pack(to bytes: UnsafeMutableRawPointer) -> Int {
-        defer { withExtendedLifetime(self) {} }
-        return Arena.withRoomForPacking { arena in
-            var message = cMessage(in: &arena)
-            return withUnsafeMutablePointer(to: &message) { message in
-                let base = UnsafeRawPointer(message).assumingMemoryBound(to: ProtobufCMessage.self)
-                return protobuf_c_message_pack(base, bytes.assumingMemoryBound(to: UInt8.self))
+        bulk.withUnsafeBytes { bulk in
+            Arena.withRoomForPacking { arena in
+                var message = cMessage(bulk: ProtobufCBinaryData(viewing: bulk), in: &arena)
+                return withUnsafeMutablePointer(to: &message) { message in
+                    let base = UnsafeRawPointer(message).assumingMemoryBound(to: ProtobufCMessage.self)
+                    return protobuf_c_message_pack(base, bytes.assumingMemoryBound(to: UInt8.self))
+                }
             }
         }
     }
@@ -111,15 +116,9 @@ extension GeneratedMessage {
     /// Stores the C struct in the arena, for use as a field of another message.
     @inlinable
     package func stored(in arena: inout Arena) -> UnsafeMutablePointer<CMessage> {
-        let message = cMessage(in: &arena)
+        let message = cMessage(bulk: arena.bytes(bulk), in: &arena)
         return arena.store(message)
     }
-}
-
-extension [UInt8] {
-    /// A bytes field that points into the array. It is valid only while the array is alive and unmodified.
-    @inlinable @inline(__always)
-    package var viewed: ProtobufCBinaryData { withUnsafeBytes { ProtobufCBinaryData(viewing: $0) } }
 }
 
 extension ProtobufCBinaryData {

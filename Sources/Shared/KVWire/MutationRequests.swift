@@ -54,17 +54,10 @@ extension TransactRequest.Operation {
     }
 }
 
-extension GeneratedMessage {
-    fileprivate func withCMessage<Result>(_ body: (UnsafePointer<CMessage>) -> Result) -> Result {
-        defer { withExtendedLifetime(self) {} }
-        return Arena.withRoomForPacking { arena in body(stored(in: &arena)) }
-    }
-}
-
 extension LockRequest {
     /// Calls `body` with the request as a protobuf-c struct, which is valid only during the call.
     package func withUnpacked<Result>(_ body: (UnsafePointer<Kv__LockRequest>) -> Result) -> Result {
-        withCMessage(body)
+        Arena.withRoomForPacking { arena in body(stored(in: &arena)) }
     }
 }
 

@@ -3,6 +3,9 @@
 from schema import MESSAGE_ANNOTATIONS, c_function, c_type, case_name, members_of, type_name
 from swift_text import block, indented
 
+# The bytes fields that may be large. A message lends its first one to protobuf-c, and copies its other fields.
+BULK_FIELDS = {"value", "batches", "entries", "commands", "write", "response", "calls", "padding", "json"}
+
 
 def declaration(statement, head, lines):
     """`head` has `{}` for the type's name. A nested type stands in an extension of its parent."""
@@ -19,7 +22,8 @@ def message(statement, types):
     fixed = max(1, sum(member.size()[0] for member in members))
     additions = [line for member in members for line in member.size()[1]]
     size = [f"var count = {fixed}", *additions, "return count"] if additions else [str(fixed)]
-    fill = [line for member in members for line in member.write()]
+    bulk = next((member for member in members if member.swift == "[UInt8]" and member.name in BULK_FIELDS), None)
+    fill = [line for m in members for line in ([f"message.{m.c_name} = bulk"] if m is bulk else m.write())]
     fill = ["var message = Self.blank", *fill, "return message"] if fill else ["Self.blank"]
     lines = [
         *(line for member in members for line in member.declarations()),
@@ -37,9 +41,10 @@ def message(statement, types):
         *block(f"static var blank: {c}", [f"var message = {c}()", f"{initialize}(&message)", "return message"]),
         "",
         "package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }",
+        *([f"package var bulk: [UInt8] {{ {bulk.name} }}"] if bulk else []),
         "",
         "@inline(__always)",
-        *block(f"package func cMessage(in arena: inout Arena) -> {c}", fill),
+        *block(f"package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> {c}", fill),
     ]
     return declaration(statement, "package struct {}: GeneratedMessage, Hashable", lines)
 

@@ -246,7 +246,7 @@ class Field:
         if proto_type == "bool":
             return Kind("Bool", "false", "{} != 0", "{} ? 1 : 0", 1)
         if proto_type == "bytes":
-            return Kind("[UInt8]", "[]", "[UInt8]({}.view)", "{}.viewed", LENGTH_BYTES, "{}.count")
+            return Kind("[UInt8]", "[]", "[UInt8]({}.view)", "arena.bytes({})", LENGTH_BYTES, "{}.count")
         if proto_type == "string":
             return Kind("String", '""', "String(cString: {}!)", "arena.text({})", LENGTH_BYTES, "{}.utf8.count")
         # The innermost scope that has the name.

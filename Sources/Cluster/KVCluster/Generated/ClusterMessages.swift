@@ -41,7 +41,7 @@ package struct GetStatusRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetStatusRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetStatusRequest {
         var message = Self.blank
         message.with_load = self.withLoad ? 1 : 0
         message.node = arena.text(self.node)
@@ -202,7 +202,7 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetStatusResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetStatusResponse {
         var message = Self.blank
         message.node = arena.text(self.node)
         message.server_version = arena.text(self.serverVersion)
@@ -291,7 +291,7 @@ package struct EtcdMember: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__EtcdMember {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__EtcdMember {
         var message = Self.blank
         message.id = arena.text(self.id)
         message.name = arena.text(self.name)
@@ -365,7 +365,7 @@ package struct ProblemReport: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__ProblemReport {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ProblemReport {
         var message = Self.blank
         message.kind = arena.text(self.kind)
         message.severity = arena.text(self.severity)
@@ -441,7 +441,7 @@ package struct PeerStatus: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__PeerStatus {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__PeerStatus {
         var message = Self.blank
         message.node = arena.text(self.node)
         message.reached = self.isReached ? 1 : 0
@@ -504,7 +504,7 @@ package struct LoadSample: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__LoadSample {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__LoadSample {
         var message = Self.blank
         message.age_ms = UInt32(clamping: self.ageMilliseconds)
         message.duration_ms = UInt32(clamping: self.durationMilliseconds)
@@ -551,7 +551,7 @@ package struct MemoryPart: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__MemoryPart {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__MemoryPart {
         var message = Self.blank
         message.name = arena.text(self.name)
         message.bytes = UInt64(clamping: self.bytes)
@@ -600,7 +600,7 @@ package struct DatabaseMemory: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__DatabaseMemory {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__DatabaseMemory {
         var message = Self.blank
         message.database = UInt32(clamping: self.database)
         message.bytes = UInt64(clamping: self.bytes)
@@ -666,7 +666,7 @@ package struct ConnectionUsage: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__ConnectionUsage {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ConnectionUsage {
         var message = Self.blank
         message.count = UInt32(clamping: self.count)
         message.limit = UInt32(clamping: self.limit)
@@ -783,7 +783,7 @@ package struct ShardStatus: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__ShardStatus {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ShardStatus {
         var message = Self.blank
         message.shard = Int32(clamping: self.shard)
         message.state = Kv__ShardState(UInt32(self.state.rawValue))
@@ -839,7 +839,7 @@ package struct GetTopRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetTopRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetTopRequest {
         var message = Self.blank
         message.node = arena.text(self.node)
         return message
@@ -906,7 +906,7 @@ package struct GetTopResponse: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetTopResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetTopResponse {
         var message = Self.blank
         message.requests_per_second = self.requestsPerSecond
         message.n_keys = self.keys.count
@@ -966,9 +966,9 @@ extension GetTopResponse {
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__GetTopResponse__Key {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetTopResponse__Key {
             var message = Self.blank
-            message.key = self.key.viewed
+            message.key = arena.bytes(self.key)
             message.hash = self.hash
             message.requests_per_second = self.requestsPerSecond
             message.writes_per_second = self.writesPerSecond
@@ -1017,7 +1017,7 @@ extension GetTopResponse {
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__GetTopResponse__Client {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetTopResponse__Client {
             var message = Self.blank
             message.token = arena.text(self.token)
             message.address = arena.text(self.address)
@@ -1062,9 +1062,9 @@ extension GetTopResponse {
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__GetTopResponse__Prefix {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetTopResponse__Prefix {
             var message = Self.blank
-            message.prefix = self.prefix.viewed
+            message.prefix = arena.bytes(self.prefix)
             message.bytes = self.bytes
             return message
         }
@@ -1132,10 +1132,10 @@ extension GetTopResponse {
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__GetTopResponse__SlowRequest {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetTopResponse__SlowRequest {
             var message = Self.blank
             message.method = arena.text(self.method)
-            message.key = self.key.viewed
+            message.key = arena.bytes(self.key)
             message.token = arena.text(self.token)
             message.address = arena.text(self.address)
             message.age_ms = self.ageMilliseconds
@@ -1207,7 +1207,7 @@ package struct SettingsReport: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__Settings {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__Settings {
         var message = Self.blank
         message.durability = Kv__Durability(UInt32(self.durability.rawValue))
         message.max_key_bytes = UInt32(clamping: self.maxKeyBytes)
@@ -1255,7 +1255,7 @@ package struct DatabaseLimit: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__DatabaseLimit {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__DatabaseLimit {
         var message = Self.blank
         message.database = UInt32(clamping: self.database)
         message.bytes = UInt64(clamping: self.bytes)
@@ -1319,7 +1319,7 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__ChangeSettingsRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ChangeSettingsRequest {
         var message = Self.blank
         message.durability = Kv__Durability(UInt32(self.durability.rawValue))
         message.max_key_bytes = UInt32(clamping: self.maxKeyBytes)
@@ -1398,7 +1398,7 @@ package struct PolicyReport: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__Policy {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__Policy {
         var message = Self.blank
         message.planned = self.isPlanned ? 1 : 0
         message.shards = UInt32(clamping: self.shards)
@@ -1436,7 +1436,7 @@ package struct GetPolicyRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetPolicyRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetPolicyRequest {
         Self.blank
     }
 }
@@ -1540,7 +1540,7 @@ package struct ChangePolicyRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__ChangePolicyRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ChangePolicyRequest {
         var message = Self.blank
         message.mode = Kv__PlacementMode(UInt32(self.mode.rawValue))
         if case .some(let value) = self.replicas {
@@ -1609,7 +1609,7 @@ package struct GetPlanRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetPlanRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetPlanRequest {
         var message = Self.blank
         message.n_without = self.without.count
         message.without = arena.list(self.without) { element, arena in arena.text(element) }
@@ -1708,7 +1708,7 @@ package struct GetPlanResponse: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetPlanResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetPlanResponse {
         var message = Self.blank
         message.planned = self.isPlanned ? 1 : 0
         message.n_nodes = self.nodes.count
@@ -1770,7 +1770,7 @@ package struct ReplicaMove: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__ReplicaMove {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ReplicaMove {
         var message = Self.blank
         message.shard = Int32(clamping: self.shard)
         message.source = arena.text(self.source)
@@ -1832,7 +1832,7 @@ package struct RemovalReport: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__RemovalReport {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__RemovalReport {
         var message = Self.blank
         message.in_force = self.isInForce ? 1 : 0
         message.refusal = arena.text(self.refusal)
@@ -1901,7 +1901,7 @@ package struct RecoverRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__RecoverRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__RecoverRequest {
         var message = Self.blank
         message.shard = Int32(clamping: self.shard)
         message.without = arena.text(self.node)
@@ -1952,7 +1952,7 @@ package struct RecoverResponse: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__RecoverResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__RecoverResponse {
         var message = Self.blank
         message.message = arena.text(self.text)
         message.applies = self.applies ? 1 : 0
@@ -1994,7 +1994,7 @@ package struct RaiseVersionsRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__RaiseVersionsRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__RaiseVersionsRequest {
         var message = Self.blank
         message.shard = Int32(clamping: self.shard)
         message.above = self.above.rawValue
@@ -2025,7 +2025,7 @@ package struct RaiseVersionsResponse: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__RaiseVersionsResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__RaiseVersionsResponse {
         Self.blank
     }
 }
@@ -2078,7 +2078,7 @@ package struct RebuildRegistryRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__RebuildRegistryRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__RebuildRegistryRequest {
         var message = Self.blank
         message.n_without = self.without.count
         message.without = arena.list(self.without) { element, arena in arena.text(element) }
@@ -2132,7 +2132,7 @@ package struct RebuildRegistryResponse: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__RebuildRegistryResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__RebuildRegistryResponse {
         var message = Self.blank
         message.registry = arena.text(self.registry)
         message.n_nodes = self.nodes.count
@@ -2203,13 +2203,13 @@ package struct IntroduceRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__IntroduceRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__IntroduceRequest {
         var message = Self.blank
         message.cluster = arena.text(self.cluster)
         message.node = arena.text(self.node)
         message.process = self.process
-        message.challenge = self.challenge.viewed
-        message.proof = self.proof.viewed
+        message.challenge = arena.bytes(self.challenge)
+        message.proof = arena.bytes(self.proof)
         message.is_replication = self.isReplication ? 1 : 0
         message.caller = self.caller
         return message
@@ -2245,9 +2245,9 @@ package struct IntroduceResponse: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__IntroduceResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__IntroduceResponse {
         var message = Self.blank
-        message.proof = self.proof.viewed
+        message.proof = arena.bytes(self.proof)
         return message
     }
 }
@@ -2296,13 +2296,13 @@ package struct CallerGrant: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__CallerGrant {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__CallerGrant {
         var message = Self.blank
         message.name = arena.text(self.name)
         message.n_read_prefixes = self.readPrefixes.count
-        message.read_prefixes = arena.list(self.readPrefixes) { element, arena in element.viewed }
+        message.read_prefixes = arena.list(self.readPrefixes) { element, arena in arena.bytes(element) }
         message.n_write_prefixes = self.writePrefixes.count
-        message.write_prefixes = arena.list(self.writePrefixes) { element, arena in element.viewed }
+        message.write_prefixes = arena.list(self.writePrefixes) { element, arena in arena.bytes(element) }
         return message
     }
 }
@@ -2345,12 +2345,13 @@ extension HeartbeatResponse {
         }
 
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+        package var bulk: [UInt8] { value }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__RegistryEntry {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__RegistryEntry {
             var message = Self.blank
             message.key = arena.text(self.key)
-            message.value = self.value.viewed
+            message.value = bulk
             message.revision = self.revision
             return message
         }
@@ -2425,9 +2426,10 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
     }
 
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package var bulk: [UInt8] { padding }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__HeartbeatRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__HeartbeatRequest {
         var message = Self.blank
         message.node = arena.text(self.node)
         message.process = self.process
@@ -2435,7 +2437,7 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         message.known_process = self.knownProcess
         message.known_change = self.knownChange
         message.wall_ms = self.wallMilliseconds
-        message.padding = self.padding.viewed
+        message.padding = bulk
         message.frequent = self.isFrequent ? 1 : 0
         message.n_accused = self.accused.count
         message.accused = arena.list(self.accused) { element, arena in arena.text(element) }
@@ -2579,9 +2581,10 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     }
 
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package var bulk: [UInt8] { padding }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__HeartbeatResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__HeartbeatResponse {
         var message = Self.blank
         message.process = self.process
         message.incarnation = self.incarnation
@@ -2598,7 +2601,7 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         message.late = arena.list(self.late) { element, arena in arena.text(element) }
         message.n_slow = self.slow.count
         message.slow = arena.list(self.slow) { element, arena in arena.text(element) }
-        message.padding = self.padding.viewed
+        message.padding = bulk
         message.flush_ms = UInt32(clamping: self.flushMilliseconds)
         message.disk_fails = self.diskFails ? 1 : 0
         message.copying = self.isCopying ? 1 : 0
@@ -2656,11 +2659,12 @@ package struct AppendEntriesRequest: GeneratedMessage, Hashable {
     }
 
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package var bulk: [UInt8] { batches }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__StoreRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__StoreRequest {
         var message = Self.blank
-        message.runs = self.batches.viewed
+        message.runs = bulk
         message.now_ms = self.now
         message.n_views = self.views.count
         message.views = arena.list(self.views) { element, arena in element.stored(in: &arena) }
@@ -2704,9 +2708,9 @@ package struct AppendEntriesResponse: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__StoreResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__StoreResponse {
         var message = Self.blank
-        message.positions = self.positions.viewed
+        message.positions = arena.bytes(self.positions)
         message.wait_ms = UInt32(clamping: self.waitMilliseconds)
         return message
     }
@@ -2748,7 +2752,7 @@ package struct ReportFlushesRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__ReportFlushesRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ReportFlushesRequest {
         var message = Self.blank
         message.node = arena.text(self.node)
         message.n_flushes = self.flushes.count
@@ -2790,7 +2794,7 @@ extension ReportFlushesRequest {
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__ReportFlushesRequest__Flush {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ReportFlushesRequest__Flush {
             var message = Self.blank
             message.shard = Int32(clamping: self.shard)
             message.version = self.version.rawValue
@@ -2822,7 +2826,7 @@ package struct ReportFlushesResponse: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__ReportFlushesResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ReportFlushesResponse {
         Self.blank
     }
 }
@@ -2873,7 +2877,7 @@ package struct GatherRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GatherRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GatherRequest {
         var message = Self.blank
         message.shard = Int32(clamping: self.shard)
         message.view = self.view
@@ -2917,11 +2921,12 @@ package struct GatherResponse: GeneratedMessage, Hashable {
     }
 
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package var bulk: [UInt8] { entries }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GatherResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GatherResponse {
         var message = Self.blank
-        message.entries = self.entries.viewed
+        message.entries = bulk
         message.now_ms = self.now
         return message
     }
@@ -2958,7 +2963,7 @@ package struct GetPositionsRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetPositionsRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetPositionsRequest {
         var message = Self.blank
         message.n_shards = self.shards.count
         message.shards = arena.list(self.shards) { element, arena in element.stored(in: &arena) }
@@ -3006,7 +3011,7 @@ extension GetPositionsRequest {
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__GetPositionsRequest__Shard {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetPositionsRequest__Shard {
             var message = Self.blank
             message.shard = Int32(clamping: self.shard)
             message.view = self.view
@@ -3057,7 +3062,7 @@ package struct GetPositionsResponse: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetPositionsResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetPositionsResponse {
         var message = Self.blank
         message.incarnation = self.incarnation
         message.intact_since = self.intactSince
@@ -3110,7 +3115,7 @@ extension GetPositionsResponse {
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__GetPositionsResponse__Position {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetPositionsResponse__Position {
             var message = Self.blank
             message.shard = Int32(clamping: self.shard)
             message.version = self.version.rawValue
@@ -3153,7 +3158,7 @@ package struct GetCommitsRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetCommitsRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetCommitsRequest {
         var message = Self.blank
         message.n_shards = self.shards.count
         message.shards = arena.list(self.shards) { element, arena in element.stored(in: &arena) }
@@ -3193,7 +3198,7 @@ extension GetCommitsRequest {
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__GetCommitsRequest__Wanted {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetCommitsRequest__Wanted {
             var message = Self.blank
             message.shard = Int32(clamping: self.shard)
             message.version = self.version.rawValue
@@ -3233,7 +3238,7 @@ package struct GetCommitsResponse: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetCommitsResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetCommitsResponse {
         var message = Self.blank
         message.n_commits = self.commits.count
         message.commits = arena.list(self.commits) { element, arena in element.stored(in: &arena) }
@@ -3277,7 +3282,7 @@ extension GetCommitsResponse {
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__GetCommitsResponse__Commit {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetCommitsResponse__Commit {
             var message = Self.blank
             message.shard = Int32(clamping: self.shard)
             message.view = self.view
@@ -3316,7 +3321,7 @@ package struct GetRegistryCopyRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetRegistryCopyRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetRegistryCopyRequest {
         var message = Self.blank
         message.generation = self.generation
         return message
@@ -3378,7 +3383,7 @@ package struct GetRegistryCopyResponse: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetRegistryCopyResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetRegistryCopyResponse {
         var message = Self.blank
         message.n_entries = self.entries.count
         message.entries = arena.list(self.entries) { element, arena in element.stored(in: &arena) }
@@ -3443,7 +3448,7 @@ package struct ReportSubscribersRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__ReportSubscribersRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ReportSubscribersRequest {
         var message = Self.blank
         message.process = self.process
         message.number = self.number
@@ -3503,12 +3508,12 @@ extension ReportSubscribersRequest {
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__ReportSubscribersRequest__Count {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ReportSubscribersRequest__Count {
             var message = Self.blank
             message.channel = self.channel
-            message.pattern = self.pattern.viewed
+            message.pattern = arena.bytes(self.pattern)
             message.n_read_prefixes = self.readPrefixes.count
-            message.read_prefixes = arena.list(self.readPrefixes) { element, arena in element.viewed }
+            message.read_prefixes = arena.list(self.readPrefixes) { element, arena in arena.bytes(element) }
             message.subscribers = UInt32(clamping: self.subscribers)
             return message
         }
@@ -3559,7 +3564,7 @@ extension ReportSubscribersRequest {
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__ReportSubscribersRequest__EventSetting {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ReportSubscribersRequest__EventSetting {
             var message = Self.blank
             message.caller = arena.text(self.caller)
             message.database = UInt32(clamping: self.database)
@@ -3598,7 +3603,7 @@ package struct ReportSubscribersResponse: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__ReportSubscribersResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ReportSubscribersResponse {
         var message = Self.blank
         message.begin_again = self.beginAgain ? 1 : 0
         return message

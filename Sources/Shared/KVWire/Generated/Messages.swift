@@ -57,9 +57,9 @@ package struct GetRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetRequest {
         var message = Self.blank
-        message.key = self.key.viewed
+        message.key = arena.bytes(self.key)
         message.with_metadata = self.withMetadata ? 1 : 0
         message.metadata_only = self.metadataOnly ? 1 : 0
         message.stale_allowed = self.staleAllowed ? 1 : 0
@@ -110,11 +110,12 @@ package struct GetResponse: GeneratedMessage, Hashable {
     }
 
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package var bulk: [UInt8] { value }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetResponse {
         var message = Self.blank
-        message.value = self.value.viewed
+        message.value = bulk
         message.was_found = self.wasFound ? 1 : 0
         message.ttl_ms_remaining = self.ttlMillisecondsRemaining
         message.version = self.version.rawValue
@@ -169,7 +170,7 @@ package struct WriteCondition: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__Condition {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__Condition {
         var message = Self.blank
         if case .absent(let value) = self.test {
             message.test_case = .init(1)
@@ -185,7 +186,7 @@ package struct WriteCondition: GeneratedMessage, Hashable {
         }
         if case .value(let value) = self.test {
             message.test_case = .init(4)
-            message.value = value.viewed
+            message.value = arena.bytes(value)
         }
         return message
     }
@@ -273,12 +274,13 @@ package struct SetRequest: GeneratedMessage, Hashable {
     }
 
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package var bulk: [UInt8] { value }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__SetRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__SetRequest {
         var message = Self.blank
-        message.key = self.key.viewed
-        message.value = self.value.viewed
+        message.key = arena.bytes(self.key)
+        message.value = bulk
         message.ttl_ms = self.ttlMilliseconds
         message.view = self.view
         message.call = self.call.stored(in: &arena)
@@ -361,14 +363,15 @@ package struct MutationResponse: GeneratedMessage, Hashable {
     }
 
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package var bulk: [UInt8] { value }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__WriteResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__WriteResponse {
         var message = Self.blank
         message.condition_failed = self.isConditionFailed ? 1 : 0
         message.version = self.version.rawValue
         message.was_found = self.wasFound ? 1 : 0
-        message.value = self.value.viewed
+        message.value = bulk
         message.counter = self.counter
         message.ttl_ms_remaining = self.ttlMillisecondsRemaining
         message.n_results = self.results.count
@@ -418,13 +421,14 @@ package struct ReplicateRequest: GeneratedMessage, Hashable {
     }
 
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package var bulk: [UInt8] { write }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__ReplicateRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ReplicateRequest {
         var message = Self.blank
         message.shard = Int32(clamping: self.shard)
         message.write_method = UInt32(clamping: self.writeMethod)
-        message.write = self.write.viewed
+        message.write = bulk
         return message
     }
 }
@@ -468,13 +472,14 @@ package struct Receipt: GeneratedMessage, Hashable {
     }
 
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package var bulk: [UInt8] { response }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__Receipt {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__Receipt {
         var message = Self.blank
         message.view = self.view
         message.version = self.version.rawValue
-        message.response = self.response.viewed
+        message.response = bulk
         return message
     }
 }
@@ -532,9 +537,9 @@ package struct DeleteRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__DeleteRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__DeleteRequest {
         var message = Self.blank
-        message.key = self.key.viewed
+        message.key = arena.bytes(self.key)
         message.view = self.view
         message.call = self.call.stored(in: &arena)
         message.condition = self.condition?.stored(in: &arena)
@@ -614,9 +619,9 @@ package struct IncrementRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__IncrementRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__IncrementRequest {
         var message = Self.blank
-        message.key = self.key.viewed
+        message.key = arena.bytes(self.key)
         message.amount = self.amount
         message.ttl_ms = self.ttlMilliseconds
         message.view = self.view
@@ -705,9 +710,9 @@ package struct TouchRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__TouchRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__TouchRequest {
         var message = Self.blank
-        message.key = self.key.viewed
+        message.key = arena.bytes(self.key)
         message.with_value = self.withValue ? 1 : 0
         message.ttl_ms = self.ttlMilliseconds
         message.view = self.view
@@ -785,7 +790,7 @@ package struct TransactRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__TransactRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__TransactRequest {
         var message = Self.blank
         message.n_checks = self.checks.count
         message.checks = arena.list(self.checks) { element, arena in element.stored(in: &arena) }
@@ -835,9 +840,9 @@ extension TransactRequest {
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__TransactRequest__Check {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__TransactRequest__Check {
             var message = Self.blank
-            message.key = self.key.viewed
+            message.key = arena.bytes(self.key)
             message.condition = self.condition?.stored(in: &arena)
             return message
         }
@@ -895,7 +900,7 @@ extension TransactRequest {
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__TransactRequest__Operation {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__TransactRequest__Operation {
             var message = Self.blank
             if case .get(let value) = self.request {
                 message.request_case = .init(1)
@@ -970,7 +975,7 @@ package struct RefusedStep: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__RefusedStep {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__RefusedStep {
         var message = Self.blank
         message.in_otherwise = self.isInOtherwise ? 1 : 0
         message.index = UInt32(clamping: self.index)
@@ -1055,10 +1060,10 @@ package struct LockRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__LockRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__LockRequest {
         var message = Self.blank
-        message.key = self.key.viewed
-        message.owner = self.owner.viewed
+        message.key = arena.bytes(self.key)
+        message.owner = arena.bytes(self.owner)
         message.ttl_ms = self.ttlMilliseconds
         message.view = self.view
         message.call = self.call.stored(in: &arena)
@@ -1161,12 +1166,13 @@ package struct RunRequest: GeneratedMessage, Hashable {
     }
 
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package var bulk: [UInt8] { commands }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__RunRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__RunRequest {
         var message = Self.blank
         message.database = UInt32(clamping: self.database)
-        message.commands = self.commands.viewed
+        message.commands = bulk
         message.partition = UInt32(clamping: self.partition)
         message.view = self.view
         message.call = self.call.stored(in: &arena)
@@ -1218,9 +1224,9 @@ extension RunRequest {
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__RunRequest__WatchedKey {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__RunRequest__WatchedKey {
             var message = Self.blank
-            message.key = self.key.viewed
+            message.key = arena.bytes(self.key)
             message.version = self.version.rawValue
             return message
         }
@@ -1276,10 +1282,10 @@ package struct ScanRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__ScanRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ScanRequest {
         var message = Self.blank
-        message.prefix = self.prefix.viewed
-        message.page_token = self.pageToken.viewed
+        message.prefix = arena.bytes(self.prefix)
+        message.page_token = arena.bytes(self.pageToken)
         message.keys_only = self.keysOnly ? 1 : 0
         message.max_page_bytes = UInt32(clamping: self.maxPageBytes)
         return message
@@ -1327,11 +1333,11 @@ package struct ScanResponse: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__ScanResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ScanResponse {
         var message = Self.blank
         message.n_items = self.items.count
         message.items = arena.list(self.items) { element, arena in element.stored(in: &arena) }
-        message.next_page_token = self.nextPageToken.viewed
+        message.next_page_token = arena.bytes(self.nextPageToken)
         message.next_shard = Int32(clamping: self.nextShard)
         return message
     }
@@ -1383,12 +1389,13 @@ extension ScanResponse {
         }
 
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+        package var bulk: [UInt8] { value }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__ScanResponse__Item {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ScanResponse__Item {
             var message = Self.blank
-            message.key = self.key.viewed
-            message.value = self.value.viewed
+            message.key = arena.bytes(self.key)
+            message.value = bulk
             message.ttl_ms_remaining = self.ttlMillisecondsRemaining
             message.version = self.version.rawValue
             message.value_bytes = UInt32(clamping: self.valueBytes)
@@ -1456,11 +1463,11 @@ package struct WatchRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__WatchRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__WatchRequest {
         var message = Self.blank
-        message.key = self.key.viewed
+        message.key = arena.bytes(self.key)
         message.is_prefix = self.isPrefix ? 1 : 0
-        message.cursor = self.cursor.viewed
+        message.cursor = arena.bytes(self.cursor)
         message.after = self.after.rawValue
         message.with_existing = self.withExisting ? 1 : 0
         message.wait_ms = UInt32(clamping: self.waitMilliseconds)
@@ -1515,11 +1522,11 @@ package struct WatchResponse: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__WatchResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__WatchResponse {
         var message = Self.blank
         message.n_changes = self.changes.count
         message.changes = arena.list(self.changes) { element, arena in element.stored(in: &arena) }
-        message.cursor = self.cursor.viewed
+        message.cursor = arena.bytes(self.cursor)
         message.begin_again = self.beginAgain ? 1 : 0
         message.existing_complete = self.isExistingComplete ? 1 : 0
         return message
@@ -1573,12 +1580,13 @@ extension WatchResponse {
         }
 
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+        package var bulk: [UInt8] { value }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__WatchResponse__Change {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__WatchResponse__Change {
             var message = Self.blank
-            message.key = self.key.viewed
-            message.value = self.value.viewed
+            message.key = arena.bytes(self.key)
+            message.value = bulk
             message.ttl_ms_remaining = self.ttlMillisecondsRemaining
             message.version = self.version.rawValue
             message.deleted = self.deleted ? 1 : 0
@@ -1646,10 +1654,10 @@ package struct GetShardContentsRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetShardContentsRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetShardContentsRequest {
         var message = Self.blank
         message.shard = Int32(clamping: self.shard)
-        message.page_token = self.pageToken.viewed
+        message.page_token = arena.bytes(self.pageToken)
         message.max_page_bytes = UInt32(clamping: self.maxPageBytes)
         message.copy = self.copy?.stored(in: &arena)
         message.snapshot = self.snapshot ? 1 : 0
@@ -1705,12 +1713,12 @@ package struct ShardCopy: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__ShardCopy {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__ShardCopy {
         var message = Self.blank
         message.part = Kv__ShardCopy__Part(UInt32(self.part.rawValue))
         message.view = self.view
         message.since = self.since.rawValue
-        message.buckets = self.buckets.viewed
+        message.buckets = arena.bytes(self.buckets)
         return message
     }
 }
@@ -1772,17 +1780,18 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
     }
 
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package var bulk: [UInt8] { calls }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetShardContentsResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetShardContentsResponse {
         var message = Self.blank
         message.n_values = self.values.count
         message.values = arena.list(self.values) { element, arena in element.stored(in: &arena) }
-        message.next_page_token = self.nextPageToken.viewed
+        message.next_page_token = arena.bytes(self.nextPageToken)
         message.horizon = self.purgeVersion.rawValue
         message.n_digests = self.digests.count
         message.digests = arena.list(self.digests) { element, arena in element }
-        message.calls = self.calls.viewed
+        message.calls = bulk
         message.wall_ms = self.wallMilliseconds
         return message
     }
@@ -1834,12 +1843,13 @@ package struct ShardValue: GeneratedMessage, Hashable {
     }
 
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package var bulk: [UInt8] { value }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetShardContentsResponse__GetShardValue {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetShardContentsResponse__GetShardValue {
         var message = Self.blank
-        message.key = self.key.viewed
-        message.value = self.value.viewed
+        message.key = arena.bytes(self.key)
+        message.value = bulk
         message.ttl_ms_remaining = self.ttlMillisecondsRemaining
         message.version = self.version.rawValue
         message.deleted = self.deleted ? 1 : 0
@@ -1935,7 +1945,7 @@ package struct Hello: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__Hello {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__Hello {
         var message = Self.blank
         message.server_time_ms = self.serverTimeMilliseconds
         message.protocol_version = self.protocolVersion
@@ -1947,7 +1957,7 @@ package struct Hello: GeneratedMessage, Hashable {
         message.map_epoch = self.mapEpoch
         message.cluster = arena.text(self.cluster)
         message.process = self.process
-        message.challenge = self.challenge.viewed
+        message.challenge = arena.bytes(self.challenge)
         message.registry = self.registry
         message.registry_revision = self.registryRevision
         return message
@@ -2005,7 +2015,7 @@ package struct ErrorDetails: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__Error {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__Error {
         var message = Self.blank
         message.message = arena.text(self.message)
         message.server_time_ms = self.serverTimeMilliseconds
@@ -2039,7 +2049,7 @@ package struct GetShardMapRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetShardMapRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetShardMapRequest {
         Self.blank
     }
 }
@@ -2084,11 +2094,12 @@ package struct GetShardMapResponse: GeneratedMessage, Hashable {
     }
 
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+    package var bulk: [UInt8] { json }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetShardMapResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetShardMapResponse {
         var message = Self.blank
-        message.json = self.json.viewed
+        message.json = bulk
         message.epoch = self.epoch
         message.n_views = self.views.count
         message.views = arena.list(self.views) { element, arena in element.stored(in: &arena) }
@@ -2123,7 +2134,7 @@ package struct GetViewRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__GetViewRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetViewRequest {
         var message = Self.blank
         message.shard = Int32(clamping: self.shard)
         return message
@@ -2161,7 +2172,7 @@ package struct AuthenticateRequest: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__AuthenticateRequest {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__AuthenticateRequest {
         var message = Self.blank
         message.token = arena.text(self.token)
         return message
@@ -2192,7 +2203,7 @@ package struct AuthenticateResponse: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__AuthenticateResponse {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__AuthenticateResponse {
         Self.blank
     }
 }
@@ -2245,7 +2256,7 @@ package struct View: GeneratedMessage, Hashable {
     package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
     @inline(__always)
-    package func cMessage(in arena: inout Arena) -> Kv__View {
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__View {
         var message = Self.blank
         message.shard = Int32(clamping: self.shard)
         message.epoch = self.number
@@ -2300,7 +2311,7 @@ extension View {
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__Member {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__Member {
             var message = Self.blank
             message.node = arena.text(self.node)
             message.address = arena.text(self.address)
