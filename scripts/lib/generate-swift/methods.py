@@ -228,5 +228,12 @@ def mutation(calls, types):
             "func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal)",
             each(lambda _: "try write.run(in: &draft, response)"),
         ),
+        "",
+        *block(
+            "@inline(__always) func finish(_ draft: borrowing Draft, in replica: inout ShardReplica)",
+            each(lambda _: "write.finish(draft, in: &replica)"),
+        ),
+        "",
+        *block("func note(_ refusal: Refusal)", each(lambda _: "write.note(refusal)")),
     ]
     return ["/// A decoded write request, with its meaning.", *block("package enum Mutation: WriteOperation", lines)]

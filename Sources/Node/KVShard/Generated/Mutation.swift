@@ -118,4 +118,28 @@ package enum Mutation: WriteOperation {
         case .run(let write): try write.run(in: &draft, response)
         }
     }
+
+    @inline(__always) func finish(_ draft: borrowing Draft, in replica: inout ShardReplica) {
+        switch self {
+        case .set(let write): write.finish(draft, in: &replica)
+        case .delete(let write): write.finish(draft, in: &replica)
+        case .increment(let write): write.finish(draft, in: &replica)
+        case .touch(let write): write.finish(draft, in: &replica)
+        case .transact(let write): write.finish(draft, in: &replica)
+        case .lock(let write): write.finish(draft, in: &replica)
+        case .run(let write): write.finish(draft, in: &replica)
+        }
+    }
+
+    func note(_ refusal: Refusal) {
+        switch self {
+        case .set(let write): write.note(refusal)
+        case .delete(let write): write.note(refusal)
+        case .increment(let write): write.note(refusal)
+        case .touch(let write): write.note(refusal)
+        case .transact(let write): write.note(refusal)
+        case .lock(let write): write.note(refusal)
+        case .run(let write): write.note(refusal)
+        }
+    }
 }

@@ -37,8 +37,6 @@ final class PublishedMessages {
 
     private var queues: [Int: Queue] = [:]
 
-    var isEmpty: Bool { queues.isEmpty }
-
     /// The memory that dropping all messages of a database would free, unless they have expired.
     func bytes(of database: Int) -> Int { queues[database]?.recordBytes ?? 0 }
 

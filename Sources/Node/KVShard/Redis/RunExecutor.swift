@@ -84,7 +84,6 @@ package final class RunExecutor {
     var request: RunRequest.Borrowed { current! }
     var database: Int { location.partition.database }
     var scriptsToRenew: [[UInt8]] { keyspace.scriptsToRenew }
-    var events: [(event: KeyEvent, record: Bytes)] { keyspace.events }
     package var shard: Int { location.shard }
     /// The hash tag that all keys of the Run begin with.
     package var tag: Bytes { location.tag }
@@ -131,6 +130,20 @@ package final class RunExecutor {
         draft.returnBytes(replies.bytes, in: response)
         if request.withVersion { response.version = draft.version }
         return keyspace.newestVersionRead
+    }
+
+    /// Announces the key events of a Run whose entry has been applied, and makes room for its messages and scripts.
+    func finish(_ draft: borrowing Draft, in replica: inout ShardReplica) {
+        for (event, record) in keyspace.events {
+            table.settings.interests.note(event, of: record, draft.version, shard: shard)
+        }
+        renewScripts(in: &replica, now: draft.now)
+        if draft.mayUseAllowances { replica.retention.trim(database, after: draft, in: &replica) }
+    }
+
+    @inline(__always)
+    func renewScripts(in replica: inout ShardReplica, now: MonotonicTime) {
+        if !scriptsToRenew.isEmpty { replica.retention.renewScripts(scriptsToRenew, in: &replica, now: now) }
     }
 
     /// Counts the refusal of the current Run if a limit has caused it. A pipeline of several commands does not count,

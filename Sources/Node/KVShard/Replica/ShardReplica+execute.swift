@@ -94,13 +94,10 @@ extension ShardReplica {
             let response = draft.makeResponse()
             do throws(Refusal) {
                 try mutation.run(in: &draft, response)
-                if settings.interests.wantsEvents, case .run = mutation { areEventsNamed = true }
                 try append(draft, header, response, as: write, now: now, reply)
-                if areEventsNamed { noteEvents(of: mutation, header.version) }
-                if case .run(let run) = mutation { tidyUp(after: run.executor.takeUnretainedValue(), draft, now: now) }
+                mutation.finish(draft, in: &self)
                 return .reply(after: dependency(on: last, .write, rule: .holdWrite))
             } catch {
-                areEventsNamed = false
                 if case .stepRefused(let byLimit) = error {
                     return stop(
                         draft,
@@ -111,19 +108,9 @@ extension ShardReplica {
                         reply
                     )
                 }
-                if case .run(let run) = mutation { run.executor.takeUnretainedValue().note(error) }
+                mutation.note(error)
                 return .refuse(error)
             }
-        }
-    }
-
-    /// Notes the key events of a Run whose entry has been applied.
-    @inline(never)
-    private mutating func noteEvents(of mutation: Mutation, _ version: Version) {
-        areEventsNamed = false
-        guard case .run(let run) = mutation else { return }
-        for (event, record) in run.executor.takeUnretainedValue().events {
-            settings.interests.note(event, of: record, version, shard: shard)
         }
     }
 
@@ -141,7 +128,7 @@ extension ShardReplica {
         var totals = draft.totals(response, renews: renews)
         let isSingle = draft.count == 1
         if totals.growth > 0 || totals.resizesValue, draft.mayUseAllowances || settings.cluster.limitsDatabases {
-            try admitToDatabases(draft, &totals)
+            try DatabaseAdmission(self).admit(draft, &totals)
         }
         if let refusal = refusal(of: &totals) {
             // A change of deadline is normally replicated without the value (`renews`), but a joining replica may lack
@@ -169,7 +156,8 @@ extension ShardReplica {
         let entry = ReplicationEntry(start: start)
         tail.giveBack(totals.entryBytes - entry.bytes)
         let place = isSingle ? draft.items.pointee.place : nil
-        guard applyLast(entry, at: place, ignoresLimit: !totals.leavesLimitToStore, now: now) else {
+        let ignoresLimit = !totals.leavesLimitToStore
+        guard applyLast(entry, at: place, ignoresLimit: ignoresLimit, namesEvents: draft.namesEvents, now: now) else {
             precondition(isSingle, "the system has no memory for the rest of a transaction")
             throw .memoryFull
         }
@@ -363,6 +351,25 @@ extension ShardReplica {
                 }
                 records.append(tombstone)
             }
+        }
+        if !records.isEmpty { append(records: records, now: now) }
+    }
+
+    /// Appends entries that replace the values of these distinct keys. `change` returns nil to leave one alone.
+    mutating func rewrite(
+        _ keys: [[UInt8]],
+        now: MonotonicTime,
+        _ change: (RecordView) -> ReplicationEntry.Record?
+    ) {
+        guard let store, !keys.isEmpty, mayAppend else { return }
+        var records: [UInt8] = []
+        for key in keys {
+            var next: [UInt8] = []
+            store.withRecord(key) { if $0.kind == .live, let record = change($0) { next.append(record) } }
+            if !records.isEmpty, records.count + next.count > settings.messageBytes {
+                append(records: exchange(&records, with: []), now: now)
+            }
+            records += next
         }
         if !records.isEmpty { append(records: records, now: now) }
     }

@@ -105,10 +105,8 @@ extension ShardReplica {
         housekeeping.forgetPasses(idleFor: settings.slices.tombstoneMilliseconds, now: now)
         if settings.clock.vote.hasMajority { calls.correctCutoff(at: settings.clock.latest(at: now)) }
         let earlier = exchange(&housekeeping.last, with: last)
-        published?.forgetExpired(now: now)
-        if published?.isEmpty == true { published = nil }
+        retention.runHousekeeping(in: &self, now: now)
         guard role.isPrimary else { return }
-        adoptExpiringScripts(now: now)
         // Raise the cutoff, the start time up to which calls are forgotten. That is always safe: a late retry then gets
         // an unknown outcome, but never runs twice.
         if settings.budget.forgetsCallsEarly, earlier <= commit, mayAppend {

@@ -92,7 +92,7 @@ extension ShardReplica {
                     let version = try settle(draft, newest: newest, hasLease: hasLease, now: now)
                 else { return .needsPrimary() }
                 reply.write(response, maxBytes: draft.maxBytes(of: response))
-                renewScripts(runs.scriptsToRenew, now: now)
+                runs.renewScripts(in: &self, now: now)
                 return .reply(after: dependency(on: version, .read))
             } catch {
                 runs.note(error)

@@ -135,8 +135,7 @@ package struct ShardReplica: ~Copyable {
     package private(set) var leaseWaitEnd = MonotonicTime.zero
     /// Whether a replica is still copying the shard, and so may lack stored values.
     private(set) var hasJoiningReplica = false
-    /// The Redis messages that this replica has stored as the primary, or nil if it has none.
-    var published: PublishedMessages?
+    let retention = DatabaseRetention()
 
     var tail = Tail()
     /// The newest committed version that this replica knows (S3). After a recovery it is `.none` until the first
@@ -146,8 +145,6 @@ package struct ShardReplica: ~Copyable {
     private var newestRecord = Version.none
     /// The newest write whose key events this replica has not noted, because another one has executed it (F2).
     private(set) var eventGap = Version.none
-    /// Whether the entry that is being applied is that of a Run, whose commands have named their key events.
-    var areEventsNamed = false
     /// The version of the first no-op entry of a view that includes this replica, or `.none` until it is applied.
     package private(set) var noOp = Version.none
     var calls: DeduplicationTable
@@ -477,11 +474,13 @@ package struct ShardReplica: ~Copyable {
     /// - Parameters:
     ///   - place: the hashes of its key, if it has only one and they are known.
     ///   - ignoresLimit: false only at the primary, for an entry with at most one record.
+    ///   - namesEvents: see `Draft.namesEvents`.
     /// - Returns: false if there is no memory for a record. The entry is then removed from the tail.
     mutating func applyLast(
         _ entry: ReplicationEntry,
         at place: KeyPlace? = nil,
         ignoresLimit: Bool,
+        namesEvents: Bool = false,
         now: MonotonicTime
     )
         -> Bool
@@ -512,6 +511,7 @@ package struct ShardReplica: ~Copyable {
                 at: place,
                 ignoresLimit: ignoresLimit,
                 logs: !isLoggedTogether,
+                namesEvents: namesEvents,
                 now: now
             ) {
                 isStored = false
@@ -730,6 +730,7 @@ extension ShardReplica {
         at place: KeyPlace? = nil,
         ignoresLimit: Bool,
         logs: Bool = true,
+        namesEvents: Bool = false,
         now: MonotonicTime
     ) -> Bool {
         let place = place ?? KeyPlace(record.key, settings.pool)
@@ -769,7 +770,7 @@ extension ShardReplica {
         case .superseded: return true
         case .stored, .unchanged:
             settings.interests.note(record, version, hash: place.hash, shard: shard)
-            if let before { noteEvents(of: record, version, replacing: before) }
+            if let before { noteEvents(of: record, version, replacing: before, areNamed: namesEvents) }
             store.bookmarkIfRoot(record.key, kind: record.kind)
             store.listIfScript(record.key, version: version, deadline: record.kind == .live ? record.deadline : 0)
             if logs, case .stored = outcome { log?.append(record, version) }
@@ -790,15 +791,19 @@ extension ShardReplica {
     /// Notes the key events that a stored record shows. Only the primary can tell an expiry from a deletion, because
     /// the other replicas' deadlines are a little late (F2).
     @inline(never)
-    private mutating func noteEvents(of record: ReplicationEntry.Record, _ version: Version, replacing old: ValueState)
-    {
+    private mutating func noteEvents(
+        of record: ReplicationEntry.Record,
+        _ version: Version,
+        replacing old: ValueState,
+        areNamed: Bool
+    ) {
         guard role.isPrimary, version.view == view else {
             if keeps(.primaryRemovals) { eventGap = max(eventGap, version) }
             return
         }
         let interests = settings.interests
         if old == .expired, record.renewed.isNone { interests.note(.expired, of: record.key, version, shard: shard) }
-        guard !areEventsNamed, record.kind == .live || old == .live else { return }
+        guard !areNamed, record.kind == .live || old == .live else { return }
         let event: KeyEvent =
             record.kind != .live ? .del : record.renewed.isNone ? .set : record.deadline == 0 ? .persist : .expire
         interests.note(event, of: record.key, version, shard: shard)

@@ -94,6 +94,8 @@ package struct Draft {
     /// Whether the call is a Run that has published a message, stored a script or a page, or deleted a key. A full
     /// node may then have to admit it although it grows (see `DatabaseBudget`).
     var mayUseAllowances = false
+    /// Whether the write names its key events itself. Otherwise the replica derives them from the records.
+    var namesEvents = false
 
     @inline(__always)
     init(

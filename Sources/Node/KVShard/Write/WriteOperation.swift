@@ -15,6 +15,17 @@ protocol WriteOperation {
 
     /// Executes the request against `draft`, and fills in the response. If it throws, the draft must be discarded.
     func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal)
+
+    /// Does what remains after the replica has applied the draft's entry.
+    func finish(_ draft: borrowing Draft, in replica: inout ShardReplica)
+
+    /// Learns that the draft was discarded.
+    func note(_ refusal: Refusal)
+}
+
+extension WriteOperation {
+    func finish(_ draft: borrowing Draft, in replica: inout ShardReplica) {}
+    func note(_ refusal: Refusal) {}
 }
 
 /// The fields that all writes have.

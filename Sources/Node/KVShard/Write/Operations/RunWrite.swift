@@ -15,5 +15,12 @@ package struct RunWrite: WriteOperation {
 
     func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) {
         try executor.takeUnretainedValue().run(in: &draft, response)
+        draft.namesEvents = true
     }
+
+    func finish(_ draft: borrowing Draft, in replica: inout ShardReplica) {
+        executor.takeUnretainedValue().finish(draft, in: &replica)
+    }
+
+    func note(_ refusal: Refusal) { executor.takeUnretainedValue().note(refusal) }
 }
