@@ -98,7 +98,7 @@ let package = Package(
             resources: [.embedInCode("Admin/page.html")]
         ),
         .module("Operations/KVOperations", ["CLinux", "KVAdmin", "KVRedis", "ShardKV"]),
-        .module("Operations/KVBackup", ["KVNode", "KVOperations"]),
+        .module("Operations/KVBackup", ["KVOperations", "KVShard"]),
         .module("Operations/KVImport", ["COpenSSL", "KVBackup"]),
         .module("Operations/KVSetup", ["KVOperations", "KVRegistries"]),
         .module("Operations/KVStress", ["KVOperations", .histogram]),
@@ -127,7 +127,7 @@ let package = Package(
         .support("Fuzzing", ["KVCluster", "KVHistory"]),
         .program("RegistryWorker", ["KVRegistries"], path: "Tests/Support/RegistryWorker"),
         .support("SimulatedDisk", ["KVDiskLog", "KVSharding"]),
-        .support("Simulation", ["KVBackup", "KVHistory", "KVRedisPort", "SimulatedDisk"]),
+        .support("Simulation", ["KVBackup", "KVHistory", "KVNode", "KVRedisPort", "SimulatedDisk"]),
 
         // Tests
         .unitTests("TextTests", ["TestCluster"]),

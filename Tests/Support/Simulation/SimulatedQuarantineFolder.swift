@@ -1,6 +1,7 @@
 internal import KVCore
 internal import KVDiskLog
 internal import KVNode
+import KVShard
 internal import SimulatedDisk
 
 /// The directories in which one machine has quarantined copies.

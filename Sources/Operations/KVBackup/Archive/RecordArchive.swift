@@ -1,6 +1,5 @@
 import KVCore
 import KVDiskLog
-import KVNode
 import KVOperations
 import KVRedis
 import KVShard
