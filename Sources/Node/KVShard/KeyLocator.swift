@@ -1,18 +1,39 @@
 import KVCore
 import KVSharding
-package import KVStorage
+public import KVStorage
 package import KVWire
 
 /// The location of a request's key. It is looked up without a lock, so the shard's store may have been replaced by the
 /// time it is used.
+@usableFromInline
 package struct Target {
     package let shard: Int
-    package let place: KeyPlace
+    @usableFromInline package let place: KeyPlace
     /// The address of the shard's store at the time of the lookup, used to detect that it has been replaced.
     let store: UInt
-    package let stripe: Stripe
+    @usableFromInline let stripe: Stripe
     /// The client in a write's call id, or 0 if there is none.
     package let client: UInt64
+
+    /// Starts loading the key's slot into the CPU's cache.
+    @inlinable @inline(__always)
+    package func prefetchSlot(isWrite: Bool) {
+        stripe.lock()
+        stripe.prefetchSlot(place.hash)
+        if isWrite { stripe.prefetchHeader(place.hash) }
+        stripe.unlock()
+    }
+
+    /// Starts loading the key's record, to which that slot leads.
+    @inlinable @inline(__always)
+    package func prefetchRecord() {
+        stripe.lock()
+        stripe.prefetchRecord(place.hash)
+        stripe.unlock()
+    }
+
+    @inlinable @inline(__always)
+    package func prefetchDigest() { stripe.prefetchDigest(place.fingerprint) }
 }
 
 /// Validates Gets and writes, and finds the shard and the stripe of their keys. It takes no lock.

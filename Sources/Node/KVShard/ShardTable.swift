@@ -1,5 +1,5 @@
 package import KVCore
-package import KVStorage
+import KVStorage
 package import KVWire
 import Synchronization
 
@@ -64,10 +64,15 @@ package struct ShardTable: @unchecked Sendable {
     /// Returns the shard's store without retaining it. Call it only where the store cannot be freed (see
     /// `EpochReclamation`).
     @inline(__always)
-    package func store(_ shard: Int) -> Unmanaged<ShardStore>? {
+    func store(_ shard: Int) -> Unmanaged<ShardStore>? {
         let address = gate(shard).pointee.store.load(ordering: .sequentiallyConsistent)
         return UnsafeRawPointer(bitPattern: address).map { Unmanaged.fromOpaque($0) }
     }
+
+    package func hasReplica(_ shard: Int) -> Bool { store(shard) != nil }
+
+    /// The records of the shard's replica, without its lock. Call it only where they cannot be freed.
+    package func records(_ shard: Int) -> ShardRecords? { store(shard).map { ShardRecords($0.takeUnretainedValue()) } }
 
     @inline(__always)
     package func hasLease(_ shard: Int, now: MonotonicTime) -> Bool {

@@ -65,7 +65,7 @@ import Testing
             copy.position == CopyPosition(version: last)
                 && copy.position == replicas.n2.node.replicas.keptCopy(of: 1)?.position
         )
-        #expect(copy.store.statistics == ShardStatistics() && copy.store.purgeVersion == last)
+        #expect(copy.records.statistics == ShardStatistics() && copy.records.purgeVersion == last)
     }
 
     @Test(arguments: [nil, Ablation.erasedRecord]) func anErasedCopyStaysErased(without rule: Ablation?) throws {
@@ -138,7 +138,7 @@ import Testing
         }
         let copy = try #require(load(disk).copies[1])
         var values: [ShardValue] = []
-        _ = copy.store.scan(from: .start, maxBytes: .max, budget: .max) { record in
+        _ = copy.records.scan(from: .start, maxBytes: .max, budget: .max) { record in
             values.append(ShardValue(record, now: MonotonicTime(milliseconds: 1 << 42 - 7)))
             return true
         }

@@ -135,7 +135,7 @@ import Testing
             pool: MemoryPool(hashSeed: 1),
             routing: replicas.n2.node.cluster.routing
         )
-        let record = found.copies[1]?.store.withRecord([1]) { (Array($0.value), $0.version) }
+        let record = found.copies[1]?.records.withRecord([1]) { (Array($0.value), $0.version) }
         #expect(record?.0 == value && record?.1 == replicas.n1.last)
         #expect(logReplay.report.files.reduce(0) { $0 + $1.bytes - 4096 } < 3000)
     }

@@ -117,7 +117,7 @@ private final class Host {
     }
 
     func beginReplica() {
-        _ = withReplica { $0.replace(with: ShardStore(pool: pool, stripeCount: 1, bucketCount: 16)) }
+        _ = withReplica { $0.replace(with: ShardRecords(ShardStore(pool: pool, stripeCount: 1, bucketCount: 16))) }
     }
 
     func adopt(view: UInt64, members: [Host], hasGathered: Bool = true) {
@@ -158,7 +158,7 @@ private final class Host {
 
     /// The stored value, committed or not.
     var counter: String? {
-        withReplica { $0.store?.withRecord(Self.key) { String(decoding: $0.value, as: UTF8.self) } }
+        withReplica { $0.records?.withRecord(Self.key) { String(decoding: $0.value, as: UTF8.self) } }
     }
 
     func flush() {

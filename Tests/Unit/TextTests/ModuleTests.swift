@@ -90,8 +90,8 @@ struct ModuleTests {
     /// Pages and watches scan a table themselves, and so must count its records in their dependency. Any other reply
     /// gets its dependency from the replica.
     @Test func noServiceReadsRecordsBehindItsReplica() throws {
-        let scanners = ["/Pages/", "/Waiting/", "/Maintenance/", "/Status/", "/BatchDecoder", "/Node"]
-        let access = #"\.store\b(?!\([\w.]+\) [!=]= nil|\(.*ordering:)|\.stripe\b|dependencyOfEmptyPage"#
+        let scanners = ["/Pages/", "/Waiting/", "/Maintenance/", "/Status/", "/Node"]
+        let access = #"(?<!log)(?<!log\?)\.records\b|dependencyOfEmptyPage"#
         let folder = "Sources/Node/KVNode/Requests"
         for (path, text) in try Self.sources(in: folder) {
             if scanners.contains(where: { path.hasPrefix(folder + $0) }) { continue }

@@ -134,21 +134,17 @@ final class BatchDecoder {
     private func prefetch(_ count: Int) {
         for index in 0..<count {
             guard let target = commands[index].target else { continue }
-            target.stripe.lock()
-            target.stripe.prefetchSlot(target.place.hash)
-            if case .get = commands[index] {} else { target.stripe.prefetchHeader(target.place.hash) }
-            target.stripe.unlock()
+            let isWrite = if case .get = commands[index] { false } else { true }
+            target.prefetchSlot(isWrite: isWrite)
             guard case .write = commands[index] else { continue }
             table.prefetchCall(.slot, of: target.client, in: target.shard)
         }
         for index in 0..<count {
             guard let target = commands[index].target else { continue }
-            target.stripe.lock()
-            target.stripe.prefetchRecord(target.place.hash)
-            target.stripe.unlock()
+            target.prefetchRecord()
             guard case .write = commands[index] else { continue }
             table.prefetchCall(.outcomes, of: target.client, in: target.shard)
-            target.stripe.prefetchDigest(target.place.fingerprint)
+            target.prefetchDigest()
         }
     }
 }

@@ -7,7 +7,7 @@ extension Node {
     /// The live records of the node's replica or kept copy of a shard, or nil if it has neither. It is too slow for a
     /// server.
     package func observedValues(of shard: Int) -> [ObservedRecord]? {
-        guard let store = membership.copy(of: shard)?.store else { return nil }
+        guard let store = membership.copy(of: shard)?.records else { return nil }
         return replicas.withStores { store.observedValues(now: environment.now) }
     }
 

@@ -191,7 +191,7 @@ package final class Node: Sendable {
 
     /// Traps if the state of a replica breaks an invariant. It is too slow for a server.
     package func checkReplicaInvariants() {
-        for shard in 1...shardCount where table.store(shard) != nil {
+        for shard in 1...shardCount where table.hasReplica(shard) {
             replicas.withReplica(shard) { $0.checkInvariants() }
         }
     }
@@ -292,7 +292,7 @@ package final class Node: Sendable {
     /// The `lastHeldShards` that are not empty.
     package var lastCopies: [Int] {
         lastHeldShards.filter { shard in
-            replicas.withStores { table.store(shard)?.takeUnretainedValue().statistics.liveCount ?? 0 > 0 }
+            replicas.withStores { table.records(shard)?.statistics.liveCount ?? 0 > 0 }
         }
     }
 

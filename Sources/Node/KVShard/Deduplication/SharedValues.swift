@@ -1,6 +1,6 @@
 import Glibc
 import KVCore
-package import KVStorage
+import KVStorage
 
 /// Tracks the stored values that appear in write results which a shard keeps to answer retries (rule S5 of
 /// docs/replication.md).
@@ -133,7 +133,7 @@ extension ShardStore {
     /// Returns the key's record unless it is a tombstone, even if it has expired. The caller must hold the shard's
     /// lock, which keeps records from changing.
     @inline(__always)
-    package func liveRecord(_ key: UnsafeRawBufferPointer, hash: UInt64) -> RecordView? {
+    func liveRecord(_ key: UnsafeRawBufferPointer, hash: UInt64) -> RecordView? {
         stripe(hash).find(key, hash: hash).flatMap { $0.kind == .live ? $0 : nil }
     }
 }

@@ -1,5 +1,5 @@
 package import KVCore
-package import KVRedis
+import KVRedis
 import KVStorage
 import Synchronization
 
@@ -18,7 +18,7 @@ extension ShardStore {
     }
 
     /// The key of the large collection to which a root or a page belongs, as the key of its head's record.
-    package func owner(of record: TreeRecordKey) -> [UInt8]? {
+    func owner(of record: TreeRecordKey) -> [UInt8]? {
         record.rootKey.withUnsafeBytes { key in
             let hash = pool.hash(key)
             stripe(hash).lock()

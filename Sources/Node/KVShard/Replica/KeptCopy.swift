@@ -34,7 +34,7 @@ package struct CatchUpPoint: Sendable {
 /// The data of a shard that this node does not currently serve. It is left from a dropped replica, or was loaded from
 /// disk.
 package struct KeptCopy: Sendable {
-    package let store: ShardStore
+    package let records: ShardRecords
     package let position: CopyPosition
     /// The version of the copy's newest record or entry.
     let newest: Version
@@ -51,7 +51,7 @@ package struct KeptCopy: Sendable {
         diskCopy: Version? = nil
     ) {
         self.diskCopy = diskCopy
-        self.store = store
+        records = ShardRecords(store)
         self.position = position
         self.newest = newest
         self.catchUpPoint = catchUpPoint

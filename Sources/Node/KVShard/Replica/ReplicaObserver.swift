@@ -65,12 +65,12 @@ extension ShardReplica {
 
     /// Reports all live records to the observer, if there is one, before the primary's first entry in a view.
     func showCopy(logStart: UInt64, now: MonotonicTime) {
-        guard let observer, let store else { return }
-        observer.willBeginView(shard: shard, logStart: logStart, after: last, values: store.observedValues(now: now))
+        guard let observer, let records else { return }
+        observer.willBeginView(shard: shard, logStart: logStart, after: last, values: records.observedValues(now: now))
     }
 }
 
-extension ShardStore {
+extension ShardRecords {
     package func observedValues(now: MonotonicTime) -> [ObservedRecord] {
         var values: [ObservedRecord] = []
         var cursor: ScanCursor? = .start

@@ -59,13 +59,13 @@ extension ShardReplica {
     /// Merges one record of a page. Returns false if there is no memory for it.
     package mutating func put(
         _ value: ShardValue,
-        in store: ShardStore,
         ignoresLimit: Bool,
         logs: Bool = true,
         now: MonotonicTime
     )
         -> Bool
     {
+        guard let store else { return false }
         let deadline = TimeToLive.deadline(
             ttlMilliseconds: max(0, value.ttlMillisecondsRemaining),
             now: now.milliseconds
@@ -91,6 +91,21 @@ extension ShardReplica {
         guard let store, version > store.purgeVersion else { return }
         store.raisePurgeVersion(to: version)
         log?.append(.purgeVersion(version))
+    }
+
+    /// Records that a catch-up has brought all tombstones above this version.
+    package func lowerPurgeVersion(to version: Version) { store?.lowerPurgeVersion(to: version) }
+
+    /// Removes the key's record if it still has this version and `isWrong` holds. Returns whether it did.
+    package func remove(_ key: [UInt8], _ version: Version, if isWrong: (RecordView) -> Bool) -> Bool {
+        guard let store, store.withRecord(key, { $0.version == version && isWrong($0) }) == true else { return false }
+        return key.withUnsafeBytes { key in
+            let hash = settings.pool.hash(key)
+            let stripe = store.stripe(hash)
+            stripe.lock()
+            defer { stripe.unlock() }
+            return stripe.remove(key, hash: hash) != nil
+        }
     }
 
     /// Logs that a catch-up has removed a record which the shard does not have (R9).

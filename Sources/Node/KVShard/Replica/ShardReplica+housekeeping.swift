@@ -1,5 +1,6 @@
 package import KVCore
 import KVMembership
+package import KVStorage
 import Synchronization
 
 /// The history from which a replica decides when old tombstones and the results kept for retries can be removed.
@@ -77,10 +78,72 @@ extension ShardReplica {
         mayAppend && (housekeeping.sweep.last <= readable || housekeeping.sweep.count < settings.slices.sweptEntries)
     }
 
-    package mutating func expire(swept keys: [[UInt8]], now: MonotonicTime) {
-        expire(keys, now: now)
-        noteSweptEntry()
+    /// Runs one slice of `ShardStore.sweep`. A primary appends tombstones for the expired values that it finds.
+    package mutating func sweep(lag: UInt64, budget: Int, now: MonotonicTime) -> SweepResult? {
+        let isCrowded = settings.budget.hasCrowdedTombstones
+        let mayExpire = maySweep
+        var keys = [[UInt8]]()
+        var bytes = 0
+        var result = store?.sweep(
+            now: now.milliseconds,
+            tombstoneRetentionMilliseconds: isCrowded ? 0 : settings.slices.tombstoneMilliseconds,
+            removable: removableTombstones,
+            maxExpiryLagMilliseconds: isCrowded || settings.interests.wantsEvents ? 0 : lag,
+            budget: budget
+        ) { key in
+            guard mayExpire, bytes < settings.slices.expiredBytes else { return false }
+            keys.append(Array(key))
+            bytes += key.count
+            return true
+        }
+        if !keys.isEmpty {
+            expire(keys, now: now)
+            noteSweptEntry()
+            result?.isSaturated = bytes >= settings.slices.expiredBytes || !maySweep
+        }
+        if let result, result.moved > 0 { RareBranch.recordsCompacted.reach() }
+        if let result, result.dropped > 0, !isCrowded { RareBranch.oldTombstonesRemoved.reach() }
+        return result
     }
+
+    /// Replaces deadlines that came from the disk, in one slice of the records of this replica or of the shard's kept
+    /// copy. `next` returns nil to leave one alone.
+    /// - Returns: where the next slice starts.
+    package func correctDeadlines(
+        of records: ShardRecords,
+        from cursor: ScanCursor,
+        budget: Int,
+        to next: (RecordView) -> UInt64?
+    ) -> ScanCursor? {
+        if records.isRetired { return nil }
+        var changes: [(key: [UInt8], version: Version, deadline: UInt64)] = []
+        let end = records.scan(from: cursor, maxBytes: .max, budget: budget) { record in
+            if record.expiresAt != 0, let deadline = next(record) {
+                changes.append((Array(record.key), record.version, deadline))
+            }
+            return false
+        }
+        for (key, version, deadline) in changes {
+            key.withUnsafeBytes { key in
+                let place = KeyPlace(key, settings.pool)
+                let stripe = records.store.stripe(place.hash)
+                stripe.lock()
+                stripe.renew(
+                    key,
+                    hash: place.hash,
+                    fingerprint: place.fingerprint,
+                    from: version,
+                    to: version,
+                    expiresAt: deadline
+                )
+                stripe.unlock()
+            }
+        }
+        return end
+    }
+
+    /// Forgets the bookmark of a large collection whose root has gone without an entry.
+    package func removeBookmark(_ key: [UInt8]) { store?.bookmarks.withLock { $0.remove(key) } }
 
     /// Appends the encoded records that background work has written, as one entry.
     package mutating func append(swept records: [UInt8], now: MonotonicTime) {

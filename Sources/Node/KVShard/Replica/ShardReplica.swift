@@ -114,7 +114,8 @@ package struct ShardReplica: ~Copyable {
     /// when the records are evicted.
     package private(set) var replicaID: UInt64
     /// The shard's records, or nil if the node has no replica.
-    package private(set) var store: ShardStore?
+    private(set) var store: ShardStore?
+    package var records: ShardRecords? { store.map(ShardRecords.init) }
     /// The shard's access to the write-ahead log, or nil if the node has no disk.
     let log: ShardLog?
     /// A copy of the settings' observer. An existential also makes Swift pass this large struct by its address, instead
@@ -200,12 +201,12 @@ package struct ShardReplica: ~Copyable {
 
     /// Ends this replica, and begins the node's next one of the shard.
     /// - Parameters:
-    ///   - store: the next replica's records, or nil if the node no longer has a replica.
-    ///   - copy: the kept copy from which `store` comes, if any.
+    ///   - records: the next replica's records, or nil if the node no longer has a replica.
+    ///   - copy: the kept copy from which they come, if any.
     /// - Returns: the data of the replica that has ended, if there was one.
-    package mutating func replace(with store: ShardStore?, from copy: KeptCopy? = nil) -> KeptCopy? {
+    package mutating func replace(with records: ShardRecords?, from copy: KeptCopy? = nil) -> KeptCopy? {
         var old: KeptCopy?
-        if let store = self.store, let state = copyState {
+        if let store, let state = copyState {
             old = KeptCopy(
                 store: store,
                 position: state.position,
@@ -220,7 +221,7 @@ package struct ShardReplica: ~Copyable {
             settings: settings,
             gate: gate,
             replicaID: replicaID + 1,
-            store: store,
+            store: records?.store,
             position: copy?.position ?? CopyPosition()
         )
         next.catchUpPoint = copy?.catchUpPoint
@@ -234,8 +235,8 @@ package struct ShardReplica: ~Copyable {
     }
 
     /// Lets a joining replica begin again with an empty store, while it goes on receiving entries (R13).
-    /// - Returns: the old store, or nil if the replica has nothing to evict.
-    package mutating func evict(to empty: ShardStore) -> ShardStore? {
+    /// - Returns: the old records, or nil if the replica has nothing to evict.
+    package mutating func evict(to empty: ShardStore) -> ShardRecords? {
         guard phase == .inconsistent else { return nil }
         if keptOnDisk == nil {
             startPosition = CopyPosition()
@@ -248,7 +249,7 @@ package struct ShardReplica: ~Copyable {
         hasAllPages = false
         evictedAt = last
         defer { publishStore() }
-        return exchange(&store, with: empty)
+        return exchange(&store, with: empty).map(ShardRecords.init)
     }
 
     private func publishStore() {
@@ -820,11 +821,12 @@ extension ShardReplica {
 }
 
 /// The two hashes of a key.
+@usableFromInline
 package struct KeyPlace {
     /// The node's seeded hash (`MemoryPool.hash`), which locates the key in the hash tables.
-    package let hash: UInt64
+    @usableFromInline package let hash: UInt64
     /// The cluster-wide hash (`RoutingHash.fingerprint`), which is used for routing and digests.
-    package let fingerprint: UInt64
+    @usableFromInline package let fingerprint: UInt64
 }
 
 extension KeyPlace {

@@ -55,7 +55,7 @@ final class LoopMaintenance {
                 shard,
                 lag,
                 budget in
-                guard shard % loopCount == loop.index, loop.table.store(shard) != nil else { return nil }
+                guard shard % loopCount == loop.index, loop.table.hasReplica(shard) else { return nil }
                 return sweep(shard, lag: lag, budget: budget, now: now)
             }
         }
@@ -63,31 +63,10 @@ final class LoopMaintenance {
         return pause
     }
 
-    /// Sweeps a part of a shard. It holds the shard's lock, because it moves records that a write might be using.
+    /// Sweeps a part of a shard.
     private func sweep(_ shard: Int, lag: UInt64, budget: Int, now: MonotonicTime) -> SweepResult? {
         loop.withReplica(shard) { replica in
-            let isCrowded = node.budget.hasCrowdedTombstones
-            let mayExpire = replica.maySweep
-            var keys = [[UInt8]]()
-            var bytes = 0
-            var result = replica.store?.sweep(
-                now: now.milliseconds,
-                tombstoneRetentionMilliseconds: isCrowded ? 0 : node.context.slices.tombstoneMilliseconds,
-                removable: replica.removableTombstones,
-                maxExpiryLagMilliseconds: isCrowded || replica.settings.interests.wantsEvents ? 0 : lag,
-                budget: budget
-            ) { key in
-                guard mayExpire, bytes < node.context.slices.expiredBytes else { return false }
-                keys.append(Array(key))
-                bytes += key.count
-                return true
-            }
-            if !keys.isEmpty {
-                replica.expire(swept: keys, now: now)
-                result?.isSaturated = bytes >= node.context.slices.expiredBytes || !replica.maySweep
-            }
-            if let result, result.moved > 0 { RareBranch.recordsCompacted.reach() }
-            if let result, result.dropped > 0, !isCrowded { RareBranch.oldTombstonesRemoved.reach() }
+            let result = replica.sweep(lag: lag, budget: budget, now: now)
             if result?.finishedPass == true { trees.notice(replica, now: now) }
             return result
         }

@@ -4,7 +4,6 @@ import KVRedis
 import KVShard
 import KVStorage
 import KVWire
-import Synchronization
 
 /// Paces the `TreeCollector` for one event loop's shards, and replicates its writes. It frees the pages of large Redis
 /// collections that are deleted, expired or trimmed.
@@ -74,7 +73,7 @@ final class TreeSweeper {
     /// Begins a pass over a shard's collections, if it has any and one is due.
     func notice(_ replica: borrowing ShardReplica, now: MonotonicTime) {
         let shard = replica.shard
-        guard replica.role.isPrimary, let count = replica.store?.bookmarks.withLock({ $0.keys.count }), count > 0,
+        guard replica.role.isPrimary, let count = replica.records?.bookmarkCount, count > 0,
             !passes.contains(where: { $0.shard == shard })
         else { return }
         let newest = replica.last
@@ -92,15 +91,15 @@ final class TreeSweeper {
         if passes.isEmpty { return nil }
         var pass = passes.removeFirst()
         let pause = loop.withReplica(pass.shard) { replica -> Int in
-            guard replica.mayAppend, let store = replica.store else { return 1 }
+            guard replica.mayAppend, let store = replica.records else { return 1 }
             // Wait while too many entries of the background work are not committed.
             guard replica.maySweep else {
                 passes.append(pass)
                 return 20
             }
-            let records = advance(&pass, in: store, replica.settings)
+            let records = advance(&pass, in: replica)
             if !records.isEmpty { replica.append(swept: records, now: now) }
-            let count = store.bookmarks.withLock { $0.keys.count }
+            let count = store.bookmarkCount
             if pass.remaining > 0 {
                 passes.append(pass)
             } else if pass.repeats {
@@ -114,16 +113,14 @@ final class TreeSweeper {
     }
 
     /// Gives the next collections one step each, and returns their writes as the records of an entry.
-    private func advance(_ pass: inout Pass, in store: ShardStore, _ settings: ReplicaSettings) -> [UInt8] {
+    private func advance(_ pass: inout Pass, in replica: borrowing ShardReplica) -> [UInt8] {
+        let settings = replica.settings
         var records: [UInt8] = []
         for _ in 0..<Self.maxChecks where records.count < min(Self.sliceBytes, settings.maxEntryBytes / 4) {
-            let key = store.bookmarks.withLock { bookmarks in
-                pass.remaining = min(pass.remaining, bookmarks.keys.count)
-                return pass.remaining > 0 ? bookmarks.keys[pass.remaining - 1] : nil
-            }
-            guard let key else { break }
+            pass.remaining = min(pass.remaining, replica.records?.bookmarkCount ?? 0)
+            guard pass.remaining > 0, let key = replica.records?.bookmark(at: pass.remaining - 1) else { break }
             let start = records.count
-            var needsMore = step(root: key, in: store, settings, records: &records)
+            var needsMore = step(root: key, in: replica, records: &records)
             // Only forged records can cause an entry that no replica would accept.
             if ReplicationEntry.headerBytes + records.count > settings.maxEntryBytes {
                 records.removeLast(records.count - start)
@@ -141,20 +138,20 @@ final class TreeSweeper {
     }
 
     /// Returns whether the collection needs another step.
-    private func step(root key: [UInt8], in store: ShardStore, _ settings: ReplicaSettings, records: inout [UInt8])
+    private func step(root key: [UInt8], in replica: borrowing ShardReplica, records: inout [UInt8])
         -> Bool
     {
-        func value(of key: [UInt8]) -> Bytes? {
-            key.withUnsafeBytes { store.liveRecord($0, hash: settings.pool.hash($0))?.value }
-        }
-        guard value(of: key) != nil, let root = key.withUnsafeBytes(TreeRecordKey.init) else {
-            store.bookmarks.withLock { $0.remove(key) }
+        let settings = replica.settings
+        guard let store = replica.records, store.value(of: key) != nil,
+            let root = key.withUnsafeBytes(TreeRecordKey.init)
+        else {
+            replica.removeBookmark(key)
             return false
         }
         let keyPrefix = RecordSpace.key.prefix(in: root.partition)
         let treePrefix = RecordSpace.tree.prefix(in: root.partition)
         return TreeCollector.step(root.id, shape: shape, maxValueBytes: settings.cluster.storedLimits.maxValueBytes) {
-            value(of: ($1 == .key ? keyPrefix : treePrefix) + $0)
+            store.value(of: ($1 == .key ? keyPrefix : treePrefix) + $0)
         } write: { name, value in
             (treePrefix + name).withUnsafeBytes { key in
                 let record = value.map { ReplicationEntry.Record(key: key, value: $0, kind: .live) }

@@ -15,7 +15,7 @@ final class ContentsAnswer: ShardPage {
 
     private let loop: LoopContext
     private let request: GetShardContentsRequest
-    private let store: ShardStore
+    private let store: ShardRecords
     /// Includes the records that the page has examined.
     private(set) var dependency: Dependency
     private let first: ScanCursor
@@ -33,7 +33,7 @@ final class ContentsAnswer: ShardPage {
     init(
         _ loop: LoopContext,
         _ request: GetShardContentsRequest,
-        store: ShardStore,
+        store: ShardRecords,
         dependency: Dependency,
         from cursor: ScanCursor,
         expiresValues: Bool

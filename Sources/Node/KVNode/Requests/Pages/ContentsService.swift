@@ -35,7 +35,7 @@ struct ContentsService {
             throw loop.access.denial(ofNonMember: frame.connection, "\(frame.method.name) with the field copy")
         }
         let (store, empty, view, role) = loop.withReplica(shard) {
-            ($0.store, $0.dependencyOfEmptyPage(for: request), $0.view, $0.role)
+            ($0.records, $0.dependencyOfEmptyPage(for: request), $0.view, $0.role)
         }
         var dependency = empty
         if let copy = request.copy {
@@ -147,7 +147,7 @@ struct ContentsService {
         var response = GetShardContentsResponse()
         let last = loop.withReplica(request.shard) { replica in
             if request.copy?.part == .digests {
-                response.digests = replica.store?.allDigests ?? []
+                response.digests = replica.records?.allDigests ?? []
                 return replica.last
             }
             let count = cursor.position > 0 ? Int(clamping: cursor.position) : replica.callPageCount

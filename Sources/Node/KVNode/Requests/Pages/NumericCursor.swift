@@ -1,3 +1,4 @@
+import KVShard
 import KVStorage
 
 /// The form of a `ScanToken` for Redis' SCAN: a number of 53 bits, which a double can hold. 0 is the start.
@@ -45,13 +46,13 @@ struct NumericCursor {
     /// Rounds `cursor` up to a position whose low bits are zero, and visits the few records in between. Encoding drops
     /// those bits, which would otherwise move the cursor back and return keys twice.
     /// - Returns: the rounded position, or nil at the end of the store.
-    func advance(_ cursor: ScanCursor, in store: ShardStore, _ visit: (RecordView) -> Bool) -> ScanCursor? {
+    func advance(_ cursor: ScanCursor, in store: ShardRecords, _ visit: (RecordView) -> Bool) -> ScanCursor? {
         let lowBits = UInt64.max >> positionBits
         let (sum, overflow) = cursor.position.addingReportingOverflow(lowBits)
         let end = ScanCursor(stripe: cursor.stripe + (overflow ? 1 : 0), position: sum & ~lowBits)
         // Only a record beyond `end` returns true, which uses up `maxBytes` and stops the scan.
         _ = store.scan(from: cursor, maxBytes: 1, budget: .max) { record in
-            guard store.isScanned(store.pool.hash(record.key), at: end) else { return true }
+            guard store.isScanned(record.key, at: end) else { return true }
             _ = visit(record)
             return false
         }

@@ -29,7 +29,7 @@ struct PageExpiry {
         }
         let shard = page.shard
         let areGone = loop.withReplica(shard) { replica -> Bool? in
-            guard let store = replica.store, replica.role.isPrimary, !replica.isBlocked else { return nil }
+            guard let store = replica.records, replica.role.isPrimary, !replica.isBlocked else { return nil }
             replica.expire(allowed, now: now)
             page.include(replica.last)
             return keys.allSatisfy { key in store.withRecord(key) { $0.kind } != .live }

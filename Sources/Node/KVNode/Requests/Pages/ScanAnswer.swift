@@ -43,7 +43,7 @@ extension ScanToken {
 final class ScanAnswer: ShardPage {
     struct Place {
         let shard: Int
-        let store: ShardStore
+        let store: ShardRecords
         /// Includes the records that the page has examined in this shard.
         var dependency: Dependency
         /// The position at which the scan continues, or nil at the end of the shard.
@@ -130,7 +130,7 @@ final class ScanAnswer: ShardPage {
     /// Reads the records of one step. Returns nil if they do not fit into the page, or the replica is gone.
     private func read(now: MonotonicTime, after frameBytes: Int) -> Slice? {
         let store = place.store
-        guard let from = place.cursor, loop.table.store(place.shard)?.takeUnretainedValue() === store else {
+        guard let from = place.cursor, loop.table.records(place.shard) == store else {
             return nil
         }
         // If the first records overflow the response, try again with a single record.

@@ -53,7 +53,7 @@ struct ScanService {
     /// came from, so a token from another table restarts the shard.
     func scanPlace(_ token: ScanToken, now: MonotonicTime) -> ScanAnswer.Place? {
         loop.withReplica(token.shard) { replica in
-            guard let store = replica.store, replica.role.isPrimary,
+            guard let store = replica.records, replica.role.isPrimary,
                 let proof = replica.confirmPage(now: now)
             else { return nil }
             let isOwn = token.isOfTable(process: node.process, replicaID: replica.replicaID)

@@ -26,7 +26,7 @@ final class RunService {
             try mutation.options.checkID()
         } catch { return error }
         defer { if let key = runs.end() { auditDenial(of: key, exchange) } }
-        guard loop.table.store(runs.shard) != nil || exchange.request.pointee.isRouted else {
+        guard loop.table.hasReplica(runs.shard) || exchange.request.pointee.isRouted else {
             return .notHosted(shard: runs.shard)
         }
         return runs.mayWrite

@@ -54,8 +54,8 @@ final class StatusAnswer: SteppedResponse {
     private func finishDigest(_ budget: inout Int) -> UInt64? {
         var root = digest.take() ?? RootDigest()
         return loop.withStores {
-            guard let store = loop.node.table.store(shard)?.takeUnretainedValue() else { return 0 }
-            if root.add(store, budget: &budget) { return root.value }
+            guard let store = loop.node.table.records(shard) else { return 0 }
+            if store.add(to: &root, budget: &budget) { return root.value }
             digest = root
             return nil
         }

@@ -38,7 +38,7 @@ final class TopAnswer: SteppedResponse {
         self.loop = loop
         beganAt = now
         shards = (1...loop.table.shardCount).compactMap { number in
-            guard let counts = loop.withReplica(number, { $0.role.isPrimary ? $0.store?.statistics : nil }),
+            guard let counts = loop.withReplica(number, { $0.role.isPrimary ? $0.records?.statistics : nil }),
                 counts.liveCount > 0
             else { return nil }
             let bytes = Planner.Memory.bytes(keys: counts.liveCount, bytes: counts.liveBytes)
@@ -70,7 +70,7 @@ final class TopAnswer: SteppedResponse {
 
     /// Samples the next records of a shard. Returns the position to continue from, or nil at the shard's end.
     private func read(_ shard: Shard) -> ScanCursor? {
-        guard let store = loop.table.store(shard.number)?.takeUnretainedValue() else { return nil }
+        guard let store = loop.table.records(shard.number) else { return nil }
         var pages: [(key: TreeRecordKey, bytes: Int)] = []
         let next = store.scan(from: cursor, maxBytes: .max, budget: 10 * LoopContext.stepBudget) { record in
             guard record.kind == .live else { return false }

@@ -246,7 +246,7 @@ final class WaitingRoom {
         for shard in 1...routes.count {
             let view = loop.node.directory.view(of: shard)
             var route = Route(view: view?.number ?? 0, members: view?.members.map(\.node) ?? [])
-            if loop.table.store(shard) != nil {
+            if loop.table.hasReplica(shard) {
                 let hasLease = loop.table.hasLease(shard, now: now)
                 (route.leased, route.isPrimary) = loop.withReplica(shard) {
                     (hasLease && $0.role.isMember ? $0.replicaID : nil, $0.role.isPrimary)

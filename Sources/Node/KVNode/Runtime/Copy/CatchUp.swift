@@ -55,17 +55,17 @@ final class CatchUp: Sendable {
                 copier.copy(ShardCopy(part: .records, view: view, since: catchUpPoint.version), visit: settle, $0)
             },
             { [self] in findSuspects($0) },
-            { [self] in forEachSlice(of: suspects, addBucket, $0) },
+            { [self] in forEachSlice(of: ShardRecords(suspects), addBucket, $0) },
             { [self] next in
                 let buckets = buckets.withLock { $0 }
                 if buckets.isEmpty { return next(.success(())) }
                 copier.copy(ShardCopy(part: .records, view: view, buckets: buckets.bits), visit: settle, next)
             },
-            { [self] in forEachSlice(of: suspects, discard, $0) },
+            { [self] in forEachSlice(of: ShardRecords(suspects), discard, $0) },
             { [self] in copyTombstones($0) },
         ]
         ShardCopier.run(steps[...]) { [self] result in
-            copier.handle.replicas.reclamation.retire(suspects)
+            copier.handle.replicas.reclamation.retire(ShardRecords(suspects))
             completion(result)
         }
     }
@@ -119,11 +119,9 @@ final class CatchUp: Sendable {
         precondition(outcome != .outOfMemory, "the system has no memory left")
     }
 
-    @Sendable private func addBucket(_ key: [UInt8], _ version: Version, _ store: ShardStore) {
-        withStripe(of: key, in: store) { stripe, key, hash in
-            guard stripe.find(key, hash: hash)?.version == version else { return }
-            buckets.withLock { store.addBucket(of: key, to: &$0) }
-        }
+    @Sendable private func addBucket(_ key: [UInt8], _ version: Version, _ store: ShardRecords) {
+        guard store.withRecord(key, \.version) == version else { return }
+        key.withUnsafeBytes { key in buckets.withLock { store.addBucket(of: key, to: &$0) } }
     }
 
     // MARK: Resolving suspects
@@ -137,15 +135,14 @@ final class CatchUp: Sendable {
         let provisional = copier.handle.replicas.deadlines.provisional(in: copier.handle.shard)
         for value in page.values {
             guard let version = withStripe(of: value.key, in: suspects, { $0.remove($1, hash: $2) }) else { continue }
-            _ = copier.handle.change { replica, store in
-                let isRemoved = remove(value.key, version, from: store) { own in
+            _ = copier.handle.change { replica, _ in
+                let isRemoved = replica.remove(value.key, version) { own in
                     own.version != value.version || own.kind != value.kind
                         || hasWrongDeadlines && own.expiresAt != 0 && provisional?.contains(own) != true
                 }
                 guard isRemoved else { return }
                 let isStored = replica.put(
                     value,
-                    in: store,
                     ignoresLimit: true,
                     logs: replica.keeps(.suspects),
                     now: now
@@ -156,9 +153,9 @@ final class CatchUp: Sendable {
     }
 
     /// Removes a suspect for whose key the member has no record.
-    @Sendable private func discard(_ key: [UInt8], _ version: Version, _: ShardStore) {
-        _ = copier.handle.change { replica, store in
-            guard remove(key, version, from: store, if: { _ in true }), replica.keeps(.suspects) else { return }
+    @Sendable private func discard(_ key: [UInt8], _ version: Version, _: ShardRecords) {
+        _ = copier.handle.change { replica, _ in
+            guard replica.remove(key, version, if: { _ in true }), replica.keeps(.suspects) else { return }
             replica.logRemoval(of: key, version)
         }
     }
@@ -178,9 +175,9 @@ final class CatchUp: Sendable {
         copier.copy(part, visit: notePurgeVersion) { [self] result in
             guard case .success = result else { return completion(result) }
             let version = purgeVersion.withLock { $0 }
-            let isAdopted: Void? = copier.handle.change { replica, store in
+            let isAdopted: Void? = copier.handle.change { replica, _ in
                 replica.raisePurgeVersion(to: version)
-                store.lowerPurgeVersion(to: version)
+                replica.lowerPurgeVersion(to: version)
             }
             completion(isAdopted == nil ? .failure(.replicaEnded) : .success(()))
         }
@@ -191,16 +188,6 @@ final class CatchUp: Sendable {
     }
 
     // MARK: Stores
-
-    /// Removes the key's record if it still has this version and `isWrong` holds. Returns whether it did.
-    private func remove(_ key: [UInt8], _ version: Version, from store: ShardStore, if isWrong: (RecordView) -> Bool)
-        -> Bool
-    {
-        withStripe(of: key, in: store) { stripe, key, hash in
-            guard let own = stripe.find(key, hash: hash), own.version == version, isWrong(own) else { return false }
-            return stripe.remove(key, hash: hash) != nil
-        }
-    }
 
     private func withStripe<Result>(
         of key: [UInt8],
@@ -219,10 +206,10 @@ final class CatchUp: Sendable {
     /// Calls `body` for the chosen records of `source`, passing the replica's store. It works in short slices, so that
     /// requests run in between.
     private func forEachSlice(
-        of source: ShardStore,
+        of source: ShardRecords,
         from cursor: ScanCursor = .start,
         where isChosen: @escaping @Sendable (RecordView) -> Bool = { _ in true },
-        _ body: @escaping @Sendable ([UInt8], Version, ShardStore) -> Void,
+        _ body: @escaping @Sendable ([UInt8], Version, ShardRecords) -> Void,
         _ completion: @escaping ShardCopier.Completion
     ) {
         var next: ScanCursor?

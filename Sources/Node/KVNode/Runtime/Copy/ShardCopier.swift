@@ -220,7 +220,8 @@ struct ShardCopier: Sendable {
             let bytes = value.key.count + value.value.count + Self.recordOverheadBytes
             admittedBytes -= bytes
             mergedBytes += bytes
-            guard let isStored = handle.change({ $0.put(value, in: $1, ignoresLimit: true, now: now) }) else {
+            guard let isStored = handle.change({ replica, _ in replica.put(value, ignoresLimit: true, now: now) })
+            else {
                 return completion(.failure(.replicaEnded))
             }
             if !isStored { return completion(.failure(lackOfMemory())) }

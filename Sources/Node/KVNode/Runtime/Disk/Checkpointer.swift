@@ -43,7 +43,7 @@ final class Checkpointer: Sendable {
         var shard = 0
         /// That shard's store, or nil once it is written. If the shard gets a new store meanwhile, the checkpoint can
         /// skip that store, because all of its records are in the write-ahead log.
-        var store: ShardStore?
+        var store: ShardRecords?
         var cursor = ScanCursor.start
         /// The least memory that the values written so far need, and the most that the node's records have had.
         var valueBytes = 0
@@ -232,7 +232,7 @@ final class Checkpointer: Sendable {
 
     /// The statistics of each shard's replica or kept copy.
     private var statistics: [ShardStatistics] {
-        (1...node.shardCount).map { membership.copy(of: $0)?.store.statistics ?? ShardStatistics() }
+        (1...node.shardCount).map { membership.copy(of: $0)?.records.statistics ?? ShardStatistics() }
     }
 
     /// Writes one slice, and returns whether all shards are written.
@@ -241,7 +241,7 @@ final class Checkpointer: Sendable {
         if run.store == nil {
             if run.shard == node.shardCount { return true }
             run.shard += 1
-            run.store = membership.copy(of: run.shard)?.store
+            run.store = membership.copy(of: run.shard)?.records
         }
         guard let store = run.store else { return false }
         let provisional = replicas.deadlines.provisional(in: run.shard)
@@ -287,7 +287,7 @@ final class Checkpointer: Sendable {
                 throw DiskError("finish the checkpoint", "shard \(run.shard) has begun to catch up")
             }
             run.appender.append(ShardEvent(copy.loggedPosition), of: run.shard)
-            run.appender.append(.purgeVersion(copy.store.purgeVersion), of: run.shard)
+            run.appender.append(.purgeVersion(copy.records.purgeVersion), of: run.shard)
             run.appender.endFrame()
         }
         return false
@@ -304,7 +304,7 @@ extension LogAppender {
     /// - Parameter isChosen: selects the records.
     /// - Returns: where the next slice starts, or nil if the store is completely written or was erased.
     func appendSlice(
-        of store: ShardStore,
+        of store: ShardRecords,
         _ shard: Int,
         from cursor: ScanCursor,
         _ log: NodeLog,
@@ -312,7 +312,7 @@ extension LogAppender {
         provisional: LoadedDeadlines.Provisional? = nil,
         where isChosen: (RecordView) -> Bool = { _ in true }
     ) -> ScanCursor? {
-        if store.isRetired.load(ordering: .sequentiallyConsistent) { return nil }
+        if store.isRetired { return nil }
         return store.scan(from: cursor, maxBytes: Self.sliceBytes, budget: slices.scanBudget(Self.sliceBudget)) {
             guard isChosen($0) else { return false }
             let deadline = provisional?.absoluteDeadline(of: $0) ?? log.clock.convert($0.expiresAt)

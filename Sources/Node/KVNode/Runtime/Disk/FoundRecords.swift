@@ -25,7 +25,7 @@ package struct FoundRecords: Sendable {
     package var positions: [Int: CopyPosition] { copies.mapValues(\.position) }
 
     /// Live records by shard.
-    package var liveCounts: [Int: Int] { copies.mapValues { $0.store.statistics.liveCount } }
+    package var liveCounts: [Int: Int] { copies.mapValues { $0.records.statistics.liveCount } }
 
     /// Rebuilds the shards' stores by replaying the write-ahead log in order.
     /// - Parameters:
@@ -90,6 +90,6 @@ package struct FoundRecords: Sendable {
 extension FoundRecords {
     /// The live records of a shard's copy. Their deadlines are still those of the write-ahead log.
     package func observedValues(of shard: Int) -> [ObservedRecord] {
-        copies[shard]?.store.observedValues(now: .zero) ?? []
+        copies[shard]?.records.observedValues(now: .zero) ?? []
     }
 }

@@ -59,7 +59,7 @@ final class QuarantineWriter: Sendable {
     /// - Returns: false if nothing will be written, because the copy is empty or the node has no disk.
     func enqueue(_ name: QuarantineName) -> Bool {
         guard let copy = replicas.keptCopy(of: name.shard) else { return false }
-        let count = copy.store.statistics.liveCount
+        let count = copy.records.statistics.liveCount
         guard count > 0 || copy.diskCopy != nil || name.after != nil else { return false }
         guard folder != nil else {
             if name.after == nil { node.report(.quarantine(shard: name.shard, records: count, path: nil)) }
@@ -151,7 +151,7 @@ final class QuarantineWriter: Sendable {
         while let position = cursor, failure == nil {
             cursor = replicas.withStores {
                 appender.appendSlice(
-                    of: copy.store,
+                    of: copy.records,
                     name.shard,
                     from: position,
                     log,
@@ -218,12 +218,13 @@ private struct Changes {
         let after = version ?? .none
         self.after = after
         includesDiskCopy = copy.diskCopy ?? .none > after
-        hasPurgedDeletes = version != nil && copy.store.purgeVersion > after
+        hasPurgedDeletes = version != nil && copy.records.purgeVersion > after
         var cursor: ScanCursor? = .start
         while let position = cursor {
             cursor = replicas.withStores {
-                if copy.store.isRetired.load(ordering: .sequentiallyConsistent) { return nil }
-                return copy.store.scan(from: position, since: after, maxBytes: .max, budget: ShardCopier.sliceBudget) {
+                if copy.records.isRetired { return nil }
+                return copy.records.scan(from: position, since: after, maxBytes: .max, budget: ShardCopier.sliceBudget)
+                {
                     if $0.version > after { note($0) }
                     return false
                 }

@@ -83,13 +83,13 @@ final class MembershipDriver: Sendable {
     /// The store of the shard's replica or kept copy, the position that the write-ahead log has for it, and that of the
     /// consistent copy which only the disk has. Read its records only inside `LocalReplicas.withStores`, and only while
     /// it is not retired.
-    func copy(of shard: Int) -> (store: ShardStore, loggedPosition: CopyPosition, diskCopy: Version?)? {
+    func copy(of shard: Int) -> (records: ShardRecords, loggedPosition: CopyPosition, diskCopy: Version?)? {
         coordinator.withLock { _ in
-            replicas.keptCopy(of: shard).map { ($0.store, $0.position, $0.diskCopy) }
+            replicas.keptCopy(of: shard).map { ($0.records, $0.position, $0.diskCopy) }
                 ?? replicas.withReplica(shard) { replica in
                     let position = replica.loggedPosition
                     let diskCopy = replica.diskCopy
-                    return replica.store.map { ($0, position, diskCopy) }
+                    return replica.records.map { ($0, position, diskCopy) }
                 }
         }
     }

@@ -1,4 +1,4 @@
-import KVStorage
+import KVShard
 import Synchronization
 
 /// Epoch-based reclamation: finds out when no thread uses a removed store any more, without reference counts.
@@ -24,7 +24,7 @@ final class EpochReclamation: Sendable {
 
     /// A removed store, and the read sections that must end before it can be freed.
     private struct Retired {
-        let store: ShardStore
+        let store: ShardRecords
         var awaited: [(section: ReadSection, count: UInt64)]
     }
 
@@ -57,8 +57,8 @@ final class EpochReclamation: Sendable {
     }
 
     /// Takes over a store that was removed from the shard table, and frees it once no thread can be using it.
-    func retire(_ store: ShardStore) {
-        store.isRetired.store(true, ordering: .sequentiallyConsistent)
+    func retire(_ store: ShardRecords) {
+        store.retire()
         state.withLock { state in
             let awaited = state.sections.compactMap { section in
                 let count = section.count.pointee.load(ordering: .sequentiallyConsistent)

@@ -36,7 +36,7 @@ final class LoadedDeadlines: Sendable {
 
     private struct State {
         /// The stores that await their conversion or their correction.
-        var stores: [(shard: Int, store: ShardStore, provisional: Provisional)]
+        var stores: [(shard: Int, records: ShardRecords, provisional: Provisional)]
         var isConverted = false
         var isCorrecting = false
         var firstAskedAt: MonotonicTime?
@@ -53,7 +53,7 @@ final class LoadedDeadlines: Sendable {
     init(_ node: NodeContext, copies: [Int: KeptCopy]) {
         self.node = node
         let timed = copies.filter { $0.value.catchUpPoint?.hasDiskDeadlines == true }.sorted { $0.key < $1.key }
-        state = Mutex(State(stores: timed.map { ($0.key, $0.value.store, Provisional()) }))
+        state = Mutex(State(stores: timed.map { ($0.key, $0.value.records, Provisional()) }))
     }
 
     /// Whether some deadlines may stay late, because the last process did not write them all by one agreed time.
@@ -93,7 +93,7 @@ final class LoadedDeadlines: Sendable {
             } else if isNeeded || vote.agreed != nil {
                 // A checkpoint must see the deadlines and the disk's clock change together.
                 replicas.withStores {
-                    convert(&state, by: vote, starting: disk)
+                    convert(&state, by: vote, starting: disk, in: replicas)
                     disk.follow(vote.agreed, now: now)
                 }
             }
@@ -102,7 +102,8 @@ final class LoadedDeadlines: Sendable {
         if beginsCorrection { correct(in: replicas, from: .start) }
     }
 
-    private func convert(_ state: inout State, by vote: ClockVote, starting disk: DiskClock) {
+    private func convert(_ state: inout State, by vote: ClockVote, starting disk: DiskClock, in replicas: LocalReplicas)
+    {
         let inherited = state.stores.isEmpty ? nil : disk.inherited
         let jump = disk.inherited.jump
         var offset = vote.agreed?.lowerBound ?? vote.estimate
@@ -115,12 +116,16 @@ final class LoadedDeadlines: Sendable {
         where isProvisional || relative != nil || abs(offset) > Self.roundingMilliseconds {
             var cursor = ScanCursor?.some(.start)
             var provisional = Provisional(offset: offset + jump)
+            func converted(_ old: RecordView) -> UInt64 {
+                if let relative, DiskClock.isRelative(old.expiresAt) { return Self.shift(old, by: -relative) }
+                let deadline = Self.shift(old, by: -offset)
+                if isProvisional { provisional.stamps.insert(.init(version: old.version, deadline: deadline)) }
+                return deadline
+            }
+            let (shard, records, _) = state.stores[index]
             while let start = cursor {
-                cursor = change(state.stores[index].store, from: start) { old in
-                    if let relative, DiskClock.isRelative(old.expiresAt) { return Self.shift(old, by: -relative) }
-                    let deadline = Self.shift(old, by: -offset)
-                    if isProvisional { provisional.stamps.insert(.init(version: old.version, deadline: deadline)) }
-                    return deadline
+                cursor = replicas.withReplica(shard) {
+                    $0.correctDeadlines(of: records, from: start, budget: Self.sliceBudget, to: converted)
                 }
             }
             state.stores[index].provisional = provisional
@@ -136,13 +141,15 @@ final class LoadedDeadlines: Sendable {
     private func correct(in replicas: LocalReplicas, from cursor: ScanCursor) {
         node.environment.after(milliseconds: 1) { [self] in
             let next = state.withLock { state -> ScanCursor? in
-                guard let (shard, store, provisional) = state.stores.last, let agreed = node.clock.vote.agreed else {
+                guard let (shard, records, provisional) = state.stores.last, let agreed = node.clock.vote.agreed else {
                     return nil
                 }
                 let stopped = max(0, agreed.lowerBound - provisional.offset)
                 let next = replicas.withStores {
-                    replicas.withReplica(shard) { _ in
-                        change(store, from: cursor) { provisional.contains($0) ? Self.shift($0, by: -stopped) : nil }
+                    replicas.withReplica(shard) { replica in
+                        replica.correctDeadlines(of: records, from: cursor, budget: Self.sliceBudget) {
+                            provisional.contains($0) ? Self.shift($0, by: -stopped) : nil
+                        }
                     }
                 }
                 if next == nil { state.stores.removeLast() }
@@ -155,35 +162,6 @@ final class LoadedDeadlines: Sendable {
     var problem: Problem? {
         let isWaiting = state.withLock { $0.isConverted && !$0.stores.isEmpty }
         return isWaiting && node.clock.vote.agreed == nil ? .deadlinesAwaitClocks(at: node.name) : nil
-    }
-
-    /// Replaces the deadlines in one slice of a store, and returns where the next slice starts.
-    private func change(_ store: ShardStore, from cursor: ScanCursor, to next: (RecordView) -> UInt64?) -> ScanCursor? {
-        if store.isRetired.load(ordering: .sequentiallyConsistent) { return nil }
-        var changes: [(key: [UInt8], version: Version, deadline: UInt64)] = []
-        let end = store.scan(from: cursor, maxBytes: .max, budget: Self.sliceBudget) { record in
-            if record.expiresAt != 0, let deadline = next(record) {
-                changes.append((Array(record.key), record.version, deadline))
-            }
-            return false
-        }
-        for (key, version, deadline) in changes {
-            key.withUnsafeBytes { key in
-                let place = KeyPlace(key, node.pool)
-                let stripe = store.stripe(place.hash)
-                stripe.lock()
-                stripe.renew(
-                    key,
-                    hash: place.hash,
-                    fingerprint: place.fingerprint,
-                    from: version,
-                    to: version,
-                    expiresAt: deadline
-                )
-                stripe.unlock()
-            }
-        }
-        return end
     }
 
     private static func shift(_ record: RecordView, by milliseconds: Int64) -> UInt64 {

@@ -88,8 +88,8 @@ final class LocalReplicas: Sendable {
     func host(_ shard: Int) {
         deadlines.update(in: self, isNeeded: true)
         let copy = kept[shard]
-        let store = copy?.store ?? makeStore()
-        let old = withReplica(shard) { $0.replace(with: store, from: copy) }
+        let records = copy?.records ?? ShardRecords(makeStore())
+        let old = withReplica(shard) { $0.replace(with: records, from: copy) }
         precondition(old == nil, "a shard has one replica")
         kept.set(nil, of: shard)
     }
@@ -99,8 +99,8 @@ final class LocalReplicas: Sendable {
         directory.set(replicaState, of: shard, now: node.environment.stopwatch)
         let now = node.environment.now
         let store = withReplica(shard) { replica in
-            if replica.store != nil { replica.adoptView(replicaState, now: now) }
-            return replica.store
+            if replica.records != nil { replica.adoptView(replicaState, now: now) }
+            return replica.records
         }
         store?.fence()
     }
@@ -112,7 +112,7 @@ final class LocalReplicas: Sendable {
         guard let copy = withReplica(shard, { $0.replace(with: nil) }) else { return }
         // Wait for the reads that hold one of the store's locks. Later reads check under that lock whether the store is
         // still in the table.
-        copy.store.fence()
+        copy.records.fence()
         kept.set(copy, of: shard)
     }
 
@@ -132,7 +132,7 @@ final class LocalReplicas: Sendable {
     func eraseCopy(_ shard: Int) {
         guard let copy = kept[shard] else { return }
         kept.set(nil, of: shard)
-        reclamation.retire(copy.store)
+        reclamation.retire(copy.records)
         withReplica(shard) { $0.logErasure() }
     }
 
@@ -146,17 +146,17 @@ final class LocalReplicas: Sendable {
         }
         guard let rest = copy.evicted(to: makeStore(), table.settings) else { return eraseCopy(shard) }
         kept.set(rest, of: shard)
-        reclamation.retire(copy.store)
+        reclamation.retire(copy.records)
         withReplica(shard) { $0.logEviction(at: copy.position.version) }
     }
 
     /// Replaces an evicted copy with the disk's consistent one, whose records the write-ahead log has got again (R9).
     func keep(_ store: ShardStore, of shard: Int, at version: Version) {
-        guard let evicted = kept[shard] else { return reclamation.retire(store) }
+        guard let evicted = kept[shard] else { return reclamation.retire(ShardRecords(store)) }
         let catchUpPoint = CatchUpPoint(version: version, hasDiskDeadlines: true)
         let position = CopyPosition(version: version)
         kept.set(KeptCopy(store: store, position: position, newest: version, catchUpPoint: catchUpPoint), of: shard)
-        reclamation.retire(evicted.store)
+        reclamation.retire(evicted.records)
         withReplica(shard) { $0.logReloaded(.shard(shard, .isAt(version))) }
     }
 
@@ -172,7 +172,7 @@ final class LocalReplicas: Sendable {
     /// Notes in the write-ahead log how far the replicas know their shards to be committed (R16).
     func saveCommitMarks() {
         guard node.log != nil, node.settings.hasDiskCopies else { return }
-        for shard in 1...node.shardCount where table.store(shard) != nil {
+        for shard in 1...node.shardCount where table.hasReplica(shard) {
             commitMarks.raise(shard, to: withReplica(shard) { $0.commit })
         }
         commitMarks.save()
@@ -190,7 +190,7 @@ final class LocalReplicas: Sendable {
         let now = node.environment.now
         guard beginHousekeeping(now: now) else { return }
         table.settings.interests.forgetUnused(now: now)
-        for shard in 1...node.shardCount where table.store(shard) != nil {
+        for shard in 1...node.shardCount where table.hasReplica(shard) {
             let usedUpView = withReplica(shard) { replica in
                 replica.runHousekeeping(now: now)
                 return replica.needsNewView ? replica.view : nil

@@ -28,9 +28,9 @@ struct ReplicaHandle: Sendable {
     /// Runs `body` to put records copied from another node into the store and the write-ahead log. It holds the shard's
     /// lock, so the store and the log get the changes in the same order.
     /// - Returns: nil if the replica was dropped, or another copy has completed it.
-    func change<Result>(_ body: (inout ShardReplica, ShardStore) -> Result) -> Result? {
+    func change<Result>(_ body: (inout ShardReplica, ShardRecords) -> Result) -> Result? {
         replicas.withReplica(shard) { replica in
-            guard replica.replicaID == replicaID, let store = replica.store, replica.markInconsistent() else {
+            guard replica.replicaID == replicaID, let store = replica.records, replica.markInconsistent() else {
                 return nil
             }
             return body(&replica, store)
@@ -43,8 +43,8 @@ struct ReplicaHandle: Sendable {
     }
 
     /// Runs `body` without the shard's lock. Returns nil if the replica was dropped.
-    func withStore<Result>(_ body: (ShardStore) -> Result) -> Result? {
-        replicas.withStores { replicas.withReplica(shard) { $0.replicaID == replicaID ? $0.store : nil }.map(body) }
+    func withStore<Result>(_ body: (ShardRecords) -> Result) -> Result? {
+        replicas.withStores { replicas.withReplica(shard) { $0.replicaID == replicaID ? $0.records : nil }.map(body) }
     }
 
     /// Completes when all of the replica's records are on the disk (rule R14 of docs/replication.md). It retries while

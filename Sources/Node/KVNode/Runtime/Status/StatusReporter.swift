@@ -84,12 +84,12 @@ final class StatusReporter: Sendable {
         status.load = info.load.withLock { $0.samples(now: now) }
         for index in status.shards.indices {
             status.shards[index].digest = replicas.withStores {
-                guard let store = replicas.table.store(status.shards[index].shard)?.takeUnretainedValue() else {
+                guard let store = replicas.table.records(status.shards[index].shard) else {
                     return 0
                 }
                 var root = RootDigest()
                 var budget = Int.max / 2
-                _ = root.add(store, budget: &budget)
+                _ = store.add(to: &root, budget: &budget)
                 return root.value
             }
         }
@@ -141,7 +141,7 @@ final class StatusReporter: Sendable {
 
     /// Adds the shard's sizes to its status. Call it inside `withStores`.
     func measure(_ status: inout ShardStatus) {
-        guard let statistics = replicas.table.store(status.shard)?.takeUnretainedValue().statistics else { return }
+        guard let statistics = replicas.table.records(status.shard)?.statistics else { return }
         status.keys = UInt64(statistics.liveCount)
         status.bytes = UInt64(statistics.liveBytes)
         status.tombstones = UInt64(statistics.tombstoneCount)
@@ -207,7 +207,7 @@ final class StatusReporter: Sendable {
     private var largeDatabases: [Problem] {
         guard node.shardCount > 1, node.memoryPercent >= 50 else { return [] }
         return replicas.withStores {
-            let stores = (1...node.shardCount).compactMap { replicas.table.store($0)?.takeUnretainedValue() }
+            let stores = (1...node.shardCount).compactMap { replicas.table.records($0) }
             return replicas.table.settings.databases.usage.compactMap { usage in
                 let percent = 100 * usage.bytes / node.pool.limitBytes
                 guard percent >= 50, stores.count(where: { $0.keyCount(inGroup: usage.database).keys > 0 }) == 1 else {
@@ -231,8 +231,8 @@ final class StatusReporter: Sendable {
     private var oversizedShard: (shard: Int, percent: Int)? {
         let sizes = replicas.withStores {
             (1...node.shardCount).compactMap { shard in
-                replicas.table.store(shard).map { store in
-                    let statistics = store.takeUnretainedValue().statistics
+                replicas.table.records(shard).map { store in
+                    let statistics = store.statistics
                     return (
                         shard: shard,
                         bytes: Planner.Memory.bytes(keys: statistics.liveCount, bytes: statistics.liveBytes)

@@ -44,7 +44,7 @@ final class LockService {
             loop.responder.resume(frame.with(payload: payload), now: now) { exchange in
                 let refusal = lock.withUnpacked { lock in
                     loop.withStores { () -> Refusal? in
-                        guard loop.table.store(shard) != nil else { return .notHosted(shard: shard) }
+                        guard loop.table.hasReplica(shard) else { return .notHosted(shard: shard) }
                         let write = LockWrite(request: .init(lock), turn: hasTurn ? .first : .behind)
                         let place = KeyPlace(write.request.key, loop.pool)
                         return gate.execute(.lock(write), at: place, of: shard, exchange)

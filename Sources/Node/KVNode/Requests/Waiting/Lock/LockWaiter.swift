@@ -85,7 +85,7 @@ final class LockWaiter: Waiter {
     /// Returns the latest time at which to check the lock again, or nil if the request should be executed now.
     private func obstacle(isFirst: Bool, now: MonotonicTime) -> MonotonicTime? {
         loop.withReplica(shard) { replica in
-            guard replica.role.isPrimary, let store = replica.store,
+            guard replica.role.isPrimary, let store = replica.records,
                 place.call.isNone || replica.isNew(place.call)
             else { return nil }
             if !place.call.isNone { replica.noteLockWait(until: place.waitEnd) }

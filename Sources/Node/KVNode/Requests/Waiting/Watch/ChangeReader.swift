@@ -60,7 +60,7 @@ struct ChangeReader {
         loop.withStores {
             var plan: PassPlan?
             let reading = loop.withReplica(shard) { replica -> ChangeReading? in
-                guard let store = replica.store, replica.role.isMember, loop.table.hasLease(shard, now: now) else {
+                guard let store = replica.records, replica.role.isMember, loop.table.hasLease(shard, now: now) else {
                     return .unavailable
                 }
                 let journal = interest.isPrefix ? loop.table.settings.interests.journal(of: interest, in: replica) : nil
@@ -115,7 +115,7 @@ struct ChangeReader {
         _ key: [UInt8],
         _ found: inout ShardChanges,
         in replica: inout ShardReplica,
-        _ store: ShardStore,
+        _ store: ShardRecords,
         now: MonotonicTime
     ) -> ChangeReading {
         let since = found.next.since
@@ -152,7 +152,7 @@ struct ChangeReader {
         _ journal: Journal,
         _ found: inout ShardChanges,
         _ replica: borrowing ShardReplica,
-        _ store: ShardStore,
+        _ store: ShardRecords,
         now: MonotonicTime
     ) -> Bool {
         var through = found.next.since
@@ -204,7 +204,7 @@ struct ChangeReader {
     // MARK: A prefix, by a pass over the table
 
     private struct PassPlan {
-        let store: ShardStore
+        let store: ShardRecords
         let through: Version
         /// Whether the pass also reports records newer than `through`, at the risk of duplicates. A watch's first pass
         /// does, because it must report every key that has a value. So does a pass that will be followed by another
