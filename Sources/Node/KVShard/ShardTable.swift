@@ -17,8 +17,8 @@ struct ReadGate: ~Copyable {
 
 /// The replication state of all shards, each under its own lock. Owned by a `Node`.
 ///
-/// Lock order: first the replication coordinator's lock, then a shard's, then that of a stripe (a part of the shard's
-/// hash table).
+/// Lock order: first the replication coordinator's lock, then a shard's, then that of a stripe. `Stripe` says which
+/// of them a record needs.
 @usableFromInline
 package struct ShardTable: @unchecked Sendable {
     @usableFromInline
@@ -187,6 +187,9 @@ package struct ShardTable: @unchecked Sendable {
     func lock(_ shard: Int) -> UnsafeMutablePointer<Slot> {
         let slot = slots + (shard - 1)
         slot.pointee.lock._unsafeLock()
+        #if DEBUG
+            slot.pointee.replica.lockHolder.enter()
+        #endif
         return slot
     }
 
@@ -194,6 +197,9 @@ package struct ShardTable: @unchecked Sendable {
     func unlock(_ shard: Int) -> UInt64 {
         let slot = slots + (shard - 1)
         defer { slot.pointee.lock._unsafeUnlock() }
+        #if DEBUG
+            slot.pointee.replica.lockHolder.leave()
+        #endif
         slot.pointee.replica.countBytes()
         return slot.pointee.replica.takeDueLoops()
     }

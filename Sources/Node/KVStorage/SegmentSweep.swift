@@ -37,6 +37,7 @@ struct SegmentSweep {
     mutating func step(_ store: ShardStore) {
         let stripe = store.stripe(at: Int(position.cursor.stripe))
         stripe.lock()
+        stripe.assertMayChange()
         let last = run(stripe, from: position.cursor.position)
         if last == .max { stripe.removeDirectoryIfEmpty() }
         if purgeVersion > store.purgeVersion { store.raisePurgeVersion(to: purgeVersion) }

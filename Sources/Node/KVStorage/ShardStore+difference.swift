@@ -49,6 +49,7 @@ extension Stripe {
     /// - Returns: the record's version, or nil if the key had no record.
     @discardableResult
     package func remove(_ key: UnsafeRawBufferPointer, hash: UInt64) -> Version? {
+        assertMayChange()
         guard let slot = slot(key, hash: hash), let segment = Segment(reference(hash)) else { return nil }
         let entry = slot.pointee.entry
         let header = entry.header.pointee

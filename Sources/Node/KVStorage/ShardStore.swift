@@ -15,6 +15,8 @@ public final class ShardStore: Sendable {
     package let bookmarks = Mutex(Bookmarks())
     /// Numbered lists of keys, which the store's owner keeps up to date.
     package let recentKeys = Mutex<[Int: RecentKeys]>([:])
+    /// The holder of the shard's lock, from the moment at which a replica first has the store.
+    package let shardLock = AtomicLazyReference<LockHolder>()
     let sweepPosition = Mutex(SweepPosition())
     let releasePosition = Mutex(ScanCursor.start)
 
@@ -56,7 +58,7 @@ public final class ShardStore: Sendable {
 
     @inlinable
     func stripe(at index: Int) -> Stripe {
-        Stripe(state: (stripes + index * StripeState.bytes).assumingMemoryBound(to: StripeState.self))
+        Stripe(state: (stripes + index * StripeState.bytes).assumingMemoryBound(to: StripeState.self), of: self)
     }
 
     /// The greatest version among the removed tombstones. A key without a record may have been deleted at any version

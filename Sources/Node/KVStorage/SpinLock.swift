@@ -12,6 +12,8 @@ struct SpinLock: ~Copyable {
     @inlinable
     init() { state = Atomic(0) }
 
+    var isLocked: Bool { state.load(ordering: .relaxed) != 0 }
+
     @inlinable
     borrowing func lock() {
         if state.exchange(1, ordering: .acquiring) != 0 { wait() }

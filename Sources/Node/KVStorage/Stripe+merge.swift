@@ -22,6 +22,7 @@ extension Stripe {
         ignoresLimit: Bool = false,
         now: UInt64
     ) -> MergeOutcome {
+        assertMayChange()
         let value = kind == .live ? value : UnsafeRawBufferPointer(start: nil, count: 0)
         let header = StoredRecordHeader(
             version: version,
@@ -59,6 +60,7 @@ extension Stripe {
         fingerprint: UInt64,
         value: UnsafeRawBufferPointer
     ) -> Bool {
+        assertMayChange()
         guard let slot = slot(key, hash: hash) else {
             return insert(header, key: key, hash: hash, fingerprint: fingerprint, value: value, headroom: .unlimited)
                 == .stored
@@ -81,6 +83,7 @@ extension Stripe {
         to version: Version,
         expiresAt: UInt64
     ) -> MergeOutcome {
+        assertMayChange()
         guard let slot = slot(key, hash: hash) else { return .superseded(.none) }
         let entry = slot.pointee.entry
         let old = slot.pointee.entry.header.pointee

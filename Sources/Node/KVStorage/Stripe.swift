@@ -1,5 +1,6 @@
 public import CLinux
 import KVCore
+import Synchronization
 
 /// The state of a stripe. Its lock, directory pointer, counters and digest reference share one cache line.
 @usableFromInline
@@ -26,14 +27,41 @@ struct StripeState: ~Copyable {
 /// One of a store's tables, an extendible hash table: a directory of segments. Splitting a full segment moves only its
 /// own records, so that no insert waits for a whole table to be rehashed.
 ///
-/// The struct is an unmanaged reference: use it only while its store lives. Hold the lock for every operation except
-/// `prefetch` and `prefetchDigest`.
+/// The struct is an unmanaged reference: use it only while its store lives.
+///
+/// Once a replica has the store, a change needs both the shard's lock and the stripe's, and a read needs either. So a
+/// Get locks only its stripe, and a write keeps pointers to records under the shard's lock alone. Debug builds assert
+/// this. `prefetch` and `prefetchDigest` need no lock, nor does a store that only one thread knows.
 public struct Stripe {
     @usableFromInline let state: UnsafeMutablePointer<StripeState>
+    #if DEBUG
+        @usableFromInline let store: Unmanaged<ShardStore>
+    #endif
 
     @inlinable
-    init(state: UnsafeMutablePointer<StripeState>) {
+    init(state: UnsafeMutablePointer<StripeState>, of store: ShardStore) {
         self.state = state
+        #if DEBUG
+            self.store = .passUnretained(store)
+        #endif
+    }
+
+    #if DEBUG
+        @usableFromInline
+        func assertMayRead() {
+            guard !state.pointee.lock.isLocked, let holder = store.takeUnretainedValue().shardLock.load() else {
+                return
+            }
+            assert(holder.isCurrentThread, "a read needs the shard's lock or the stripe's")
+        }
+    #endif
+
+    func assertMayChange() {
+        #if DEBUG
+            guard let holder = store.takeUnretainedValue().shardLock.load() else { return }
+            assert(holder.isCurrentThread, "a change needs the shard's lock")
+            assert(state.pointee.lock.isLocked, "a change needs the stripe's lock")
+        #endif
     }
 
     /// Waits until no other thread holds the lock. Not recursive.
@@ -109,7 +137,10 @@ public struct Stripe {
     /// Returns the record of `key`, or nil. The record may be a tombstone, or a value that has expired.
     @inlinable @inline(__always)
     public func find(_ key: UnsafeRawBufferPointer, hash: UInt64) -> RecordView? {
-        slot(key, hash: hash)?.pointee.entry.view
+        #if DEBUG
+            assertMayRead()
+        #endif
+        return slot(key, hash: hash)?.pointee.entry.view
     }
 
     @inlinable

@@ -110,6 +110,7 @@ package struct ShardReplica: ~Copyable {
     package let settings: ReplicaSettings
     /// The state that reads check without taking the shard's lock.
     let gate: UnsafePointer<ReadGate>
+    private(set) var lockHolder = LockHolder()
     /// Distinguishes this replica from the node's earlier and later replicas of the same shard. It also changes
     /// when the records are evicted.
     package private(set) var replicaID: UInt64
@@ -224,6 +225,7 @@ package struct ShardReplica: ~Copyable {
             store: records?.store,
             position: copy?.position ?? CopyPosition()
         )
+        next.lockHolder = lockHolder
         next.catchUpPoint = copy?.catchUpPoint
         next.keptOnDisk = copy?.diskCopy
         // Wake the waiting event loops, so that they fail the answers that they hold for the old replica (S4).
@@ -252,9 +254,11 @@ package struct ShardReplica: ~Copyable {
         return exchange(&store, with: empty).map(ShardRecords.init)
     }
 
+    private var storeAddress: UInt { store.map { UInt(bitPattern: Unmanaged.passUnretained($0).toOpaque()) } ?? 0 }
+
     private func publishStore() {
-        let address = store.map { UInt(bitPattern: Unmanaged.passUnretained($0).toOpaque()) } ?? 0
-        gate.pointee.store.store(address, ordering: .sequentiallyConsistent)
+        _ = store?.shardLock.storeIfNil(lockHolder)
+        gate.pointee.store.store(storeAddress, ordering: .sequentiallyConsistent)
     }
 
     /// Updates the node's memory budget with the replica's usage.
