@@ -265,6 +265,22 @@ package struct DeduplicationTable: ~Copyable {
     /// Resets the cutoff, which breaks deduplication. Only the mutation test `Ablation.cutoff` calls it.
     mutating func forgetCutoff() { cutoff = 0 }
 
+    /// Traps if a search could miss a call (S5).
+    func checkInvariants() {
+        precondition(slots.count { $0.id != 0 } == clientCount, "all clients are counted")
+        for client in slots where client.id != 0 {
+            precondition(slot(of: client.id, client.owner)?.pointee.id == client.id, "a search finds each client")
+            precondition(client.end <= client.capacity, "the outcomes fit their memory")
+            var previous: UInt64?
+            for outcome in client.open {
+                precondition(previous.map { $0 < outcome.number } ?? true, "outcomes are sorted by their numbers")
+                precondition(outcome.number >= client.firstOpen, "a closed call has no outcome")
+                precondition(outcome.began <= client.newestBegan, "a client is forgotten only after its calls")
+                previous = outcome.number
+            }
+        }
+    }
+
     // MARK: Copies
 
     /// Returns the number of parts into which the serialised table must be split to keep each near or below

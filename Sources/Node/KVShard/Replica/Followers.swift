@@ -100,6 +100,18 @@ package struct Follower {
     }
 
     mutating func noteFlush(through version: Version) { flushed = max(flushed, version) }
+
+    /// Traps if this record contradicts the primary's own state.
+    func checkInvariants(view: UInt64, _ watermarks: Watermarks, tail: borrowing Tail) {
+        precondition(sent <= tail.last && position <= tail.end, "only appended entries are sent")
+        precondition(last <= tail.last && flushed <= tail.last, "a follower counts only for the primary's entries")
+        precondition(state == .streaming || sent.isNone, "entries go only to a follower whose position is known")
+        precondition(told.replicated <= watermarks.replicated, "S3: an entry stays replicated")
+        precondition(told.commit <= watermarks.commit, "S3: an entry stays committed")
+        if !last.isNone, watermarks.replicated > Version(view: view, count: 0) {
+            precondition(last >= watermarks.replicated, "S3: every follower has the replicated entries")
+        }
+    }
 }
 
 /// The other replicas of a primary's view, and what their reports prove.

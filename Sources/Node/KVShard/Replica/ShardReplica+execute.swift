@@ -154,6 +154,7 @@ extension ShardReplica {
         let start = tail.reserve(totals.entryBytes)
         draft.write(header, response, renews: renews, to: start)
         let entry = ReplicationEntry(start: start)
+        precondition(entry.bytes <= totals.entryBytes, "an entry fits the room that was reserved for it")
         tail.giveBack(totals.entryBytes - entry.bytes)
         let place = isSingle ? draft.items.pointee.place : nil
         let ignoresLimit = !totals.leavesLimitToStore

@@ -160,6 +160,7 @@ extension ShardReplica {
 
     /// Frees old call results, snapshots and buffers. It is called once every `Housekeeping.period`.
     package mutating func runHousekeeping(now: MonotonicTime) {
+        if settings.isObserved { checkTables() }
         housekeeping.commits = (readable, housekeeping.commits.newer)
         tail.trim()
         calls.moveCount = 0

@@ -719,8 +719,28 @@ package struct ShardReplica: ~Copyable {
         precondition(commit <= replicated && replicated <= last && flushed <= last, "S3: the watermarks are in order")
         precondition(gate.pointee.readable.load(ordering: .acquiring) == readable.rawValue, "S4: reads know the commit")
         precondition(role.isPrimary || followers.isEmpty, "only a primary has followers")
+        precondition(gate.pointee.store.load(ordering: .acquiring) == storeAddress, "reads find this replica's records")
         // A mutation test may break the replication log on purpose.
-        precondition(settings.ablations != [] || tail.isContiguous, "S2: the tail has exactly the unreplicated entries")
+        guard settings.ablations == [] else { return }
+        precondition(tail.isContiguous, "S2: the tail has exactly the unreplicated entries")
+        precondition(last.view <= view, "S2: no entry comes from a later view")
+        precondition(!role.isPrimary || last.view == view, "S1: a primary has appended its no-op entry")
+        precondition(!role.isMember || phase == .exact, "S8: a member has all records")
+        precondition(!role.isMember || catchUpPoint == nil, "R9: a member has no suspects")
+        precondition(noOp <= last && evictedAt <= last && newestRecord <= last, "no entry is rolled back")
+        for index in followers.indices { followers[index].checkInvariants(view: view, watermarks, tail: tail) }
+    }
+
+    /// Checks the invariants that need a pass over the tables. The simulation does so with each housekeeping.
+    func checkTables() {
+        guard let store, settings.ablations == [] else { return }
+        precondition(!ShardRecords(store).isRetired, "a replica's records are not being freed")
+        calls.checkInvariants()
+        guard isExact else { return }
+        _ = store.scan(from: .start, since: newestRecord, maxBytes: .max, budget: .max) { record in
+            precondition(record.version <= newestRecord, "S4: `lastChange` covers all records")
+            return false
+        }
     }
 }
 
