@@ -202,7 +202,7 @@ def connect(operator, load):
     assert "green" in operator.follow("Connect an application", 1)
     operator.follow("Connect an application", 2)
     token = (operator.folder / "shop.token").read_text().strip()
-    wait("the nodes know the new token", lambda: load.connect(token).ask("SET", "shop", "open"))
+    wait("the nodes know the new token", lambda: load.write_with(token))
     assert sorted(load.endpoints()) == NODES
     return "a forwarded port, a new token, and Redis with the Service's name in the certificate work"
 
@@ -229,7 +229,13 @@ def resize(operator, load):
     return "3 → 5 → 3 nodes, and no other pod restarts"
 
 
-def back_up(operator, _):
+def back_up(operator, load):
+    # The restore would undo the writes since the backup.
+    with load.paused():
+        return back_up_and_restore(operator)
+
+
+def back_up_and_restore(operator):
     operator.follow("Back up and restore", 0)
     wait("the status has the backup", lambda: operator.status()["last_backup_at_ms"])
     (operator.folder / "backup.token").write_text(operator.secret("kv-tokens")["backup.token"])
@@ -352,7 +358,7 @@ def try_chart(operator):
             outcome = step(operator, load)
             operator.status()
             operator.report(part, f"{outcome}; {load.check()}")
-        load.connect((operator.folder / "shop.token").read_text().strip())
+        load.write_with((operator.folder / "shop.token").read_text().strip())
     assert secrets() == generated
     operator.report("secrets", "the generated ones and the added token have outlasted the upgrades and the uninstall")
     operator.erase()

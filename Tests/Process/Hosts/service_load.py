@@ -1,57 +1,64 @@
-"""Redis clients that write through the chart's Service, and remember what was acknowledged."""
+"""The drill's load, sent through the chart's Service."""
 
-import itertools
+import contextlib
 import random
 import socket
+import socketserver
 import ssl
 import threading
 
+from access import Access, Ports
+from checked_load import WAIT_SECONDS, CheckedLoad
 from harness import HarnessError, eventually
 
-
-class Connection:
-    def __init__(self, address, context, name):
-        plain = socket.create_connection((address, 6379), timeout=30)
-        self._file = context.wrap_socket(plain, server_hostname=name).makefile("rwb")
-
-    def ask(self, *words):
-        self._file.write(" ".join(map(str, words)).encode() + b"\r\n")
-        self._file.flush()
-        return self._reply()
-
-    def _reply(self):
-        line = self._file.readline().decode().strip()
-        if line[:1] == "*":
-            return [self._reply() for _ in range(int(line[1:]))]
-        if line[:1] == "$":
-            return None if line == "$-1" else self._file.readline().decode().strip()
-        if line[:1] != "+":
-            raise HarnessError(line or "the connection was closed")
-        return line[1:]
+NATIVE_PORT, REDIS_PORT = 9000, 6379
 
 
-class ServiceLoad:
-    """Each client sets new keys in a database of its own, until the `with` ends."""
+class Proxy(socketserver.ThreadingTCPServer):
+    """Stands in for kube-proxy: it leads each connection to the socket that `dial` returns."""
 
-    CLIENTS = 6
+    daemon_threads = True
+    request_queue_size = 64
+
+    def __init__(self, dial):
+        super().__init__(("127.0.0.1", 0), None)
+        self._dial = dial
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def server_close(self):
+        self.shutdown()
+        super().server_close()
+
+    def finish_request(self, client, _):
+        with contextlib.suppress(HarnessError, OSError), self._dial() as server:
+            server.settimeout(None)
+            threading.Thread(target=self._forward, args=[client, server], daemon=True).start()
+            self._forward(server, client)
+
+    @staticmethod
+    def _forward(source, target):
+        with contextlib.suppress(OSError):
+            while piece := source.recv(1 << 16):
+                target.sendall(piece)
+        with contextlib.suppress(OSError):
+            target.shutdown(socket.SHUT_RDWR)
+
+
+class ServiceLoad(contextlib.ExitStack):
+    """The load runs until the `with` ends."""
 
     def __init__(self, kubernetes, authority, token, service="kv-client", name="kv-client.default.svc"):
         """authority: the CA's certificate, as text. name: the host name to check, in which {pod} is the pod's."""
+        super().__init__()
         self._kubernetes, self._token, self._service, self._name = kubernetes, token, service, name
-        self._context = ssl.create_default_context(cadata=authority)
-        self._acknowledged = [[] for _ in range(self.CLIENTS)]
-        self._failures = []
-        self._has_ended = threading.Event()
-        self._threads = [threading.Thread(target=self._write, args=[n], daemon=True) for n in range(self.CLIENTS)]
-
-    def __enter__(self):
-        for thread in self._threads:
-            thread.start()
+        self._authority = kubernetes.folder / "load-ca.crt"
+        self._authority.write_text(authority)
+        self._wait_for_service()
+        ports = Ports(service, "127.0.0.1", self._start_proxy(NATIVE_PORT), self._start_proxy(REDIS_PORT))
+        url = f"shardkv://{ports.host}:{ports.native}?routed=true"
+        access = Access(url, self._authority, token, checks_name=False, is_slow=True)
+        self._load = self.enter_context(CheckedLoad(access, [ports]))
         self.wait_for_writes()
-        return self
-
-    def __exit__(self, *_):
-        self._has_ended.set()
 
     def endpoints(self):
         """The addresses to which kube-proxy would lead, by the names of their pods."""
@@ -60,51 +67,42 @@ class ServiceLoad:
         found = [endpoint for each in slices for endpoint in each["endpoints"] or []]
         return {each["targetRef"]["name"]: each["addresses"][0] for each in found if each["conditions"]["ready"]}
 
-    def connect(self, token=None, database=0):
-        endpoints = list(self.endpoints().items())
-        if not endpoints:
-            raise HarnessError("the Service has no ready pod")
-        pod, address = random.choice(endpoints)
-        connection = Connection(address, self._context, self._name.format(pod=pod))
-        connection.ask("AUTH", token or self._token)
-        connection.ask("SELECT", database)
-        return connection
+    def write_with(self, token):
+        """Sets a key at the Redis port. Unlike the load, it checks the name in the pod's certificate."""
+        pod, address = self._choose_endpoint()
+        context = ssl.create_default_context(cafile=self._authority)
+        plain = socket.create_connection((address, REDIS_PORT), timeout=30)
+        with context.wrap_socket(plain, server_hostname=self._name.format(pod=pod)) as connection:
+            for command in (f"AUTH {token}", "SET shop open"):
+                connection.sendall(command.encode() + b"\r\n")
+                if (reply := connection.recv(1000)) != b"+OK\r\n":
+                    raise HarnessError(reply.decode() or "the connection was closed")
+        return True
 
     def wait_for_writes(self):
-        for database, numbers in enumerate(self._acknowledged):
-            before = len(numbers)
-            try:
-                eventually(f"a write to database {database}", lambda: len(numbers) > before, 600, 0.2)  # noqa: B023
-            except HarnessError as error:
-                raise HarnessError(f"{error}; the last failures: {self._failures[-3:]}") from None
+        self._load.wait_for()
+
+    def paused(self):
+        return self._load.paused()
 
     def check(self):
-        """Requires that all clients can write, and that no write is lost. Returns the figures as text."""
+        """Requires that the clients can write, and that no write is lost. Returns the figures as text."""
+        self._wait_for_service()
         self.wait_for_writes()
-        count = 0
-        for database, numbers in enumerate(self._acknowledged):
-            numbers = list(numbers)
-            values = eventually("reading back", lambda: self._read(database, numbers), 600, 1)  # noqa: B023
-            lost = [number for number, value in zip(numbers, values, strict=True) if value != str(number)]
-            assert not lost, f"database {database} has lost the writes {lost}"
-            count += len(numbers)
-        failures, self._failures = self._failures, []
-        return f"all {count:,} acknowledged writes are there; {len(failures)} calls or connections failed"
+        self._load.check()
+        ledger = self._load.ledger
+        failures, ledger.failures = ledger.failures, []
+        return f"all {len(ledger.keys()):,} keys of the ledger are right; {len(failures)} calls failed"
 
-    def _read(self, database, numbers):
-        connection = self.connect(database=database)
-        pages = [numbers[start : start + 200] for start in range(0, len(numbers), 200)]
-        return [value for page in pages for value in connection.ask("MGET", *(f"load:{n}" for n in page))]
+    def _wait_for_service(self):
+        eventually("a write through the Service", lambda: self.write_with(self._token), WAIT_SECONDS, 1)
 
-    def _write(self, database):
-        connection = None
-        for number in itertools.count():
-            if self._has_ended.wait(0.2 if connection else 2):
-                return
-            try:
-                connection = connection or self.connect(database=database)
-                connection.ask("SET", f"load:{number}", number)
-                self._acknowledged[database].append(number)
-            except (HarnessError, OSError) as error:
-                self._failures.append(str(error))
-                connection = None
+    def _choose_endpoint(self):
+        if not (endpoints := self.endpoints()):
+            raise HarnessError("the Service has no ready pod")
+        return random.choice(list(endpoints.items()))
+
+    def _start_proxy(self, port):
+        """Returns the local port that stands for this one of the Service."""
+        proxy = Proxy(lambda: socket.create_connection((self._choose_endpoint()[1], port), timeout=5))
+        return self.enter_context(proxy).server_address[1]

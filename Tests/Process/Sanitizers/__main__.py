@@ -16,12 +16,16 @@ from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
+import extras
+from access import Access, Ports
+from checked_load import KINDS, CheckedLoad
+from extras import CALL_ERRORS, Connections, new_key, session
 from harness import Cluster, HarnessError, Node, call, eventually, fetch
 from harness.results import revision
-from loads import Connections, new_key, session
-from traffic import CALL_ERRORS, Traffic
 
 WAIT_SECONDS = 600
+SESSION_TTL_SECONDS = 600
+"""That of the load's sessions, so that a long run does not fill the memory."""
 SERVER_OPTIONS = {"threads": 2, "max_memory": "256MiB"}
 """With less, the sanitized script workers would take all the memory that the records leave."""
 POLICY = {"shards": 16}
@@ -40,8 +44,8 @@ The load ran for {seconds:.0f} s. In the end the records used {fullness:.0%} of 
 |---|---|
 {faults}
 
-| load | rounds that succeeded | rounds with a failed call |
-|---|---|---|
+| the ledger has recorded | times |
+|---|---|
 {loads}
 """
 
@@ -86,7 +90,7 @@ def fill(cluster: Cluster) -> None:
     node = cluster.nodes["n1"]
     deadline = time.monotonic() + WAIT_SECONDS
     last_error = None
-    with Connections(cluster, node) as to:
+    with Connections(Access.to(cluster), Ports.of(node)) as to:
         while time.monotonic() < deadline:
             cluster.check_running()
             try:
@@ -105,7 +109,7 @@ def fill(cluster: Cluster) -> None:
 
 def redis_primary(cluster: Cluster) -> Node | None:
     """The primary of Redis database 0, or None if the node that was asked cannot tell."""
-    with contextlib.suppress(*CALL_ERRORS), Connections(cluster, cluster.nodes["n1"]) as to:
+    with contextlib.suppress(*CALL_ERRORS), Connections(Access.to(cluster), Ports.of(cluster.nodes["n1"])) as to:
         _, port = to.redis.execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "db0")
         return next(node for node in cluster.nodes.values() if node.redis_port == int(port))
     return None
@@ -119,24 +123,29 @@ def check_script_workers(node: Node) -> None:
         raise HarnessError(f"a script worker of {node.name} has crashed: {losses}")
 
 
-def fail_over(cluster: Cluster, traffic: Traffic, seconds: int) -> Counter[str]:
+def wait_for_each_call(cluster: Cluster, load: CheckedLoad, without: Node | None = None) -> None:
+    load.nodes = [Ports.of(node) for node in cluster.nodes.values() if node is not without]
+    load.wait_for([*KINDS, *(kind.__doc__ for kind in extras.PAUSE_SECONDS)], meanwhile=cluster.check_running)
+
+
+def fail_over(cluster: Cluster, load: CheckedLoad, seconds: int) -> Counter[str]:
     """Causes each fault at least once, and goes on for that long. Returns how often each has happened."""
     counts: Counter[str] = Counter()
     end = time.monotonic() + seconds
     faults = itertools.cycle(FAULTS)
-    traffic.wait_for_each_load(WAIT_SECONDS)
+    wait_for_each_call(cluster, load)
     while time.monotonic() < end or len(counts) < len(FAULTS):
         fault = next(faults)
         node = eventually("database 0 has a primary", lambda: redis_primary(cluster), WAIT_SECONDS, pause=1)
         check_script_workers(node)
         announce(f"{node.name} {fault.__doc__}")
-        traffic.avoid(node)
         with fault(cluster, node.name):
-            traffic.wait_for_each_load(WAIT_SECONDS)
+            wait_for_each_call(cluster, load, without=node)
         announce(f"{node.name} catches up")
-        traffic.avoid(None)
+        wait_for_each_call(cluster, load)
         cluster.wait_ready(WAIT_SECONDS)
-        traffic.wait_for_each_load(WAIT_SECONDS)
+        wait_for_each_call(cluster, load)
+        load.check()
         counts[fault.__doc__] += 1
     return counts
 
@@ -151,13 +160,15 @@ def exercise(seconds: int) -> str:
         fill(cluster)
         announce("the load begins")
         start = time.monotonic()
-        with Traffic(cluster) as traffic:
-            faults = fail_over(cluster, traffic, seconds)
+        access = Access.to(cluster)._replace(is_slow=True)
+        nodes = [Ports.of(node) for node in cluster.nodes.values()]
+        with CheckedLoad(access, nodes, extras=extras.run, session_ttl=SESSION_TTL_SECONDS) as load:
+            faults = fail_over(cluster, load, seconds)
         summary = SUMMARY.format(
             seconds=time.monotonic() - start,
             fullness=fullness(cluster.nodes["n1"]),
             faults="\n".join(f"| {fault} | {count} |" for fault, count in faults.items()),
-            loads="\n".join(f"| {each.name} | {each.succeeded} | {each.failed} |" for each in traffic.workers),
+            loads="\n".join(f"| {name} | {count} |" for name, count in sorted(load.ledger.counts.items())),
         )
         for node in cluster.nodes.values():
             check_script_workers(node)
@@ -200,4 +211,5 @@ def main() -> None:
         options.result.write_text(report)
 
 
-main()
+if __name__ == "__main__":
+    main()

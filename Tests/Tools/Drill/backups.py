@@ -13,9 +13,10 @@ import redis
 import values
 import window
 from access import LONG_TTL_SECONDS, Access, connect_redis
-from drill import READ_KEYS, Drill
+from drill import Drill
 from harness import HarnessError, export_into_redis, real_redis
 from ledger import Kind, Violation
+from load import READ_KEYS
 from redis_user import DATABASE
 
 from shardkv import Client

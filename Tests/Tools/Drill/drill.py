@@ -17,14 +17,13 @@ import window
 from access import Access, connect_redis
 from bulk import Bulk
 from harness import ROOT, Cluster, HarnessError, Node, SimulatedDisk, eventually
-from ledger import Kind, Ledger, Outage, Violation, check_audit
-from load import BANK_NAMES, Load, audit_of, read_accounts
+from ledger import Kind, Ledger, Outage, Violation
+from load import Load, check_contents
 
 from shardkv import BatchError, Client, ShardKVError, ShardMap
 
 SAMPLE_STRIDE = 16
 """After each step one bulk key in so many is read. Nothing rewrites them, so the last check finds any other loss."""
-READ_KEYS = 5000
 LOGS = ROOT / ".build/drill"
 FATAL_PROBLEMS = ("records_lost", "replicas_differ")
 
@@ -161,18 +160,12 @@ class Drill:
 
         The cluster must have all that was acknowledged before `as_of`, which is now by default.
         """
-        access, keys = Access.to(cluster), self.ledger.keys()
+        access = Access.to(cluster)
         self.note(self.ledger.check_history())
         if self.options.upgrade_to:
             self.note(self.ledger.check_lookups())
             self.note(self.ledger.check_failures(self.outages))
-        with Client(access.url, options=access.batch_options()) as client:
-            for first in range(0, len(keys), READ_KEYS):
-                part = keys[first : first + READ_KEYS]
-                found = client.get_many(part)
-                self.note(self.ledger.check_values(found, part, read_at=monotonic(), as_of=as_of or monotonic()))
-            for bank in BANK_NAMES:
-                self.note(check_audit(audit_of(bank, client.transact([], then=read_accounts(bank)).results)))
+        self.note(check_contents(self.ledger, access, as_of))
         with connect_redis(cluster) as port:
             self.note(window.check(port, self.options.window_size))
         sample = () if is_complete else (next(self._samples) % SAMPLE_STRIDE, SAMPLE_STRIDE)

@@ -78,6 +78,12 @@ class Audit(NamedTuple):
     balances: Sequence[int]
 
 
+class Round(NamedTuple):
+    """A few calls of extras.py, which have all succeeded, and had the right answers."""
+
+    name: str
+
+
 class Failure(NamedTuple):
     """A call that has ended with an error. Only planned changes must have none."""
 
@@ -118,7 +124,7 @@ class Outage(NamedTuple):
         return overlaps and self.node in (None, failure.node)
 
 
-Event = Write | Read | Lookup | Increment | Tenure | Audit | Failure
+Event = Write | Read | Lookup | Increment | Tenure | Audit | Round | Failure
 
 
 class Kind(enum.Enum):
@@ -178,6 +184,8 @@ class Ledger:
                 case Audit():
                     self._audits.append(event)
                     name = "audits"
+                case Round():
+                    name = event.name
                 case Failure():
                     self.failures.append(event)
                     name = "failed calls"

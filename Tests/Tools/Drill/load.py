@@ -1,4 +1,7 @@
-"""The load that runs during the faults: clients with sessions, counters, locks and transfers, in worker processes."""
+"""The load that runs during the faults: clients with sessions, counters, locks and transfers, in worker processes.
+
+The sanitizers and the chart's test use it too, through checked_load.py.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ import os
 import random
 import signal
 import sys
-from collections.abc import Awaitable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from multiprocessing.connection import Connection
 from pathlib import Path
 from time import monotonic
@@ -22,16 +25,16 @@ import readers
 import values
 from access import LONG_TTL_SECONDS, Access, Ports
 from harness import Cluster, HarnessError
-from ledger import IN_DOUBT, Audit, Event, Failure, Increment, Read, Tenure, Write
+from ledger import IN_DOUBT, Audit, Event, Failure, Increment, Ledger, Read, Tenure, Violation, Write, check_audit
 from redis_user import DATABASE, RedisUser
 
 import shardkv
-from shardkv import AsyncClient, Do, LockLostError, LockTimeoutError, Reason, ShardKVError
+from shardkv import AsyncClient, Client, Do, LockLostError, LockTimeoutError, Reason, ShardKVError
 from shardkv.operations import Operation
 
 COUNTERS, LOCKS, BANKS, ACCOUNTS = 16, 8, 16, 10
 LOCK_TTL_SECONDS = 30
-CALL_TIMEOUT_SECONDS = 5
+READ_KEYS = 5000
 OWN_LIBRARY = Path(shardkv.__file__).parents[1]
 """The folder from which this process has imported the Python client."""
 BANK_NAMES = [b"{bank-%d}" % bank for bank in range(BANKS)] + [DATABASE]
@@ -46,6 +49,22 @@ def audit_of(bank: bytes, balances: list[bytes | None]) -> Audit:
     return Audit(bank, [int(balance or 0) for balance in balances])
 
 
+def check_contents(ledger: Ledger, access: Access, as_of: float | None = None) -> Iterator[Violation]:
+    """The cluster must have all that was acknowledged before `as_of`, or until now. The load must be paused."""
+    keys = ledger.keys()
+    with Client(access.url, options=access.batch_options()) as client:
+        for first in range(0, len(keys), READ_KEYS):
+            part = keys[first : first + READ_KEYS]
+            found = client.get_many(part)
+            yield from ledger.check_values(found, part, read_at=monotonic(), as_of=as_of or monotonic())
+        for bank in BANK_NAMES:
+            yield from check_audit(audit_of(bank, client.transact([], then=read_accounts(bank)).results))
+
+
+Extras = Callable[[Access, list[Ports], list[Event], asyncio.Event], Awaitable[None]]
+"""More calls for each worker, such as `extras.run`."""
+
+
 class _Share(NamedTuple):
     """One worker's part of the load."""
 
@@ -55,6 +74,8 @@ class _Share(NamedTuple):
     library: Path
     has_older_client: bool
     has_readers: bool
+    extras: Extras | None
+    session_ttl: int
 
 
 class Load(contextlib.ExitStack):
@@ -66,7 +87,9 @@ class Load(contextlib.ExitStack):
         numbers: range,
         calls_per_second: float,
         libraries: Sequence[Path],
-        has_readers: bool,
+        has_readers: bool = False,
+        extras: Extras | None = None,
+        session_ttl: int = LONG_TTL_SECONDS,
     ) -> None:
         """Starts a client for each number, and a worker for each library: a folder with the package `shardkv`."""
         super().__init__()
@@ -80,6 +103,8 @@ class Load(contextlib.ExitStack):
                 library=library,
                 has_older_client=library != OWN_LIBRARY,
                 has_readers=has_readers,
+                extras=extras,
+                session_ttl=session_ttl,
             )
             worker = context.Process(target=_work, args=(theirs, access, share), daemon=True)
             # A spawned process inherits the search path, and imports everything anew.
@@ -93,10 +118,18 @@ class Load(contextlib.ExitStack):
         self._receive()
 
     def resume(self, cluster: Cluster) -> None:
-        self._send([Ports(node.name, node.host, node.port, node.redis_port) for node in cluster.nodes.values()])
+        self.resume_at([Ports.of(node) for node in cluster.nodes.values()])
+
+    def resume_at(self, nodes: list[Ports]) -> None:
+        self._send(nodes)
+
+    def continue_at(self, nodes: list[Ports]) -> list[Event]:
+        """Leads the new connections of the running load to these nodes. Returns the events so far."""
+        self._send(nodes)
+        return self._receive()
 
     def pause(self) -> list[Event]:
-        """Waits until no call is under way. Returns what has happened since `resume`."""
+        """Waits until no call is under way. Returns the remaining events."""
         self._send()
         return self._receive()
 
@@ -123,32 +156,36 @@ class Load(contextlib.ExitStack):
 
 
 def _work(connection: Connection, access: Access, share: _Share) -> None:
-    """A worker. The messages that it receives mean "resume" and "pause" in turn."""
+    """A worker. A list of nodes makes it resume or continue, and None makes it pause."""
 
     def signed(event: Event) -> Event:
         is_native_failure = isinstance(event, Failure) and event.node is None
         return event._replace(has_older_client=share.has_older_client) if is_native_failure else event
 
+    events: list[Event] = []
+
+    def report() -> None:
+        connection.send([signed(event) for event in events])
+        events.clear()
+
     async def main() -> None:
-        events: list[Event] = []
         async with contextlib.AsyncExitStack() as stack:
             users, redis_users = [], []
             for number in share.numbers:
                 if number % 10 >= 8:
-                    redis_users.append(RedisUser(number, access, ACCOUNTS, events))
+                    redis_users.append(RedisUser(number, access, ACCOUNTS, share.session_ttl, events))
                     continue
-                options = access.options(timeout=CALL_TIMEOUT_SECONDS, replicate=number % 3 == 0)
+                options = access.options(timeout=access.timeout, replicate=number % 3 == 0)
                 if share.has_older_client:
                     # That of 0.2.0 finishes no handshake that takes longer, and here many clients share one thread.
-                    options = dataclasses.replace(options, connect_timeout=CALL_TIMEOUT_SECONDS)
+                    options = dataclasses.replace(options, connect_timeout=access.timeout)
                 client = await stack.enter_async_context(AsyncClient(access.url, options=options))
                 # Clients reach the nodes one after the other. All their handshakes at once would stall this process
                 # for longer than the connect timeout, and so be repeated again and again.
                 await client.get_many([b"counter:%d" % each for each in range(COUNTERS)], timeout=60)
-                users.append(User(number, client, events))
+                users.append(User(number, client, share.session_ttl, events))
             while True:
-                connection.send([signed(event) for event in events])
-                events.clear()
+                report()
                 nodes = await asyncio.to_thread(connection.recv)
                 is_paused = asyncio.Event()
                 async with asyncio.TaskGroup() as tasks:
@@ -158,7 +195,11 @@ def _work(connection: Connection, access: Access, share: _Share) -> None:
                         tasks.create_task(redis_user.run(is_paused, share.mean_pause, nodes))
                     if share.has_readers:
                         tasks.create_task(readers.run(client, access, nodes, events, is_paused, share.mean_pause))
-                    await asyncio.to_thread(connection.recv)
+                    if share.extras:
+                        tasks.create_task(share.extras(access, nodes, events, is_paused))
+                    while others := await asyncio.to_thread(connection.recv):
+                        nodes[:] = others
+                        report()
                     is_paused.set()
 
     if share.library != OWN_LIBRARY:
@@ -171,8 +212,9 @@ def _work(connection: Connection, access: Access, share: _Share) -> None:
 class User:
     """One client, with its own connections. It makes one write at a time, and records each outcome."""
 
-    def __init__(self, number: int, client: AsyncClient, events: list[Event]) -> None:
+    def __init__(self, number: int, client: AsyncClient, session_ttl: int, events: list[Event]) -> None:
         self._number, self._client, self._events = number, client, events
+        self._session_ttl = session_ttl
         self._random = random.Random(number)
         self._value_numbers = itertools.count((number + 1) * 10**12)
         self._sessions: list[bytes] = []
@@ -251,7 +293,7 @@ class User:
 
     async def _write_session(self, key: bytes, number: int | None) -> None:
         """A key is not used again after a write in doubt, which might still take effect after the next one."""
-        ttl, began_at = self._random.choice([10, *[LONG_TTL_SECONDS] * 9]), monotonic()
+        ttl, began_at = self._random.choice([10, *[self._session_ttl] * 9]), monotonic()
         call = self._client.delete(key) if number is None else self._client.set(key, values.value(number), ttl=ttl)
         _, acknowledged_at = await self._outcome(call)
         self._events.append(Write(key, number, ttl, began_at, acknowledged_at))

@@ -11,7 +11,7 @@ from typing import Any
 import redis
 import values
 import window
-from access import LONG_TTL_SECONDS, Access, Ports
+from access import Access, Ports
 from ledger import IN_DOUBT, Event, Failure, Increment, Write
 
 DATABASE = b"{db0}"
@@ -26,8 +26,9 @@ TRANSFER = """
 class RedisUser:
     """One connection to any node, as behind a load balancer. It never retries a command."""
 
-    def __init__(self, number: int, access: Access, accounts: int, events: list[Event]) -> None:
+    def __init__(self, number: int, access: Access, accounts: int, session_ttl: int, events: list[Event]) -> None:
         self._events = events
+        self._session_ttl = session_ttl
         self._accounts = [b"account:%d" % account for account in range(accounts)]
         self._random = random.Random(number)
         self._value_numbers = itertools.count((number + 1) * 10**12)
@@ -63,8 +64,8 @@ class RedisUser:
 
     async def _log_in(self) -> None:
         number, began_at = next(self._value_numbers), monotonic()
-        _, done_at = await self._outcome("SET", b"session:%d" % number, values.value(number), "EX", LONG_TTL_SECONDS)
-        self._events.append(Write(b"%s:session:%d" % (DATABASE, number), number, LONG_TTL_SECONDS, began_at, done_at))
+        _, done_at = await self._outcome("SET", b"session:%d" % number, values.value(number), "EX", self._session_ttl)
+        self._events.append(Write(b"%s:session:%d" % (DATABASE, number), number, self._session_ttl, began_at, done_at))
 
     async def _count(self) -> None:
         self._events.append(Increment(DATABASE + b":counter", *await self._outcome("INCR", "counter")))

@@ -20,6 +20,7 @@ image=$(realpath "${images[-1]}")
 
 install_missing umoci:umoci ip:iproute2 openssl:openssl
 provide_etcd
+provide_redis_py
 tools=$repository/.build/tools/kubernetes
 if [ ! -x "$tools/bin/kubelet" ]; then
     command -v micromamba >/dev/null || fail "micromamba is missing; see --help"
@@ -40,5 +41,7 @@ if [ ! -d "$tools/debian" ]; then
 fi
 
 cd "$caller" || exit
-as_root env PATH="$PATH:/usr/sbin" PYTHONPATH="$repository/Tests/Support" PYTHONDONTWRITEBYTECODE=1 \
-    python3 "$repository/Tests/Process/Hosts/containers.py" "$image" "$@"
+# The drill's folder comes before the script's own, which also has a load.py.
+modules=$repository/Tests/Support:$repository/Tests/Tools/Drill:$repository/Tests/Process/Hosts
+as_root env PATH="$PATH:/usr/sbin" PYTHONPATH="$modules" PYTHONSAFEPATH=1 PYTHONDONTWRITEBYTECODE=1 \
+    "$repository/.build/python/bin/python" "$repository/Tests/Process/Hosts/containers.py" "$image" "$@"

@@ -5,8 +5,9 @@
 #   scripts/test.sh sanitizers address|thread [--seconds N] [--result FILE]
 #
 # The failovers go on for N seconds (default: 600), and until each kind has happened. Exits 1 if the sanitizer reports
-# anything, a server or a script worker crashes, an answer is wrong, or a kind of load does not succeed after each
-# fault. `Benchmarks/measure record` saves the result in docs/results. Each sanitizer has a debug build of its own.
+# anything, a server or a script worker crashes, an answer is wrong, a write is lost, or a kind of call does not succeed
+# after each fault. `Benchmarks/measure record` saves the result in docs/results.
+# Each sanitizer has a debug build of its own.
 
 case ${1:-} in
 address | thread)
@@ -46,7 +47,7 @@ build_thread() {
 cd "$caller"
 for sanitizer in "${sanitizers[@]}"; do
     scratch=$repository/.build/$sanitizer-sanitizer
-    export SHARDKV_BINARY=$scratch/debug/shardkv PYTHONPATH=$repository/Tests/Support
+    export SHARDKV_BINARY=$scratch/debug/shardkv PYTHONPATH=$repository/Tests/Support:$repository/Tests/Tools/Drill
 
     step "build with the $sanitizer sanitizer"
     "build_$sanitizer"

@@ -1,21 +1,33 @@
-"""The kinds of load. Each is a function that makes a few calls, and raises an error unless all of them succeed."""
+"""The part of the load that enters the rest of the server's code, for the sanitizers: gRPC, watches, scans and more.
+
+Each kind is a function that makes a few calls on keys outside the ledger, and checks their answers itself.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import http.client
 import random
 import uuid
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from functools import cached_property
+from time import monotonic
 
 import grpc
 import redis
-from harness import Cluster, Node, fetch
+from access import Access, Ports
+from harness import fetch
+from ledger import Event, Failure, Round
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from shardkv import Client, Do, If, Options, kv_pb2
+from shardkv import Client, Do, If, ShardKVError, kv_pb2
 
+CALL_ERRORS = (ShardKVError, grpc.RpcError, redis.RedisError, http.client.HTTPException, OSError)
+"""Any call may fail while a node does. Other errors, such as wrong answers, end the run."""
+ROUNDS_PER_CONNECTION = 20
 TIMEOUT_SECONDS = 20
 TTL_SECONDS = 300
 """The time to live of a key that must outlast its round."""
@@ -24,37 +36,32 @@ TTL_SECONDS = 300
 class Connections(contextlib.ExitStack):
     """The clients of one thread, which connect on first use. Those of gRPC and Redis know only one node."""
 
-    def __init__(self, cluster: Cluster, node: Node) -> None:
+    def __init__(self, access: Access, node: Ports) -> None:
         super().__init__()
         self.node = node
-        self._url = cluster.url
-        self._authority = cluster.credentials.authority
-        self._token = cluster.credentials.token
+        self._access = access
 
     @cached_property
     def native(self) -> Client:
-        times = {"timeout": TIMEOUT_SECONDS, "attempt_timeout": 2, "connect_timeout": 5}
-        options = Options(tls=self._authority, token=self._token, replicate=random.random() < 0.5, **times)
-        return self.enter_context(contextlib.closing(Client(self._url, options=options)))
+        options = self._access.options(timeout=TIMEOUT_SECONDS, replicate=random.random() < 0.5)
+        return self.enter_context(contextlib.closing(Client(self._access.url, options=options)))
 
     @cached_property
     def redis(self) -> redis.Redis:
-        security = {"ssl": True, "ssl_ca_certs": str(self._authority), "password": self._token}
         # A retry could execute a command twice.
-        options = {"retry": Retry(NoBackoff(), 0), "socket_timeout": TIMEOUT_SECONDS}
-        return self.enter_context(redis.Redis(self.node.host, self.node.redis_port, **security, **options))
+        return self.enter_context(self._access.redis_client(self.node, TIMEOUT_SECONDS, retry=Retry(NoBackoff(), 0)))
 
     @cached_property
     def _channel(self) -> grpc.Channel:
-        tls = grpc.ssl_channel_credentials(self._authority.read_bytes())
+        tls = grpc.ssl_channel_credentials(self._access.authority.read_bytes())
         options = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]
-        return self.enter_context(grpc.secure_channel(self.node.options["grpc_listen"], tls, options))
+        return self.enter_context(grpc.secure_channel(self.node.grpc_address, tls, options))
 
     def grpc(self, method: str, request, response_type):
         """Returns the response, or for WatchStream an iterator of responses."""
         make_stub = self._channel.unary_stream if method == "WatchStream" else self._channel.unary_unary
         stub = make_stub(f"/kv.Kv/{method}", type(request).SerializeToString, response_type.FromString)
-        return stub(request, timeout=TIMEOUT_SECONDS, metadata=[("authorization", f"Bearer {self._token}")])
+        return stub(request, timeout=TIMEOUT_SECONDS, metadata=[("authorization", f"Bearer {self._access.token}")])
 
 
 def new_key(prefix: str) -> str:
@@ -63,7 +70,7 @@ def new_key(prefix: str) -> str:
 
 def hot_key(prefix: str) -> str:
     """One of a few keys, at which the ports and the event loops meet."""
-    return f"{prefix}:{random.randrange(8)}"
+    return f"{prefix}:hot:{random.randrange(8)}"
 
 
 def session() -> bytes:
@@ -82,7 +89,7 @@ def expect_session(value: bytes | None) -> None:
 
 
 def native_sessions(to: Connections) -> None:
-    """native: sessions"""
+    """native: sessions that are renewed and taken"""
     for prefix in ("session", "{db0}:session"):
         to.native.set(hot_key(prefix), session(), ttl=random.uniform(0.1, 10))
         expect_session(to.native.get(hot_key(prefix)))
@@ -131,7 +138,9 @@ def grpc_sessions(to: Connections) -> None:
 
 def grpc_streams(to: Connections) -> None:
     """gRPC: streams of changes, cancelled"""
-    stream = to.grpc("WatchStream", kv_pb2.WatchRequest(key=b"{db0}:session:", is_prefix=True), kv_pb2.WatchResponse)
+    stream = to.grpc(
+        "WatchStream", kv_pb2.WatchRequest(key=b"{db0}:session:hot:", is_prefix=True), kv_pb2.WatchResponse
+    )
     changes = next((response.changes for response in stream if response.changes), None)
     stream.cancel()
     if not changes:
@@ -229,12 +238,12 @@ def redis_waiting(to: Connections) -> None:
 
 def monitoring(to: Connections) -> None:
     """admin: metrics and readiness"""
-    fetch(to.node.admin_url("/metrics"), timeout=TIMEOUT_SECONDS)
-    fetch(to.node.admin_url("/readyz"), timeout=TIMEOUT_SECONDS)
+    fetch(f"http://{to.node.admin_address}/metrics", timeout=TIMEOUT_SECONDS)
+    fetch(f"http://{to.node.admin_address}/readyz", timeout=TIMEOUT_SECONDS)
 
 
-Load = Callable[[Connections], None]
-PAUSE_SECONDS: dict[Load, float] = {
+Kind = Callable[[Connections], None]
+PAUSE_SECONDS: dict[Kind, float] = {
     native_sessions: 0.2,
     native_transactions: 1,
     native_watches: 1,
@@ -248,4 +257,30 @@ PAUSE_SECONDS: dict[Load, float] = {
     redis_waiting: 1,
     monitoring: 3,
 }
-"""All kinds of load, with the mean pause between two rounds. A load's docstring is its name in the report."""
+"""All kinds, with the mean pause between two rounds. A kind's docstring is its name in the report."""
+
+
+async def run(access: Access, nodes: list[Ports], events: list[Event], is_paused: asyncio.Event) -> None:
+    """Repeats all kinds side by side, and adds a Round or a Failure to the events each time."""
+
+    async def visit(kind: Kind, node: Ports) -> None:
+        with Connections(access, node) as connections:
+            for _ in range(ROUNDS_PER_CONNECTION):
+                await asyncio.sleep(random.uniform(0, 2 * PAUSE_SECONDS[kind]))
+                if is_paused.is_set():
+                    return
+                began_at = monotonic()
+                try:
+                    await asyncio.wrap_future(threads.submit(kind, connections))
+                except CALL_ERRORS as error:
+                    events.append(Failure(f"{kind.__doc__}: {error!r:.200}", began_at, monotonic(), node.node))
+                    await asyncio.sleep(1)
+                    return
+                events.append(Round(kind.__doc__))
+
+    async def repeat(kind: Kind) -> None:
+        while not is_paused.is_set():
+            await visit(kind, random.choice(nodes))
+
+    with ThreadPoolExecutor(len(PAUSE_SECONDS)) as threads:
+        await asyncio.gather(*map(repeat, PAUSE_SECONDS))
