@@ -84,13 +84,17 @@ MEASURED = {
 
 LONG_RUNS = {
     "drill": [
-        Target("The drill: lost writes", "^(lost writes|undone reads)", "result", 0),
-        Target("The drill: torn transactions, shared locks, doubled increments", "^(torn|locks|incr)", "result", 0),
+        Target("The drill: lost writes", "^lost writes", "result", 0),
+        Target("The drill: undone reads", "^undone reads", "result", 0),
+        Target("The drill: torn transactions", "^torn", "result", 0),
+        Target("The drill: violated locks", "^locks", "result", 0),
+        Target("The drill: increments that counted twice", "^increments", "result", 0),
         Target("The drill: steps that needed `recover`", "^steps", "result", 0),
     ],
     "upgrade": [
-        Target("Upgrade and rollback: lost writes and failed calls", "^(lost writes|failed calls)", "result", 0),
+        Target("Upgrade and rollback: lost writes", "^lost writes", "result", 0),
         Target("Upgrade and rollback: stale reads", "^stale reads", "result", 0),
+        Target("Upgrade and rollback: failed calls", "^failed calls", "result", 0),
     ],
     "simulation": [Target("Simulation: violations in the latest recorded run", "", "violations", 0)],
     "chaos": [Target("Chaos: violations in the latest recorded run", "", "violations", 0)],
