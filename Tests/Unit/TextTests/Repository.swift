@@ -26,7 +26,7 @@ extension Repository {
             try FileManager.default.contentsOfDirectory(atPath: root.appending(path: folder).path)
         }
         var modules = ["ShardKVCommand": "Sources/Command"]
-        for group in try names(in: "Sources") where !["Build", "C", "Command"].contains(group) {
+        for group in try names(in: "Sources") where !["Build", "C", "Command", "README.md"].contains(group) {
             for module in try names(in: "Sources/\(group)") { modules[module] = "Sources/\(group)/\(module)" }
         }
         return modules
