@@ -1,5 +1,7 @@
 # make            builds build/libshardkv.a and the examples
 # make check      runs the tests; with SHARDKV_BINARY=PROGRAM also those against that server
+# make check-short
+#                 the same without the tests that start a whole cluster
 # make check-sanitizers, make check-valgrind
 #                 the same under AddressSanitizer and UndefinedBehaviorSanitizer, and under valgrind
 # make install    PREFIX [/usr/local] and DESTDIR say where: the library, two headers and a pkg-config file
@@ -80,13 +82,17 @@ $(BUILD)/vectors.txt: tests/vectors.py $(ROOT)/proto/kv.proto $(wildcard $(ROOT)
 	python3 $< $(ROOT)/proto >$@.next
 	mv $@.next $@
 
-check: all $(TESTS) $(VECTORS)
+check-short: all $(TESTS) $(VECTORS)
 	@set -e; for test in $(filter-out %/server_test,$(TESTS)); do $(RUNNER) $$test $(ROOT)/proto $(VECTORS); done
 ifdef SHARDKV_BINARY
 	PYTHONPATH=$(ROOT)/Tests/Support python3 -B tests/with_server.py $(RUNNER) $(BUILD)/server_test
-	EXAMPLES=$(BUILD) PYTHONPATH=$(ROOT)/Tests/Support python3 -B tests/cluster_test.py
 else
 	@echo "the tests with real servers are skipped, because SHARDKV_BINARY is not set"
+endif
+
+check: check-short
+ifdef SHARDKV_BINARY
+	EXAMPLES=$(BUILD) PYTHONPATH=$(ROOT)/Tests/Support python3 -B tests/cluster_test.py
 endif
 
 check-sanitizers:
@@ -108,7 +114,7 @@ install: $(BUILD)/libshardkv.a
 clean:
 	rm -rf $(BUILD)
 
-.PHONY: all check check-sanitizers check-valgrind install clean
+.PHONY: all check check-short check-sanitizers check-valgrind install clean
 .SECONDARY:
 
 -include $(wildcard $(BUILD)/*.d)

@@ -22,7 +22,8 @@ address_sanitizer_options=(--sanitize address -Xswiftc -DADDRESS_SANITIZER)
 # shellcheck disable=SC2034
 swift_tests=(env NO_COLOR=1 .build/debug/shardkvPackageTests.xctest --testing-library swift-testing --no-parallel)
 
-slow_test_patterns() { grep '^[^#]' Tests/slow-tests.txt; }
+slow_test_patterns() { grep '^[^#]' Tests/slow-tests.txt | sed 's/^+ //'; }
+slow_only_test_patterns() { grep '^[^#+]' Tests/slow-tests.txt; }
 
 # step NAME prints the duration of the previous step, and begins the next one. Without a name it only ends one.
 step() {

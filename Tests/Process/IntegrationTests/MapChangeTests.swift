@@ -2,6 +2,7 @@ import Foundation
 import ShardKV
 import Synchronization
 import TestCluster
+import InputSizes
 import Testing
 
 extension ProcessTests {
@@ -10,14 +11,15 @@ extension ProcessTests {
     struct MapChangeTests {
         @Test func oneStepMoveLosesNothing() async throws {
             let cluster = try await Cluster.own(.mapFile([[1], [1]]), .nodes(2), .noDisks)
-            // More than 4 MiB a shard: larger than one page.
+            // In full, a shard has more than 4 MiB, which is larger than any page.
+            let count = inputSize(small: 100, full: 1500)
             let filler = String(repeating: "f", count: 10_000)
-            try await cluster.fill((0..<1500).map { "set key\($0) value\($0)\(filler)" })
+            try await cluster.fill((0..<count).map { "set key\($0) value\($0)\(filler)" })
 
             try cluster.writeMap([[2], [2]])
             try await cluster.waitReady()
-            let lines = try await cluster.shell((0..<1500).map { "get key\($0)" })
-            #expect(lines == (0..<1500).map { "value\($0)\(filler)" })
+            let lines = try await cluster.shell((0..<count).map { "get key\($0)" })
+            #expect(lines == (0..<count).map { "value\($0)\(filler)" })
             try await eventually("the old owner drops its data") {
                 try await cluster.get("key1", "--node", "n1").errors.contains("NOT_FOUND")
             }

@@ -2,6 +2,7 @@ import KVClient
 import KVCore
 import KVSharding
 import KVWire
+import InputSizes
 import Testing
 
 /// The parts that keep a client from making trouble worse, each on a clock that the test turns.
@@ -144,7 +145,7 @@ import Testing
         #expect(nodes.map(\.isEjected) == [true, false, false])
     }
 
-    @Test(arguments: 0..<200)
+    @Test(arguments: 0..<inputSize(small: 20, full: 200))
     func neverMoreThanHalfOfAShardIsLeftOut(seed: Int) {
         var random = SeededRandom(seed: UInt64(seed))
         let table = NodeTable()

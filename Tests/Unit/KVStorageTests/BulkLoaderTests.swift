@@ -1,12 +1,15 @@
 import Glibc
 import KVCore
+import InputSizes
 import Testing
 
 @testable import KVStorage
 
 @Suite struct BulkLoaderTests {
     /// Few stripes, so that bins fill; and values on both sides of the size that goes past the bins.
-    @Test(arguments: [0, 7, 3333, 1_000_000]) func theLastRecordOfAKeyWins(expectedCount: Int) {
+    @Test(arguments: inputSize(small: [7], full: [0, 7, 3333, 1_000_000])) func theLastRecordOfAKeyWins(
+        expectedCount: Int
+    ) {
         var random = SeededGenerator(seed: 1)
         let pool = MemoryPool(hashSeed: 1)
         let loaded = (0..<3).map { _ in ShardStore(pool: pool, stripeCount: 1) }

@@ -1,4 +1,5 @@
 import KVCore
+import InputSizes
 import Testing
 
 @testable import KVStorage
@@ -15,7 +16,7 @@ struct ConcurrencyTests {
                 group.addTask {
                     var generator = SeededGenerator(seed: UInt64(writer))
                     var written: [[UInt8]: Version] = [:]
-                    for step in 0..<20_000 {
+                    for step in 0..<inputSize(small: 2000, full: 20_000) {
                         let key = bytes("\(Int.random(in: 0..<keyCount, using: &generator))")
                         if step % 3 == 0 {
                             if let found = store.find(key) { expectWhole(found) }

@@ -42,7 +42,7 @@ struct HostileMessageTests {
 
     @Test func nestedEmptyMessagesAreRefusedBeforeTheyTakeMuch() {
         // Two bytes each, and more than a hundred in memory.
-        let flood = [UInt8]((0..<2_000_000).flatMap { _ in [0x0A, 0] as [UInt8] })
+        let flood = Array(String(repeating: "\u{0A}\0", count: 2_000_000).utf8)
         #expect(throws: RPCError.self) { try GetShardContentsResponse(decoding: flood) }
     }
 

@@ -1,4 +1,5 @@
 import KVCore
+import InputSizes
 import Testing
 
 @testable import KVCluster
@@ -60,7 +61,7 @@ struct ServerConnectionTests {
         }
     }
 
-    @Test(arguments: 0..<60) func repliesDoNotDependOnHowBytesArrive(seed: Int) throws {
+    @Test(arguments: 0..<inputSize(small: 6, full: 60)) func repliesDoNotDependOnHowBytesArrive(seed: Int) throws {
         var random = SplitMix64(seed: UInt64(seed))
         let stream = Self.stream(&random)
         let whole = ConnectionDriver(limits: Self.limits)

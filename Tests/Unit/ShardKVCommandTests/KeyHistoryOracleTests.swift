@@ -1,4 +1,5 @@
 import KVSharding
+import InputSizes
 import Testing
 
 @testable import KVStress
@@ -67,7 +68,7 @@ private struct Oracle {
 
 @Suite struct KeyHistoryOracleTests {
     /// Random histories with Sets and Gets that overlap and fail, each answer checked by both.
-    @Test(arguments: 0..<40 as Range<UInt64>)
+    @Test(arguments: 0..<inputSize(small: 4, full: 40) as Range<UInt64>)
     func agreesWithTheOracle(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         var verdicts = [true: 0, false: 0]

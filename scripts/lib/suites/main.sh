@@ -13,7 +13,7 @@ case "$*" in
 esac
 # shellcheck source=scripts/lib/jobs.sh
 source scripts/lib/jobs.sh
-export SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000}
+export SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000} SHARDKV_SMALL_INPUTS=1
 rm -rf "$logs"
 mkdir -p "$logs"
 
@@ -49,7 +49,7 @@ await_jobs
 
 export SHARDKV_BINARY=$PWD/.build/debug/shardkv SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster
 # A debug server on a busy machine cannot carry the reference cluster's 256 shards, so the suite `slow` runs that test.
-tests=("${swift_tests[@]}" --skip "ReferenceClusterTests|$(slow_test_patterns | paste -sd '|')")
+tests=("${swift_tests[@]}" --skip "ReferenceClusterTests|$(slow_only_test_patterns | paste -sd '|')")
 with_processes='IntegrationTests|KVRegistryTests'
 specification='ProcessTests/(CommandTests|MapChangeTests|FailureTests)'
 computing='^(SimulationTests|KVStorageTests)\.'
@@ -65,7 +65,7 @@ start_job "unit tests" nice -n 3 "${tests[@]}" --skip "$with_processes|$computin
 start_job "simulation and storage" nice -n 3 "${tests[@]}" --filter "$computing"
 if [ -z "$quick" ]; then
     start_job "other processes" "${tests[@]}" --filter "$with_processes" --skip "$specification"
-    start_job "C client" make -C clients/c --silent check
+    start_job "C client" make -C clients/c --silent check-short
     start_job "gRPC port" scripts/test.sh grpc --short
     start_job "Redis port" scripts/test.sh redis --trial
 fi

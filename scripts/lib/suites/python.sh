@@ -10,7 +10,7 @@
 # (shardkv-fake-cluster); without them those tests are skipped.
 
 long=(tests/test_{scenarios,examples,real_cluster,other_clients,security,forks,gunicorn,endings}.py)
-long+=(tests/test_{one_address,own_stubs}.py)
+long+=(tests/test_{one_address,own_stubs,first_session,cancellation}.py)
 case "$*" in
 "") selection=() ;;
 --short) selection=("${long[@]/#/--ignore=}" --ignore=tests/test_mutations.py) ;;

@@ -1,6 +1,7 @@
 import Glibc
 import KVTLS
 import TestCluster
+import InputSizes
 import Testing
 
 @testable import KVEventLoop
@@ -60,7 +61,7 @@ struct TLSLayerTests {
     }
 
     /// Whatever the socket takes at a time, each byte arrives once, and its sender is told so only then.
-    @Test(arguments: 1...8 as ClosedRange<UInt64>)
+    @Test(arguments: 1...inputSize(small: 1, full: 8) as ClosedRange<UInt64>)
     func everyByteArrivesOnceThroughANarrowSocket(seed: UInt64) throws {
         let certificates = try TestCertificates(["n1@127.0.0.1"])
         let files = TLSFiles(certificate: certificates.certificate("n1"), key: certificates.key("n1"))
