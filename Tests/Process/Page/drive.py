@@ -4,12 +4,12 @@ import subprocess
 import sys
 import tempfile
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, closing, nullcontext
 from pathlib import Path
 
 import made_up
 from browser import Browser
-from harness import ROOT, Cluster, call, fetch, in_a_ring, server_program
+from harness import ROOT, Cluster, Network, call, fetch, in_a_ring, server_program
 from harness.results import revision, save_section
 
 PICTURES = ROOT / ".build" / "page"
@@ -100,6 +100,22 @@ def drive_real_cluster(browser: Browser, cluster: Cluster, shards: list[list[str
     note("The dashboard's own node is killed", browser.texts("#connection .remedy")[0])
 
 
+def drive_growing_cluster(browser: Browser, cluster: Cluster) -> None:
+    """The README's picture: the reference cluster, with fewer shards, gets a fourth node under load."""
+    cluster.run("shell", given="".join(f"set session:{index} {20_000 * 'v'}\n" for index in range(2000)))
+    cluster.launch("stress", "--duration", "10m", "--get-qps", "1200", "--set-qps", "150", "--no-check")
+    time.sleep(60 if "--save" in sys.argv else 5)
+    browser.open(cluster.nodes["n1"].admin_url())
+    cluster.add_node("n4")
+    cluster.start("n4")
+    browser.wait_for("#moves .move", "/s")
+    time.sleep(20 if "--save" in sys.argv else 0)
+    browser.wait_for("#moves .move", "/s")
+    verdict = browser.wait_for("#tolerance .verdict", "Survives the")
+    browser.photograph(PICTURES / "4-growing")
+    note("A durable cluster of three gets a fourth node", f"shards that move, and: {verdict}")
+
+
 def drive_made_up_clusters(browser: Browser, page: bytes) -> None:
     for node_count, shard_count in ((3, 48), (50, 800)):
         names = [f"kv-{number}" for number in range(1, node_count + 1)]
@@ -128,7 +144,7 @@ def save(browser_version: str) -> None:
     lines += [f"- {version}, {revision()}; {browser_version}", ""]
     save_section("dashboard", "\n".join(lines))
     picture = ROOT / "docs" / "images" / "page.png"
-    subprocess.run(["pngquant", "--force", "--nofs", "--output", picture, PICTURES / "5-broken-light.png"], check=True)
+    subprocess.run(["pngquant", "--force", "--nofs", "--output", picture, PICTURES / "4-growing-light.png"], check=True)
 
 
 def main() -> None:
@@ -142,6 +158,12 @@ def main() -> None:
             shards = start_cluster(cluster)
             page = fetch(cluster.nodes["n1"].admin_url())
             drive_real_cluster(browser, cluster, shards)
+        options = {"max_memory": "256MiB", "copy_rate": "1MiB"}
+        # Only root can give each node a host of its own.
+        hosts = Network() if Network.is_available() else nullcontext()
+        with hosts as network, Cluster(policy={"shards": 24}, options=options, network=network) as cluster:
+            with closing(Browser(folder / "chromium-in-network")) as inside:
+                drive_growing_cluster(inside, cluster)
         drive_made_up_clusters(browser, page)
         assert not browser.exceptions, browser.exceptions
     if "--save" in sys.argv:

@@ -5,7 +5,8 @@
 #   scripts/test.sh page --save   also writes docs/results/tests.md#dashboard and the README's picture
 
 [[ $* == "" || $* == --save ]] || refuse_arguments "$@"
-install_missing chromium:chromium python3:python3 pngquant:pngquant
+install_missing chromium:chromium python3:python3 pngquant:pngquant ip:iproute2
 [ -d /usr/share/fonts/opentype/inter ] || install_packages fonts-inter
+provide_etcd
 provide_server
 PYTHONPATH=Tests/Support exec python3 Tests/Process/Page/drive.py "$@"
