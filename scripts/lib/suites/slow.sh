@@ -134,22 +134,22 @@ step "rest of the small drill"
 check wait "$drill"
 cat .build/drill.log
 
-beside .build/grpc.log scripts/test.sh grpc --rest
-grpc=$job
-
-step "slow Swift tests that wait"
-check waiting_tests
+beside .build/waiting-tests.log waiting_tests
+waiting_job=$job
 
 step "rest of the gRPC tests"
-check wait "$grpc"
-cat .build/grpc.log
+check scripts/test.sh grpc --rest
+
+step "reference cluster"
+check "${swift_tests[@]}" --filter 'ReferenceClusterTests|aClusterAndTheStoreForTestsAgree'
+
+step "rest of the slow Swift tests that wait"
+check wait "$waiting_job"
+cat .build/waiting-tests.log
 
 step "rest of the Python client's tests"
 # Some run the Swift examples, which they find beside the debug build's server.
 SHARDKV_BINARY=$debug/shardkv SHARDKV_FAKE_CLUSTER=$debug/shardkv-fake-cluster check scripts/test.sh python --rest
-
-step "reference cluster"
-check "${swift_tests[@]}" --filter 'ReferenceClusterTests|aClusterAndTheStoreForTestsAgree'
 
 step "fuzzing with the seed $seed"
 check .build/debug/Fuzz --binary "$SHARDKV_BINARY" --seconds "$fuzz_seconds" --seed "$seed"
