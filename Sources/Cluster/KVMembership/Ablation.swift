@@ -41,10 +41,8 @@ public enum Ablation: String, Sendable, CaseIterable {
     case recoveryWait = "recovery-wait"
     /// P6: one member's accusation suffices to drop another.
     case agreement
-    /// R8: a member is dropped without fresh reports on the links, and at format 5 before its lease has expired.
+    /// R8: a member is dropped without fresh reports on the links.
     case wait
-    /// R8: at format 5, a replica that is being dropped still receives grants.
-    case regrant
     /// R8: a node ignores what other nodes report about the health of their connections.
     case rows
     /// R8: in a partition, a member does not let a better-connected group act first.

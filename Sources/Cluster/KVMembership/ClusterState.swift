@@ -18,8 +18,6 @@ struct ClusterState: Sendable {
     var disk = DiskCondition.good
     /// Whether the cluster's durability level is `durable`.
     var isDurable = false
-    /// The cluster's format (`ClusterSettings.format`).
-    var format = ClusterSettings.firstFormat
     /// The period from the start of this process's shutdown to its exit deadline, or nil if it is not shutting down.
     var drain: ClosedRange<MonotonicTime>?
     var capacity = LinkMonitor.Capacity()
@@ -38,12 +36,6 @@ struct ClusterState: Sendable {
     var now: MonotonicTime { links.now }
     var isLeaving: Bool { drain != nil }
     var isPlannerPaused: Bool { wall.milliseconds < roster.policy?.pausedUntilMilliseconds ?? 0 }
-
-    /// Whether disks keep their copies during a catch-up (R9), and recoveries leave cuts (R16).
-    var hasDiskCopies: Bool { format >= ClusterSettings.diskCopyFormat }
-
-    /// Whether grants have two terms, and replicas are dropped without a wait (P1 to P6).
-    var hasQuickFailover: Bool { format >= ClusterSettings.quickFailoverFormat }
 
     /// Returns the number for a view that follows the one with `number`. It is never behind the clock.
     func viewNumber(after number: UInt64) -> UInt64 {

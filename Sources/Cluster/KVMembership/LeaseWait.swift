@@ -16,7 +16,7 @@ struct LeaseWait: Sendable {
     mutating func follow(from view: ShardView, to next: ShardView, _ known: ClusterState) {
         if !known.keeps(.lastingWait) { grants = [:] }
         // A replica that is joining in `view` may have become a member in a view that this node has skipped.
-        for old in view.replicas where next.membersWait && old.process != next.resigned {
+        for old in view.replicas where old.process != next.resigned {
             grants[old.process] = known.grants.ends(givenTo: old.process)
         }
         // A process that has joined again knows of its drop.

@@ -8,7 +8,6 @@ import KVSharding
 ///
 /// One batch is in flight at a time. A proposal whose response was lost stays *in doubt* until the shard's next view is
 /// known. Meanwhile this node holds no lease if the proposal drops its own replica (rule P4 of docs/replication.md).
-/// At format 5 it also grants nothing to the other replicas that the proposal drops (R7).
 struct Proposals: Sendable {
     /// What has become of a proposal.
     enum Outcome {
@@ -30,10 +29,8 @@ struct Proposals: Sendable {
     private var batch: [Proposal] = []
     private var inFlight: Set<Int> = []
     private var inDoubt: Set<Int> = []
-    /// For each shard, the nodes that a proposal in flight or in doubt would remove.
-    private var dropped: [Int: Set<String>] = [:]
-    /// For each node, the number of shards from which an open proposal drops it.
-    private var dropCounts: [String: Int] = [:]
+    /// The shards that this node leaves by a proposal in flight or in doubt.
+    private var resigning: Set<Int> = []
     private var retryAt = MonotonicTime.zero
     /// Whether the registry request for the last batch failed.
     private(set) var hasFailed = false
@@ -46,23 +43,21 @@ struct Proposals: Sendable {
 
     func isInDoubt(_ shard: Int) -> Bool { inDoubt.contains(shard) }
 
-    func drops(_ node: String, from shard: Int) -> Bool { dropped[shard]?.contains(node) == true }
-
-    func dropsFromAnyShard(_ node: String) -> Bool { dropCounts[node] != nil }
+    func isResigning(from shard: Int) -> Bool { resigning.contains(shard) }
 
     /// Adds a proposal to the next batch.
     /// - Parameters:
     ///   - revision: the revision of the registry entry that the proposal replaces.
-    ///   - nodes: the nodes that the proposal drops, and that must get no lease until its outcome is known.
+    ///   - resigns: whether this node leaves the shard, and so must hold no lease until the outcome is known.
     /// - Returns: the change to send.
-    mutating func add(_ view: ShardView, of shard: Int, replacing revision: UInt64, dropping nodes: [String])
+    mutating func add(_ view: ShardView, of shard: Int, replacing revision: UInt64, resigns: Bool)
         -> RegistryChange
     {
         precondition(!isInFlight(shard), "a shard has one proposal under way")
         let change = RegistryChange(key: Self.key(of: shard), expected: revision, value: view.json)
         batch.append(Proposal(shard: shard, view: view, change: change))
         inFlight.insert(shard)
-        for node in nodes where dropped[shard, default: []].insert(node).inserted { dropCounts[node, default: 0] += 1 }
+        if resigns { resigning.insert(shard) }
         return change
     }
 
@@ -86,7 +81,7 @@ struct Proposals: Sendable {
                     )
                     return (proposal.shard, .written(proposal.view, entry))
                 case .conflict(let entry):
-                    stopDropping(proposal.shard)
+                    resigning.remove(proposal.shard)
                     return (proposal.shard, .conflict(entry))
                 }
             }
@@ -95,9 +90,9 @@ struct Proposals: Sendable {
             retryAt = now + Self.retryMilliseconds
             return sent.map { proposal in
                 if error.isInDoubt { inDoubt.insert(proposal.shard) }
-                // This proposal failed, but keep withholding leases if it or an earlier one is in doubt, and so may
+                // This proposal failed, but keep withholding the lease if it or an earlier one is in doubt, and so may
                 // have been written.
-                if !isInDoubt(proposal.shard) { stopDropping(proposal.shard) }
+                if !isInDoubt(proposal.shard) { resigning.remove(proposal.shard) }
                 return (proposal.shard, .failed)
             }
         }
@@ -106,7 +101,7 @@ struct Proposals: Sendable {
     /// Forgets a shard's proposals once it has a newer view, because their compare-and-set can no longer succeed.
     mutating func viewChanged(_ shard: Int) {
         inDoubt.remove(shard)
-        stopDropping(shard)
+        resigning.remove(shard)
     }
 
     /// The registry's key of a shard's view.
@@ -115,12 +110,5 @@ struct Proposals: Sendable {
     /// The shard whose view has this key, or nil for any other key.
     static func shard(ofKey key: String) -> Int? {
         key.utf8.starts(with: "shard/".utf8) ? Int(Substring(key.utf8.dropFirst(6))) : nil
-    }
-
-    private mutating func stopDropping(_ shard: Int) {
-        for node in dropped.removeValue(forKey: shard) ?? [] {
-            guard let count = dropCounts[node] else { preconditionFailure("each dropped node is counted") }
-            dropCounts[node] = count > 1 ? count - 1 : nil
-        }
     }
 }

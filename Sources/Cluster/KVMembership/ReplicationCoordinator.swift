@@ -203,7 +203,6 @@ package struct ReplicationCoordinator: Sendable {
         switch input {
         case .registry(let entries): for entry in entries { take(entry) }
         case .level(let isDurable): if exchange(&known.isDurable, with: isDurable) != isDurable { markAll() }
-        case .format(let format): if exchange(&known.format, with: format) != format { markAll() }
         case .replaced(let result): proposalsEnded(result)
         case .registryAnswered(let askedAt):
             known.registry.answered(askedAt: askedAt, now: now)
@@ -417,7 +416,7 @@ package struct ReplicationCoordinator: Sendable {
         let roster = known.roster
         let wall = known.wall
         for (name, var request) in known.links.dueHeartbeats(roster, wall: wall) {
-            if known.hasQuickFailover { request.accused = known.links.row.accused }
+            request.accused = known.links.row.accused
             emit(.askForGrant(node: name, request))
         }
     }
@@ -433,8 +432,7 @@ package struct ReplicationCoordinator: Sendable {
         if answer.isGranted {
             let start = known.keeps(.sentAt) ? sentAt : now
             precondition(start <= now, "R7: no grant counts from a time that is still to come")
-            let named = Grants.Terms(fresh: UInt64(answer.freshMilliseconds), valid: UInt64(answer.validMilliseconds))
-            let terms = named.valid > 0 ? named : termsOfFormat5
+            let terms = Grants.Terms(fresh: UInt64(answer.freshMilliseconds), valid: UInt64(answer.validMilliseconds))
             known.grants.receive(terms, from: name, process: answer.process, requestedAt: start)
             output.hasStaleLeases = true
         }
@@ -468,13 +466,9 @@ package struct ReplicationCoordinator: Sendable {
         if knownChange < changeCount, known.keeps(.grantViews) {
             response.views = replicas.compactMap { $0.change > knownChange ? $0.viewEntry : nil }
         }
-        let terms = grantTerms(
-            for: request,
-            knowsViews: request.knownProcess == roster.process && response.views.isEmpty
-        )
+        let terms = grantTerms(for: request)
         if let terms { known.grants.give(terms, to: request.process, now: now) }
         response.isGranted = terms != nil
-        guard known.hasQuickFailover else { return response }
         response.freshMilliseconds = Int(terms?.fresh ?? 0)
         response.validMilliseconds = Int(terms?.valid ?? 0)
         response.accused = row.accused
@@ -482,19 +476,10 @@ package struct ReplicationCoordinator: Sendable {
         return response
     }
 
-    private var termsOfFormat5: Grants.Terms { Grants.Terms(fresh: known.times.lease, valid: known.times.lease) }
-
     /// The terms of the grant that a heartbeat gets, or nil if it gets none.
-    private func grantTerms(for request: HeartbeatRequest, knowsViews: Bool) -> Grants.Terms? {
+    private func grantTerms(for request: HeartbeatRequest) -> Grants.Terms? {
         let node = request.node
-        // A proposal of format 5 may still be open after the upgrade.
-        guard request.incarnation >= known.roster.incarnation(of: node), !proposals.dropsFromAnyShard(node) else {
-            return nil
-        }
-        guard known.hasQuickFailover else {
-            // The lease of a process that is about to be dropped must run out (R8).
-            return knowsViews && known.links.isReached(node) && !known.splits.leaveOut(node) ? termsOfFormat5 : nil
-        }
+        guard request.incarnation >= known.roster.incarnation(of: node) else { return nil }
         // A lone member waits for the end of the validity, which must be short if its writes depend on that (P3).
         let validity = neighborhood.sharesOnlyQuorums(with: node) ? known.times.validity : known.times.lease
         return Grants.Terms(fresh: known.times.freshness, valid: validity)
@@ -508,7 +493,7 @@ package struct ReplicationCoordinator: Sendable {
 
     /// What the shard's lease depends on, or nil if this node may not answer its reads by any.
     private func leaseTerms(of shard: Int) -> Leases.Terms? {
-        guard self[shard].member != nil, !proposals.drops(known.node, from: shard), !known.roster.isReplaced,
+        guard self[shard].member != nil, !proposals.isResigning(from: shard), !known.roster.isReplaced,
             isReadable(shard), self[shard].pauseEnd(known) == nil
         else { return nil }
         return Leases.Terms(
@@ -574,7 +559,7 @@ package struct ReplicationCoordinator: Sendable {
             RareBranch.waitForDroppedLease.reach()
             queue.wait(shard, until: end)
         }
-        let replicaState = ReplicaState(self[shard], known, isBeingDropped: proposals.drops(known.node, from: shard))
+        let replicaState = ReplicaState(self[shard], known, isBeingDropped: proposals.isResigning(from: shard))
         let terms = leaseTerms(of: shard)
         let isNew = replicaState != published[shard - 1]
         guard isNew || terms != leases.terms(of: shard) else { return }
@@ -614,21 +599,13 @@ package struct ReplicationCoordinator: Sendable {
         // A registry may write a batch in parts. Shards with a new primary go first, because they have more steps left.
         var changes: [RegistryChange] = []
         for (shard, next, _) in views.filter(\.hasNewPrimary) + views.filter({ !$0.hasNewPrimary }) {
-            let unawaited = unawaitedNodes(droppedFrom: shard, by: next)
-            changes.append(proposals.add(next, of: shard, replacing: self[shard].revision, dropping: unawaited))
+            let resigns = next.resigned != nil && known.keeps(.resignation)
+            changes.append(proposals.add(next, of: shard, replacing: self[shard].revision, resigns: resigns))
             publish(shard)
         }
         guard !changes.isEmpty else { return }
         proposedAt = now
         emit(.replace(changes))
-    }
-
-    /// The nodes that a proposal drops, and for whose leases nobody will wait. They must get none from now on, because
-    /// the proposal may take effect even if the registry's response is lost (R7, P4).
-    private func unawaitedNodes(droppedFrom shard: Int, by next: ShardView) -> [String] {
-        if next.membersWait { return next.resigned != nil && known.keeps(.resignation) ? [known.node] : [] }
-        return self[shard].view?.replicas.filter { !next.replicas.contains($0) && known.keeps(.regrant) }.map(\.node)
-            ?? []
     }
 
     /// Whether the pending changes should wait for others, which lasts one lease at most. They do if all of them only

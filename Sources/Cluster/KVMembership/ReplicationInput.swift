@@ -14,8 +14,6 @@ package enum ReplicationInput: Sendable {
     case registryAnswered(askedAt: MonotonicTime)
     /// Whether the cluster's durability level is `durable`.
     case level(isDurable: Bool)
-    /// The cluster's format.
-    case format(Int)
     /// The registry's response to the view changes that the action `replace` proposed. Several inputs may each bring a
     /// slice of the outcomes, in their order.
     case replaced(Result<[RegistryOutcome], RegistryError>)
@@ -69,7 +67,7 @@ package enum ReplicationAction: Sendable {
     case drop(Int)
     /// Erase the shard's kept copy.
     case eraseCopy(Int)
-    /// Free the records of the shard's kept copy or joining replica. From format 6 on, the disk keeps the old copy.
+    /// Free the records of the shard's kept copy or joining replica. The disk keeps the old copy.
     case evictCopy(Int)
     /// Publish a shard's new state. After this action, no request uses the old state.
     case publish(Int, ReplicaState)

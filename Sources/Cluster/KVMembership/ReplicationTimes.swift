@@ -1,11 +1,11 @@
 /// The timeouts of the replication protocol, in milliseconds of the monotonic clock. They derive from the lease period;
 /// see "Times" in docs/replication.md.
 package struct ReplicationTimes: Sendable {
-    /// The lease period: how long a grant lasts at format 5.
+    /// The lease period, which is also the shortest validity of a grant.
     package let lease: UInt64
-    /// How long a grant is fresh from format 6 on, which is how long writes wait after a drop.
+    /// How long a grant is fresh, which is how long writes wait after a drop.
     package var freshness: UInt64 { 2 * heartbeat }
-    /// How long such a grant is valid, which is how long reads go on beside a silent replica.
+    /// How long a grant is valid, which is how long reads go on beside a silent replica.
     package var validity: UInt64 { 3 * lease }
     /// The interval between heartbeats, which renew the lease.
     package var heartbeat: UInt64 { lease / 5 }

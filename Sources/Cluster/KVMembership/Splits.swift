@@ -20,7 +20,7 @@ struct Splits: Sendable {
     }
 
     struct Split: Sendable {
-        /// The replicas outside this node's best-connected group. At format 5 they get no grants.
+        /// The replicas outside this node's best-connected group.
         let leftOut: Set<String>
         let choice: LinkMatrix.Choice
         /// Since when some of these replicas have been left out.
@@ -34,8 +34,6 @@ struct Splits: Sendable {
 
     /// The split of a shard, or nil if this node is no member of it, or leaves no replica out.
     subscript(shard: Int) -> Split? { splits.state(of: shard) ?? nil }
-
-    func leaveOut(_ name: String) -> Bool { splits.groups.values.contains { $0.state?.leftOut.contains(name) == true } }
 
     /// - Parameter replicas: nil if this node is no member of the shard.
     mutating func assign(_ shard: Int, to replicas: Replicas?, _ matrix: LinkMatrix, now: MonotonicTime) {

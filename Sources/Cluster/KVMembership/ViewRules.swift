@@ -26,9 +26,6 @@ struct ViewRules {
     private var node: String { known.node }
     private var owners: [String] { roster.owners(of: replica.shard) }
 
-    /// Whether the next view may drop replicas that hold leases (P3).
-    private var membersWait: Bool { known.hasQuickFailover || replica.view?.membersWait == true }
-
     init(_ replica: Replica, _ known: ClusterState, isInDoubt: Bool = false) {
         self.known = known
         self.replica = replica
@@ -42,22 +39,19 @@ struct ViewRules {
         next.minMembers = minMembers(of: next)
         if next.members.count >= next.minMembers { next.lastWritable = next.number }
         next.durableCopies = next.members.isEmpty ? 0 : next.flushQuorum
-        next.membersWait = membersWait
         next.resigned = nil
         if var view = replica.view, !view.members.isEmpty {
             if replica.hasSeenCommit { view.noteCommit() }
             next.durableCopies = durableCopies(after: view, in: next)
             next.former = former(after: view, in: next)
             let isRecovery = next.logStart != view.logStart
-            if membersWait, replica.joined > 0, next.replica(node)?.process != roster.process {
+            if replica.joined > 0, next.replica(node)?.process != roster.process {
                 next.resigned = roster.process
             }
-            next.dropped = membersWait && !isRecovery ? dropped(after: view, in: next) : []
+            next.dropped = isRecovery ? [] : dropped(after: view, in: next)
             if replica.hasSeenCommit, view.isDurable, !isRecovery { next.lastCommitted = view.number }
             next.needsPause = view.needsPause || isRecovery && replica.recovery?.plan.leavesOutReader == true
-            if isRecovery, known.hasDiskCopies, let plan = replica.recovery?.plan, !plan.leavesGap,
-                let winner = plan.winner
-            {
+            if isRecovery, let plan = replica.recovery?.plan, !plan.leavesGap, let winner = plan.winner {
                 next.noteCut(at: winner.position)
             }
         }
@@ -75,9 +69,6 @@ struct ViewRules {
         for member in next.members where !view.members.contains(member) {
             let isComplete = member.node == node && replica.joiner?.progress == .complete
             precondition(isComplete, "S9: only a complete replica makes itself a member")
-        }
-        for member in view.members where member.node != node && !next.members.contains(member) {
-            precondition(!mustOutwait(member), "R8: at format 5 a member that has a grant is not dropped")
         }
     }
 
@@ -200,7 +191,7 @@ struct ViewRules {
         guard isWelcome, !next.members.isEmpty, links.matrix.connects(node, to: next.members.map(\.node)) else {
             return .wait
         }
-        // The earlier replica becomes a former holder, which may have to wait for its turn.
+        // The earlier replica first becomes a former holder, in a view of its own.
         if view.durableCopies > 0, next.members != view.members { return .change(next) }
         next.joining.removeAll { $0.node == node }
         if isNeeded { RareBranch.diskOnProbationJoins.reach() }
@@ -209,23 +200,15 @@ struct ViewRules {
     }
 
     /// Whether this node should delay joining, to preserve a copy that a recovery may need. A copy is inconsistent
-    /// while it catches up. So only as many such copies catch up as the next commit needs, the shortest first (R9).
-    /// From format 6 on, a node with a disk keeps the copy there, and need not wait.
+    /// while it catches up. So only as many such copies catch up as the next commit needs (R9).
+    /// A node with a disk keeps the copy there, and need not wait.
     private func keepsSpareCopy(in view: ShardView, since start: MonotonicTime) -> Bool {
-        if known.hasDiskCopies, roster.hasDisk(node) { return false }
-        let spares = view.spares.filter { roster.hasCopy($0.replica) }
-        guard let place = spares.firstIndex(where: { $0.replica.node == node }), known.keeps(.spareCopy) else {
-            return false
-        }
+        guard !roster.hasDisk(node), known.keeps(.spareCopy) else { return false }
+        let spares = view.spares.map(\.replica).filter(roster.hasCopy).map(\.node)
+        guard spares.contains(node) else { return false }
         // A commit or a join that takes longer than this has probably failed, so the shard needs this copy after all.
-        let isEarly = known.now < start + known.times.settling
-        guard view.hasTooFewMembers else { return isEarly }
-        let ahead = spares.indices.count { index in
-            let other = spares[index].replica.node
-            if let joiner = view.joiner(other) { return other != node && !roster.hasExitedOrRestarted(joiner) }
-            return isEarly && index < place && spares[index].isHolder && owners.contains(other)
-                && known.isStaying(other)
-        }
+        guard view.hasTooFewMembers else { return known.now < start + known.times.settling }
+        let ahead = spares.compactMap(view.joiner).count { $0.node != node && !roster.hasExitedOrRestarted($0) }
         return view.members.count + ahead >= view.minMembers && known.now < start + known.times.absence
     }
 
@@ -309,14 +292,14 @@ struct ViewRules {
     /// - Returns: whether some of these replicas cannot be dropped yet, so that the caller must decide again later.
     private func dropFaultyReplicas(from next: inout ShardView) -> Bool {
         let isOver = { (other: ShardView.Replica) in other.node != node && roster.hasExitedOrRestarted(other) }
-        next.members.removeAll { isOver($0) && !mustOutwait($0) }
+        next.members.removeAll(where: isOver)
         next.joining.removeAll(where: isOver)
         if let accused = replicaAccusedByAll(in: next) {
             RareBranch.dropByAgreement.reach()
             next.members.removeAll { $0 == accused }
             next.joining.removeAll { $0 == accused }
         }
-        guard let split = known.splits[replica.shard] else { return next.members.contains(where: isOver) }
+        guard let split = known.splits[replica.shard] else { return false }
         let leftOut = split.leftOut
         let since = split.since
         // Wait longer if the better group's heartbeats arrive: it is alive, and may only be unable to reach the
@@ -326,18 +309,18 @@ struct ViewRules {
         // Wait for fresh link reports from the remaining members, because older ones may show only a part of the fault.
         let spread = !known.keeps(.wait) ? 0 : split.choice.hasRival ? known.times.longestSpread : known.times.spread
         let isInformed = next.members.allSatisfy { member in
-            if leftOut.contains(member.node) { return !mustOutwait(member) }
-            return member.node == node || isOver(member) || links.hasAnswered(member.node, since: since + spread)
+            leftOut.contains(member.node) || member.node == node
+                || links.hasAnswered(member.node, since: since + spread)
         }
         guard links.clock.running(since: since) >= spread, isInformed else { return true }
         next.members.removeAll { leftOut.contains($0.node) }
         next.joining.removeAll { leftOut.contains($0.node) }
-        return next.members.contains(where: isOver)
+        return false
     }
 
     /// The replica that all other members accuse, if they are at least two, and this node is the first of them (P6).
     private func replicaAccusedByAll(in view: ShardView) -> ShardView.Replica? {
-        guard membersWait, !links.accusations.isEmpty else { return nil }
+        guard !links.accusations.isEmpty else { return nil }
         return view.replicas.first { suspect in
             guard let accusers = links.accusations[suspect.node] else { return false }
             let others = view.members.map(\.node).filter { $0 != suspect.node }
@@ -355,13 +338,6 @@ struct ViewRules {
             return false
         }
         return known.now >= max(since, contact) + UInt64(leases) * known.times.lease
-    }
-
-    /// Whether a member's lease must end before its drop, as at format 5. Checking this node's own grant suffices: all
-    /// replicas knew of this node before it became a member (S9), so no lease is valid without a grant from this node.
-    private func mustOutwait(_ member: ShardView.Replica) -> Bool {
-        guard !membersWait, !roster.hasExited(member.process), known.keeps(.wait) else { return false }
-        return known.now < known.grants.ends(givenTo: member.process).valid
     }
 
     private func isReplaced(in view: ShardView) -> Bool {
@@ -450,20 +426,13 @@ struct ViewRules {
                 entry.leftIn = next.number
                 entry.minPosition = view.holder(old.node)?.minPosition
             } else if let earlier, earlier.isHolder || roster.hasCopy(earlier.replica) {
-                // A node that has failed to join goes to the end of the list, and so gives up its turn.
+                // A node that has failed to join still has the copy with which it left.
                 entry = earlier
             }
             former.append(entry)
         }
         if next.durableCopies == 0 || next.recordsNewLoss || !known.keeps(.holders) {
             for index in former.indices { former[index].minPosition = nil }
-        }
-        if next.logStart != view.logStart, let copies = replica.recovery?.plan.copies {
-            // A copy that is already inconsistent has nothing to lose, and a silent one may be the longest.
-            func length(_ old: ShardView.Former) -> UInt64 {
-                copies[old.replica.node].map { $0.position.isInconsistent ? 0 : $0.position.version.rawValue } ?? .max
-            }
-            former.sort { length($0) < length($1) }
         }
         return former.filter { former in
             let old = former.replica

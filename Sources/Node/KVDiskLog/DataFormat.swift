@@ -4,6 +4,8 @@
 /// and takes effect only while the cluster's format is at least that number. So the older program can come back until
 /// an operator runs `shardkv settings --upgrade-format`. A data directory's manifest follows the cluster's format.
 package enum DataFormat {
+    /// The oldest format of files. Backups have it, and so has a disk that was away while its cluster's was raised.
+    /// A running cluster needs `ClusterSettings.leastFormat`.
     package static let oldest = 5
     package static let newest = 6
 

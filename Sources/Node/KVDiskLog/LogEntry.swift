@@ -47,7 +47,7 @@ package enum ShardEvent: Sendable, Hashable {
     /// The earlier records do not count any more. A copy that `isKept` outlasts this only if an `isInconsistent` with a
     /// version follows.
     case isErased
-    /// If the copy is exact now, the disk keeps it until the next `isAt`, whatever follows (format 6).
+    /// If the copy is exact now, the disk keeps it until the next `isAt`, whatever follows.
     case isKept
     /// The copy may lack tombstones up to this version.
     case purgeVersion(Version)

@@ -78,11 +78,6 @@ package final class NodeSettings: Sendable {
         databaseLimits[database].leastUsedBytes.min(bytes, ordering: .relaxed).newValue
     }
 
-    /// Whether a disk keeps its copy of a shard during a catch-up, and notes its commits (R9, R16).
-    package var hasDiskCopies: Bool { value.format >= ClusterSettings.diskCopyFormat }
-
-    package var hasRedisEvents: Bool { value.format >= ClusterSettings.redisEventsFormat }
-
     package var value: ClusterSettings { known.withLock { $0.value } }
 
     /// Why the registry's newest value is not in force, or nil if it is.

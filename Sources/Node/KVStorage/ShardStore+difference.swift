@@ -2,7 +2,7 @@ package import KVCore
 
 /// A set of digest buckets (see `BucketLayout`), stored as a bitmap.
 package struct BucketSet: Sendable, Hashable {
-    /// In a request for a copy, a bitmap without any bucket selects the tombstones, which no digest covers (format 6).
+    /// In a request for a copy, a bitmap without any bucket selects the tombstones, which no digest covers.
     package static let tombstones = BucketSet(bits: [0])
 
     package private(set) var bits: [UInt8]

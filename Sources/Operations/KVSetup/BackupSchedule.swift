@@ -10,10 +10,7 @@ package struct BackupSchedule: Codable, Equatable {
     /// The `StateDirectory` of packaging/shardkv-backup.service.
     package static let directory = "/var/lib/shardkv-backups"
 
-    /// All programs that can use this format know the permission `backup`.
-    static let formatWithPermission = 6
-
-    /// What the token needs in a cluster that may still run 0.2.0.
+    /// What the token may still have in a folder that release 0.2.0 has made.
     private static let olderPermissions: Permissions = [.read, .administer]
     private static let tokenName = "scheduled-backups"
     private static let script = "backup.sh"
@@ -52,7 +49,6 @@ package struct BackupSchedule: Codable, Equatable {
             try updateToken(
                 in: folder,
                 listedIn: cluster.own["tokens"],
-                allow: inventory.hasBackupPermission == true ? .backup : olderPermissions,
                 renews: !before.contains { $0 == chosen }
             )
         }
@@ -63,11 +59,10 @@ package struct BackupSchedule: Codable, Equatable {
     private static func updateToken(
         in folder: PrivateFolder?,
         listedIn path: String,
-        allow permissions: Permissions,
         renews: Bool
     ) throws {
         var tokens = try TokenFile(path: path)
-        if tokens.replace(olderPermissions, with: permissions, for: tokenName) { try tokens.write() }
+        if tokens.replace(olderPermissions, with: .backup, for: tokenName) { try tokens.write() }
         let wasListed = tokens.revokeAll(of: tokenName)
         guard let folder else {
             if wasListed { try tokens.write() }
@@ -77,7 +72,7 @@ package struct BackupSchedule: Codable, Equatable {
         // Remove the old token first, so that after an interruption the next run makes another one.
         unlink(folder[token])
         let new = AccessToken.random()
-        _ = try tokens.add(new.digest, for: tokenName, allow: permissions)
+        _ = try tokens.add(new.digest, for: tokenName, allow: .backup)
         try tokens.write()
         try folder.write(token, new.text + "\n")
     }

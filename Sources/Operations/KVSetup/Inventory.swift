@@ -58,8 +58,6 @@ package struct Inventory: Codable, Equatable {
     private(set) var lastFounder: Int?
     /// Set while a new etcd has yet to be installed.
     var hasNewEtcd: Bool?
-    /// Set once no node can go back to 0.2.0, which refuses a tokens file with the permission `backup`.
-    var hasBackupPermission: Bool?
 
     /// Creates the inventory of a new cluster, and spreads etcd's members over the zones.
     package init(_ places: [Place], memberCount: Int, shards: Int, sharedNames: [HostName]) throws(CommandFailure) {
@@ -70,7 +68,6 @@ package struct Inventory: Codable, Equatable {
         self.sharedNames = sharedNames
         hosts = []
         lastNode = 0
-        hasBackupPermission = true
         for place in places { try add(place) }
         let ranks = places.indices.map { index in places[..<index].count { $0.zone == places[index].zone } }
         let chosen = places.indices.sorted { (ranks[$0], $0) < (ranks[$1], $1) }.prefix(memberCount)

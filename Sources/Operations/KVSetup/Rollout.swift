@@ -90,21 +90,11 @@ package struct Rollout {
             try run(.restart, on: host)
         }
         let status = try await waitUntilReady()
-        try narrowBackupToken(atFormat: status.settings?.format ?? 0)
         guard status.obstacles.isEmpty, let rotation = inventory.rotation else {
             return .installed(status, nextStep: nil)
         }
         try folder.completeRotationStage()
         return .installed(status, nextStep: rotation.advice)
-    }
-
-    /// Leaves the token of the scheduled backups only the permission `backup`, once the cluster's format allows it.
-    private func narrowBackupToken(atFormat format: Int) throws {
-        guard format >= BackupSchedule.formatWithPermission, inventory.hasBackupPermission == nil else { return }
-        try folder.update { $0.hasBackupPermission = true }
-        guard inventory.backups != nil else { return }
-        note("the token of the scheduled backups now has only the permission backup")
-        for host in inventory.hosts { try run(.install, on: host) }
     }
 
     private func connector() throws -> ClusterConnector {

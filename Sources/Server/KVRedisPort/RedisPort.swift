@@ -10,8 +10,6 @@ package protocol RedisHost: Sendable {
     var now: MonotonicTime { get }
     var figures: RedisFigures { get }
     var subscribers: any SubscriberRegistry { get }
-    /// Whether all nodes know the feeds of all key events and of all databases. Those of release 0.2.0 do not.
-    var hasAllFeeds: Bool { get }
 
     func shard(of key: [UInt8]) -> Int
     /// The nodes of the shard that has a key.

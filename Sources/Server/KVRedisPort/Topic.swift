@@ -56,24 +56,16 @@ struct Topic {
 
     /// - Throws: if the topic is only about events that happen, but that the port does not send.
     func sources(for client: Client) throws(ErrorReply) -> [Source] {
-        let hasAllFeeds = client.port.host.hasAllFeeds
         let databases = 0..<RedisPartition.databaseCount
-        let wanted = hasAllFeeds ? KeyEvent.allCases : KeyEvent.allCases.filter(\.isRemoval)
-        var sources = hearsMessages ? messages(selected: client.database, hasAllFeeds: hasAllFeeds) : []
+        var sources = hearsMessages ? messageSources : []
         if start.starts(with: "__key".utf8) {
             // The choice of CONFIG SET may still grow, so `push` applies it.
-            sources += databases.compactMap { source(of: wanted, .all, in: $0) }
+            sources += databases.compactMap { source(of: .all, in: $0) }
         } else if name.isPattern {
-            sources += databases.compactMap { source(of: wanted, client.requestedEvents(in: $0) ?? .none, in: $0) }
+            sources += databases.compactMap { source(of: client.requestedEvents(in: $0) ?? .none, in: $0) }
         }
-        if sources.isEmpty, !hearsSwitches {
-            if hears(anyOf: KeyEvent.allCases.map(\.rawValue)) {
-                throw ErrorReply(
-                    "ERR this cluster has only the events 'del' and 'expired', until its operator runs "
-                        + "shardkv settings --upgrade-format"
-                )
-            }
-            if hears(anyOf: EventClasses.missingEvents) { throw ErrorReply("ERR \(EventClasses.unsupported)") }
+        if sources.isEmpty, !hearsSwitches, hears(anyOf: EventClasses.missingEvents) {
+            throw ErrorReply("ERR \(EventClasses.unsupported)")
         }
         // The node would refuse and log each of the others. If the client may read none, it gets one such refusal.
         let prefixes = client.grant.readPrefixes
@@ -102,16 +94,15 @@ struct Topic {
     }
 
     /// As in Redis, a channel belongs to no database. But a message is a record of the database that published it.
-    private func messages(selected: Int, hasAllFeeds: Bool) -> [Source] {
-        guard hasAllFeeds else { return [source(.messages, in: selected, prefix: start[...])] }
+    private var messageSources: [Source] {
         if !name.isPattern, start.count < Self.maxPrefixBytes {
             return [Source(kind: .messages, database: nil, prefix: start)]
         }
         return (0..<RedisPartition.databaseCount).map { source(.messages, in: $0, prefix: start[...]) }
     }
 
-    /// Returns nil if none of these events of the database can match.
-    private func source(of events: [KeyEvent], _ classes: EventClasses, in database: Int) -> Source? {
+    /// Returns nil if no event of these classes in the database can match.
+    private func source(of classes: EventClasses, in database: Int) -> Source? {
         func kind(of events: [KeyEvent]) -> Feed.Kind { events.allSatisfy(\.isRemoval) ? .removals : .events }
         func mayMatch(after channel: [UInt8]) -> Bool {
             channel.withUnsafeBytes { pattern?.mayMatch(after: $0) ?? start.starts(with: $0) }
@@ -119,7 +110,7 @@ struct Topic {
         let keyspace = classes.keyspace(database).flatMap { mayMatch(after: $0) ? $0 : nil }
         let keyevent = classes.keyevent(database).flatMap { mayMatch(after: $0) ? $0 : nil }
         guard keyspace != nil || keyevent != nil else { return nil }
-        let events = events.filter(classes.contains)
+        let events = KeyEvent.allCases.filter(classes.contains)
         if let keyevent, case let named = events.filter({ matches(keyevent + $0.name) }), !named.isEmpty {
             return Source(kind: kind(of: keyspace == nil ? named : events), database: database, prefix: [])
         }

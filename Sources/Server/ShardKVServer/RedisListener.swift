@@ -49,7 +49,6 @@ private struct NodeAsRedisHost: RedisHost {
     var now: MonotonicTime { SteadyClock().now }
     var figures: RedisFigures { node.redisFigures }
     var subscribers: any SubscriberRegistry { node.redis.subscribers }
-    var hasAllFeeds: Bool { node.settings.hasRedisEvents }
 
     func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes(node.cluster.routing.shard) }
     func noteExceeded(_ limit: ExceededLimit.Kind) { node.redis.noteExceeded(limit) }

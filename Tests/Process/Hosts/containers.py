@@ -19,11 +19,9 @@ from service_load import ServiceLoad
 
 PAGE = (ROOT / "docs/containers.md").read_text()
 CHART = "packaging/helm/shardkv"
-RELEASE_0_2_0 = "e5fab58f"
 ETCD_IMAGE = re.search(r"image: (\S+etcd\S+)", (ROOT / CHART / "values.yaml").read_text())[1]
 INSTALLED_IMAGE = re.search(r"helm install .* image=([^\s,]+)", PAGE)[1]
 NEXT_IMAGE = "registry.example/shardkv:next"
-OLD_IMAGE = "registry.example/shardkv:old"
 NODES = ["kv-0", "kv-1", "kv-2"]
 MEMBERS = ["kv-etcd-0", "kv-etcd-1", "kv-etcd-2"]
 PATIENT = 900
@@ -389,38 +387,6 @@ def try_certificate(operator):
     operator.erase()
 
 
-def try_upgrade(operator, archive):
-    """Installs 0.2.0 as its own page said."""
-    operator.kubernetes.load_image(archive, OLD_IMAGE)
-    operator.run(f"""
-        mkdir old; git -C {ROOT} archive {RELEASE_0_2_0} {CHART} | tar -x -C old
-        domain=kv.default.svc.cluster.local
-        shardkv setup certificates certs kv-0@kv-0.$domain kv-1@kv-1.$domain kv-2@kv-2.$domain
-        shardkv token web --allow read,write --file old/tokens >web.token
-        kubectl create secret generic kv-tls --from-file=old/tokens \
-            $(printf -- '--from-file=%s ' certs/ca.pem certs/kv-*)
-        helm install kv old/{CHART} --set image={OLD_IMAGE},tlsSecret=kv-tls,shards=8,resources.requests.cpu=100m
-        kubectl rollout status statefulset/kv
-        kubectl rollout status statefulset/kv-etcd
-    """)
-    for values, missing in (("--reuse-values", "needs tls.crt"), ("--set shards=8", "set tlsSecret")):
-        assert missing in operator.refusal(f"helm upgrade kv {CHART} {values}")
-    members = operator.members()
-    authority, token = ((operator.folder / name).read_text().strip() for name in ("certs/ca.pem", "web.token"))
-    with ServiceLoad(
-        operator.kubernetes, authority, token, service="kv", name="{pod}.kv.default.svc.cluster.local"
-    ) as load:
-        operator.follow("Upgrade from 0.2.0")
-        operator.status()
-        assert operator.members() == members
-        operator.report("upgrade from 0.2.0", f"the old CA and token still work; {load.check()}")
-        for part, revision in (("back to 0.2.0", 1), ("forward again", 2)):
-            operator.run(f"helm rollback kv {revision}")
-            operator.run("kubectl rollout status statefulset/kv; kubectl rollout status statefulset/kv-etcd")
-            operator.report(part, load.check())
-    operator.erase()
-
-
 def describe_failure():
     script = """
         kubectl get pods,pvc --all-namespaces
@@ -434,14 +400,11 @@ def main():
     parser = argparse.ArgumentParser(prog="scripts/test.sh containers")
     parser.add_argument("image", type=Path)
     parser.add_argument("--only", type=lambda text: text.split(","))
-    parser.add_argument("--old-image", type=lambda path: Path(path).resolve())
     parser.add_argument("--save", action="store_true")
     arguments = parser.parse_args()
     parts = {"docker": try_docker, "chart": try_chart, "certificate": try_certificate}
-    if arguments.old_image:
-        parts["upgrade"] = lambda operator: try_upgrade(operator, arguments.old_image)
     if not set(arguments.only or []) <= set(parts):
-        parser.error(f"--only takes {', '.join(parts)}; upgrade needs --old-image")
+        parser.error(f"--only takes {', '.join(parts)}")
     enter_namespaces()
     began = time.monotonic()
     with Kubernetes() as kubernetes:
@@ -457,7 +420,7 @@ def main():
     if not arguments.only:
         headings = re.findall(r"(?m)^### (.*)", PAGE)
         left_out = {name for name in headings if not set(blocks(name)) <= operator.followed}
-        assert left_out <= (set() if arguments.old_image else {"Upgrade from 0.2.0"}), f"not run: {left_out}"
+        assert not left_out, f"not run: {left_out}"
     if arguments.save:
         text = f"""`scripts/test.sh containers --save` ran these steps on Kubernetes {version} in
             {(time.monotonic() - began) / 60:.0f} minutes, and wrote this page.

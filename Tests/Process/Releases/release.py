@@ -8,6 +8,9 @@ Each release has a folder beside this file:
     VERSION/numbers.json    the numbers of the protocol, from proto/conformance
     VERSION/proto.binpb     the .proto files, as `buf build` writes them
 
+0.2.0/upgraded.tar.xz has that release's cluster with etcd, after 0.3.0 has raised its format while n3 was down. This
+file records it if SHARDKV_BINARY is 0.3.0, and its argument is --upgraded.
+
 Both clusters have three nodes with disks, TLS and tokens, but only six shards. One has etcd, with one member, and the
 other has a directory for its registry. Their secrets are public, and belong to no real cluster.
 """
@@ -26,7 +29,7 @@ from pathlib import Path
 from typing import Any
 
 import redis
-from harness import ROOT, Cluster, Etcd, call, fetch, server_program
+from harness import ROOT, Cluster, Etcd, call, eventually, fetch, server_program
 
 from shardkv import Client, Options
 from shardkv import kv_pb2 as kv
@@ -34,6 +37,7 @@ from shardkv.frames import PREFACE, Frame, FrameParser, FrameType, Method
 
 FOLDER = Path(__file__).resolve().parent
 NUMBERS = ROOT / "proto/conformance/numbers.json"
+FORMAT_5 = FOLDER / "0.2.0"
 REGISTRIES = ("etcd", "directory")
 ORDINARY, SHARDED = 0, 3
 """Redis databases."""
@@ -215,14 +219,23 @@ def record_cluster(registry: str, files: Path, release: Path) -> dict[str, dict[
             pairs = zip(sent, exchange(cluster, sent), strict=True)
             write_json(release / "frames.json", [{"request": a.hex(), "response": b.encode().hex()} for a, b in pairs])
         found = contents(cluster)
-        cluster.kill()
-        for name, node in cluster.nodes.items():
-            copy_sparsely(node.data, files / registry / name)
-        if cluster.etcd:
-            save_etcd(cluster.etcd, files / registry / "keys.json")
-        else:
-            shutil.copytree(cluster.folder / "registry", files / registry / "registry")
+        kill_and_save(cluster, files / registry)
     return found
+
+
+def kill_and_save(cluster: Cluster, folder: Path) -> None:
+    cluster.kill()
+    for name, node in cluster.nodes.items():
+        copy_sparsely(node.data, folder / name)
+    if cluster.etcd:
+        save_etcd(cluster.etcd, folder / "keys.json")
+    else:
+        shutil.copytree(cluster.folder / "registry", folder / "registry")
+
+
+def pack(files: Path, archive: Path) -> None:
+    """Spare files are only room for later logs."""
+    call("tar", "--sparse", "--exclude=spare-*", "-C", files, "-cJf", archive, ".")
 
 
 def revive(registry: str, files: Path) -> Cluster:
@@ -252,13 +265,35 @@ def record(buf: str) -> None:
         files, release = Path(temporary, "files"), Path(temporary, "release")
         release.mkdir()
         write_json(release / "contents.json", {each: record_cluster(each, files, release) for each in REGISTRIES})
-        # Spare files are only room for later logs.
-        call("tar", "--sparse", "--exclude=spare-*", "-C", files, "-cJf", release / "files.tar.xz", ".")
+        pack(files, release / "files.tar.xz")
         shutil.copy(NUMBERS, release)
         call(buf, "build", ROOT / "proto", "--exclude-source-info", "--output", release / "proto.binpb")
         shutil.copytree(release, FOLDER / version)
     print(f"wrote {FOLDER / version}")
 
 
+def record_upgraded() -> None:
+    with tempfile.TemporaryDirectory() as temporary:
+        before, after = Path(temporary, "before"), Path(temporary, "after")
+        shutil.unpack_archive(FORMAT_5 / "files.tar.xz", before)
+        with revive("etcd", before) as cluster:
+            cluster.start()
+            cluster.wait_ready()
+            cluster.stop("n3")
+            cluster.run("settings", "--upgrade-format")
+            for name in ("n1", "n2"):
+                eventually("the format is raised", lambda name=name: format_on_disk(cluster, name) == 6)
+            cluster.run("set", "upgraded", "yes")
+            kill_and_save(cluster, after / "etcd")
+        pack(after, FORMAT_5 / "upgraded.tar.xz")
+
+
+def format_on_disk(cluster: Cluster, name: str) -> int:
+    return int((cluster.nodes[name].data / "manifest").read_text().split()[3])
+
+
 if __name__ == "__main__":
-    record(buf=sys.argv[1])
+    if sys.argv[1] == "--upgraded":
+        record_upgraded()
+    else:
+        record(buf=sys.argv[1])

@@ -10,7 +10,19 @@ from typing import Any
 import pytest
 from google.protobuf.json_format import MessageToDict
 from harness import call, server_program
-from release import NUMBERS, REGISTRIES, SHARDED, contents, exchange, native_client, new_cluster, releases, revive
+from release import (
+    FORMAT_5,
+    NUMBERS,
+    REGISTRIES,
+    SHARDED,
+    contents,
+    exchange,
+    format_on_disk,
+    native_client,
+    new_cluster,
+    releases,
+    revive,
+)
 
 from shardkv import kv_pb2 as kv
 from shardkv.frames import Frame, FrameParser, Method
@@ -62,6 +74,38 @@ def test_the_present_version_is_recorded() -> None:
 
 
 @pytest.mark.parametrize("registry", REGISTRIES)
+def test_a_cluster_at_format_5_is_refused_before_anything_is_written(registry: str, tmp_path: Path) -> None:
+    shutil.unpack_archive(FORMAT_5 / "files.tar.xz", tmp_path)
+    with revive(registry, tmp_path) as cluster:
+        node = cluster.nodes["n1"]
+
+        def state() -> object:
+            files = [*node.data.iterdir(), *cluster.folder.glob("registry/writes/*")]
+            return {file: file.stat().st_mtime_ns for file in files}, cluster.etcd and cluster.etcd.revision()
+
+        before = state()
+        cluster.start("n1")
+        cluster.wait_for_exit("n1", codes=(2,))
+        assert "run release 0.3.0 on all nodes, and then its shardkv settings --upgrade-format" in node.process.errors
+        assert state() == before
+
+
+def test_a_cluster_starts_whose_format_was_raised_while_a_node_was_down(tmp_path: Path) -> None:
+    shutil.unpack_archive(FORMAT_5 / "upgraded.tar.xz", tmp_path)
+    with revive("etcd", tmp_path) as cluster:
+        assert [format_on_disk(cluster, name) for name in cluster.nodes] == [6, 6, 5]
+        cluster.start()
+        cluster.wait_ready(90)
+        assert contents(cluster) == read(FORMAT_5 / "contents.json")["etcd"]
+        assert cluster.run("get", "upgraded", "--node", "n3") == "yes"
+        assert cluster.problems("records_lost") == cluster.problems("replicas_differ") == []
+        assert format_on_disk(cluster, "n3") == 6
+
+
+@pytest.mark.parametrize(
+    "release", [each for each in releases() if each != FORMAT_5], indirect=True, ids=lambda folder: folder.name
+)
+@pytest.mark.parametrize("registry", REGISTRIES)
 def test_a_cluster_starts_from_its_disks_and_its_registry(release: Path, files: Path, registry: str) -> None:
     expected = read(release / "contents.json")[registry]
     with revive(registry, files) as cluster:
@@ -74,12 +118,13 @@ def test_a_cluster_starts_from_its_disks_and_its_registry(release: Path, files: 
             assert client.increment("log:counter") == 42
 
 
-def test_a_backup_is_restored(release: Path, files: Path) -> None:
+@pytest.mark.parametrize("source", ["backup", "etcd/n1"])
+def test_a_backup_or_a_disk_is_restored(release: Path, files: Path, source: str) -> None:
     expected = read(release / "contents.json")["etcd"]
-    call(server_program(), "log", "check", files / "backup")
+    call(server_program(), "log", "check", files / source)
     with new_cluster("directory") as cluster:
         cluster.run("redis", "shard", SHARDED)
-        cluster.run("restore", files / "backup", "--yes")
+        cluster.run("restore", files / source, "--yes")
         found = contents(cluster)
     assert found.keys() == expected.keys()
     for key, old in expected.items():

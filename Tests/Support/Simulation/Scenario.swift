@@ -1,4 +1,3 @@
-internal import KVDiskLog
 package import KVHistory
 package import KVMembership
 import KVNode
@@ -110,9 +109,6 @@ package struct Scenario: Sendable {
     var thresholds = Thresholds()
     var age = Age()
     var population: Population?
-    /// The cluster's format, and when an operator raises it, from the begin of the faults.
-    package var format = DataFormat.newest
-    var upgradeMilliseconds: UInt64?
     package var ablations: Set<Ablation> = []
     /// The trace that the history replays, or nil if the seed decides all of it.
     let trace: Trace?
@@ -175,7 +171,6 @@ package struct Scenario: Sendable {
         if has("sizes") { drawSizes() }
         if has("slices") { drawSlices() }
         drawLimits()
-        drawFormat()
     }
 
     /// Whether the history has an optional part. A replay has exactly those that its trace lists. So whatever is new in
@@ -227,12 +222,6 @@ package struct Scenario: Sendable {
         guard has("replicatingClients", chance: 0.55) else { return }
         var random = stream("replicatingClients")
         replicatingClients = Set(clients.filter { $0 == "c1" || random.chance(0.8) })
-    }
-
-    private mutating func drawFormat() {
-        guard has("oldFormat", chance: 0.25) else { return }
-        format = DataFormat.oldest
-        if has("upgrade", chance: 0.5) { upgradeMilliseconds = UInt64(number("upgrade", 1...milliseconds)) }
     }
 
     /// Gives the history a kind of fault with this chance, if that can happen in it.
@@ -340,7 +329,6 @@ package struct Scenario: Sendable {
     package var lines: [String] {
         [
             "seed \(seed), \(milliseconds) ms, lease \(leaseMilliseconds) ms, \(nodes.count) nodes, \(shardCount) shards"
-                + ", format \(format)"
                 + (isLocal ? ", one machine" : "") + (hasDisks ? isDurable ? ", durable" : ", logged" : "")
                 + (minMembers.map { ", at least \($0) members" } ?? ""),
             "\(load)", "also \(work)\(hashTags ? ", with hash tags" : "")\(usesRedis ? " and Redis" : "")",

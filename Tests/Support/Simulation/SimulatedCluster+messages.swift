@@ -103,9 +103,6 @@ extension SimulatedCluster {
                         if isClientWrite, let write = request as? any MutationRequest {
                             onAnsweredWrite?(write, sender)
                         }
-                    case .success(let response) where Request.method == .heartbeat:
-                        guard let asker, (response as? HeartbeatResponse)?.isGranted == true else { break }
-                        checkers?.noteGrant(of: connected, to: asker)
                     case .success(let response) where Request.method == .watch || Request.method == .scan:
                         checkers?.noteRecords(of: response)
                     case .success where Request.method == .appendEntries: checkers?.checkLeases()

@@ -24,7 +24,7 @@ extension SimulatedCluster {
     var durableSince: UInt64? { durability == .durable ? levelChange.map(\.knownAt) ?? 0 : nil }
 
     func settings(_ level: ClusterSettings.Durability) -> ClusterSettings {
-        ClusterSettings(durability: level, format: isUpgraded ? DataFormat.newest : firstFormat)
+        ClusterSettings(durability: level, format: DataFormat.newest)
     }
 
     /// Changes the level at once.
@@ -33,16 +33,9 @@ extension SimulatedCluster {
         administerAtOnce { service, _ in _ = try await service.call(request) }
     }
 
-    /// Raises the format at once.
-    package func upgradeFormat() {
-        let request = ChangeSettingsRequest(change: SettingsChange(format: DataFormat.newest))
-        administerAtOnce { service, _ in _ = try await service.call(request) }
-    }
-
     /// Settings were written to the registry.
     func noteSettings(_ json: [UInt8], revision: UInt64) {
         guard let settings = try? ClusterSettings(json: json) else { return }
-        isUpgraded = settings.format > firstFormat
         guard settings.durability != durability else { return }
         log("the cluster's level is \(settings.durability)")
         levelChange = LevelChange(level: settings.durability, revision: revision)

@@ -62,9 +62,6 @@ package final class SimulatedCluster: @unchecked Sendable {
     package var hasDisks = false
     /// Where there are disks, the cluster begins with the level `durable`, and not `logged`.
     package var isDurableByDefault = true
-    /// The format with which the cluster begins.
-    package var firstFormat = DataFormat.newest
-    var isUpgraded = false
     /// The last one.
     var levelChange: LevelChange?
     /// How many event loops each process has.

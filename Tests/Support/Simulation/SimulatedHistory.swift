@@ -79,7 +79,6 @@ package struct SimulatedHistory: Sendable {
         cluster.flushMilliseconds = scenario.flushMilliseconds
         cluster.maxCopyPageBytes = scenario.hasSmallPages ? scenario.thresholds.copyPageBytes : nil
         cluster.thresholds = scenario.thresholds
-        cluster.firstFormat = scenario.format
         for name in scenario.nodes { cluster.memoryLimits[name] = scenario.population?.limitBytes }
         if isLogging { for line in scenario.lines { cluster.log(line) } }
         return run(cluster)
@@ -104,9 +103,6 @@ package struct SimulatedHistory: Sendable {
         load.start()
         calls.start()
         faults.start(population)
-        if let delay = scenario.upgradeMilliseconds {
-            steps.once("upgrade") { cluster.after(delay, faults.person.upgradeFormat) }
-        }
         checkers.progress.start()
         checkers.commits.start()
         checkers.waits.start()

@@ -92,8 +92,6 @@ class Failure(NamedTuple):
     ended_at: float
     node: str | None = None
     """The node of a Redis connection. A native client may use any node."""
-    is_too_old: bool = False
-    """It is a write in doubt, and a shard has refused its id as too old."""
     has_older_client: bool = False
 
     def cause_among(self, outages: Iterable[Outage]) -> Outage | None:
@@ -112,14 +110,9 @@ class Outage(NamedTuple):
     ended_at: float
     node: str | None = None
     """The one node that was down; None if all were."""
-    is_cutoff: bool = False
-    """The shards are back, but still refuse ids that may be from before their crash. The Python client of 0.2.0 gives
-    up such a write if another of its attempts is late. Later clients wait for that attempt."""
 
     def explains(self, failure: Failure) -> bool:
         """Whether the call was under way during the outage, and had no way around it."""
-        if self.is_cutoff and not (failure.is_too_old and failure.has_older_client):
-            return False
         overlaps = failure.began_at <= self.ended_at and self.began_at <= failure.ended_at
         return overlaps and self.node in (None, failure.node)
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import dataclasses
 import itertools
 import logging
 import multiprocessing
@@ -29,7 +28,7 @@ from ledger import IN_DOUBT, Audit, Event, Failure, Increment, Ledger, Read, Ten
 from redis_user import DATABASE, RedisUser
 
 import shardkv
-from shardkv import AsyncClient, Client, Do, LockLostError, LockTimeoutError, Reason, ShardKVError
+from shardkv import AsyncClient, Client, Do, LockLostError, LockTimeoutError, ShardKVError
 from shardkv.operations import Operation
 
 COUNTERS, LOCKS, BANKS, ACCOUNTS = 16, 8, 16, 10
@@ -176,9 +175,6 @@ def _work(connection: Connection, access: Access, share: _Share) -> None:
                     redis_users.append(RedisUser(number, access, ACCOUNTS, share.session_ttl, events))
                     continue
                 options = access.options(timeout=access.timeout, replicate=number % 3 == 0)
-                if share.has_older_client:
-                    # That of 0.2.0 finishes no handshake that takes longer, and here many clients share one thread.
-                    options = dataclasses.replace(options, connect_timeout=access.timeout)
                 client = await stack.enter_async_context(AsyncClient(access.url, options=options))
                 # Clients reach the nodes one after the other. All their handshakes at once would stall this process
                 # for longer than the connect timeout, and so be repeated again and again.
@@ -251,8 +247,7 @@ class User:
             self._note_failure(error, began_at)
 
     def _note_failure(self, error: ShardKVError, began_at: float) -> None:
-        is_too_old = error.is_indeterminate and any(each.reason is Reason.TOO_OLD for each in error.replica_failures)
-        self._events.append(Failure(repr(error), began_at, monotonic(), is_too_old=is_too_old))
+        self._events.append(Failure(repr(error), began_at, monotonic()))
 
     async def _outcome(self, write: Awaitable[Any]) -> tuple[Any, float]:
         """The result of a write and the time of its acknowledgement, or else None and IN_DOUBT."""

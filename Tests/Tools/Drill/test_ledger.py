@@ -124,15 +124,6 @@ def test_a_call_may_fail_only_while_all_its_nodes_are_down(
     assert [violation.kind for violation in violations] == ([] if is_explained else [Kind.FAILED_CALL])
 
 
-def test_the_cutoff_explains_only_the_older_clients_refused_ids() -> None:
-    cutoff = Outage("the cutoff", 40, 50, is_cutoff=True)
-    failure = Failure("too old", 41, 42, is_too_old=True, has_older_client=True)
-    assert cutoff.explains(failure)
-    assert not cutoff.explains(failure._replace(is_too_old=False))
-    assert not cutoff.explains(failure._replace(has_older_client=False))
-    assert not cutoff.explains(failure._replace(began_at=51, ended_at=52))
-
-
 def test_balances_add_up() -> None:
     assert violations_in([Audit(b"bank", [-30, 25, 5])]) == []
     assert violations_in([Audit(b"bank", [-30, 0, 5])]) == [Kind.TORN_TRANSACTION]

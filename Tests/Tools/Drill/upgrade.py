@@ -18,8 +18,6 @@ from steps import Step
 
 REDIAL_SECONDS = 1
 """The longest pause of a Python client before it dials a node again that has refused a connection."""
-CUTOFF_SECONDS = 10
-"""For how long after a crash of all its replicas a shard refuses call ids that are dated by the clock."""
 
 
 def begin(drill: Drill) -> None:
@@ -180,8 +178,6 @@ def _cut_power(drill: Drill) -> None:
     drill.wait_until_shards_take_writes()
     ended_at = max(monotonic(), listening_at + REDIAL_SECONDS)
     drill.outages.append(Outage(f"a power cut; then {_versions(drill)}", began_at, ended_at))
-    title = "the cutoff after it, for 0.2.0's client"
-    drill.outages.append(Outage(title, ended_at, ended_at + CUTOFF_SECONDS, is_cutoff=True))
 
 
 def _versions(drill: Drill) -> str:

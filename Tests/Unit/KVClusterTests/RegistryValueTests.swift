@@ -31,7 +31,7 @@ import Testing
         let expected =
             #"{"copies":1,"durable":true,"format":1,"hints":{"x":[18446744073709551615,null]},"lastWritable":7,"#
             + #""members":[{"incarnation":12,"joined":2,"node":"n1","process":4711,"rack":"a"}],"#
-            + #""minMembers":1,"streamStart":2,"view":8}"#
+            + #""membersWait":true,"minMembers":1,"streamStart":2,"view":8}"#
         #expect(String(decoding: view.json, as: UTF8.self) == expected)
     }
 

@@ -46,7 +46,8 @@ import Testing
     }
 
     @Test func everySwitchIsUsedByATest() throws {
-        let code = try lines(inFolder: "Tests/Unit/SimulationTests") + lines(inFolder: "Tests/Unit/KVNodeTests")
+        let folders = ["SimulationTests", "KVNodeTests", "KVMembershipTests"]
+        let code = try folders.flatMap { try lines(inFolder: "Tests/Unit/\($0)") }
         let member = #/\.(\w+)/#
         let uses = code.filter { $0.contains("Ablation.") || $0.contains("ablations") }
         let used = Set(uses.flatMap { $0.matches(of: member).map { String($0.1) } })

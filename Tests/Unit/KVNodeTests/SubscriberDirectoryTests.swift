@@ -73,7 +73,7 @@ import Testing
         pair.port.endReport(late.number, to: "primary", with: nil)
         pair.port.remove(subscriber("brief"))
         pair.settle()
-        // Nobody waits for a node that fails, as one of release 0.2.0 always does.
+        // Nobody waits for a node that fails.
         #expect(isConfirmed.load(ordering: .relaxed) == true)
         pair.settle(after: 1000)
         _ = pair.primary.take(late, now: pair.now)

@@ -52,16 +52,6 @@ import Testing
         #expect(isStale("n3", in: story) == (rule != nil), story.log)
     }
 
-    /// P1: n3 has grants of format 5, and never receives the shorter ones that follow the upgrade.
-    @Test(arguments: [nil, Ablation.longestGrant]) func anUpgradeShortensNoGrant(without rule: Ablation?) throws {
-        let story = try story(without: rule) { $0.firstFormat = ClusterSettings.firstFormat }
-        story.cluster.network.holds = { $0.method == .heartbeat && $0.isAnswer && $0.link.to == "n3" }
-        story.cluster.upgradeFormat()
-        story.cluster.run(milliseconds: 210)
-        dropWrongly("n3", in: story)
-        #expect(isStale("n3", in: story) == (rule != nil), story.log)
-    }
-
     /// P2, P3: only the primary's grant is still fresh.
     @Test(arguments: [nil, Ablation.primaryWait, .freshGrants]) func thePrimaryWaits(without rule: Ablation?) throws {
         let story = try story(without: rule)

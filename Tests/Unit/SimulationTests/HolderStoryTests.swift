@@ -14,11 +14,10 @@ import Testing
     private var all: [String] { Self.all }
 
     /// The shard has acknowledged a write of "key", which the disk of `lagging` lacks.
-    private func story(lagging: Set<String> = [], without rule: Ablation? = nil, format: Int = 6) throws -> Story {
+    private func story(lagging: Set<String> = [], without rule: Ablation? = nil) throws -> Story {
         let story = try Story(all, without: rule) {
             $0.hasDisks = true
             $0.unaskedCheckpoints = []
-            $0.firstFormat = format
         }
         story.cluster.hungDisks = lagging
         #expect(story.cluster.set("key", "precious", on: "n1") == "done", story.log)
@@ -76,19 +75,6 @@ import Testing
         #expect(outcome(on: ["n1", "n2"], within: 35_000, story) == (rule == nil ? "waits" : "nothing"), story.log)
         story.cluster.start("n3")
         #expect(outcome(on: all, story) == (rule == nil ? "precious" : "nothing"), story.log)
-    }
-
-    /// At format 5 the winner n1 loses its disk while the others catch up.
-    @Test(arguments: [nil, Ablation.spareCopy], ["n2", "n3"])
-    func theShortestCopyCatchesUpFirst(without rule: Ablation?, lagging: String) throws {
-        let story = try story(lagging: [lagging], without: rule, format: 5)
-        story.hold(.getShardContents)
-        crashAll(thenStart: all, story)
-        story.waitForMembers(["n1"])
-        story.cluster.run(milliseconds: 5000)
-        story.cluster.network.holds = { _ in false }
-        crashAll(replacing: ["n1"], thenStart: all, story)
-        #expect(outcome(on: all, within: 10_000, story) == (rule == nil ? "precious" : "waits"), story.log)
     }
 
     /// n3 is away during a write, and the other two disks get a flipped bit each.

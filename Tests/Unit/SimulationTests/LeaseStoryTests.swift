@@ -8,13 +8,12 @@ import Testing
 
 /// Schedules that random histories seldom draw. In each, n2 answers with an old value only if one rule is left out.
 @Suite struct LeaseStoryTests {
-    private func cluster(_ owners: [String], _ nodes: [String], without rule: Ablation?, format: Int = 6) throws
+    private func cluster(_ owners: [String], _ nodes: [String], without rule: Ablation?) throws
         -> SimulatedCluster
     {
         let (cluster, _) = try makeCluster([owners], nodes) {
             $0.ablations = rule.map { [$0] } ?? []
             $0.network.conditions.delayMilliseconds = 1...2
-            $0.firstFormat = format
         }
         #expect(cluster.set("key", "old", on: "n1") == "done")
         cluster.run(milliseconds: 2000)
@@ -34,18 +33,16 @@ import Testing
         return cluster.get("key", on: "n2") == "old"
     }
 
-    /// R7 and R8, at format 5
-    @Test(arguments: [nil, Ablation.lease, .wait]) func aDroppedReplicaHasNoLease(without rule: Ablation?) throws {
-        let cluster = try cluster(["n1", "n2"], ["n1", "n2"], without: rule, format: 5)
+    /// R7
+    @Test(arguments: [nil, Ablation.lease]) func aDroppedReplicaHasNoLease(without rule: Ablation?) throws {
+        let cluster = try cluster(["n1", "n2"], ["n1", "n2"], without: rule)
         cutOffN2(cluster)
         #expect(isN2Stale(cluster, afterViews: 1) == (rule != nil))
     }
 
     /// R7
-    @Test(arguments: [nil, Ablation.sentAt], [5, 6]) func aLateGrantIsShorter(without rule: Ablation?, format: Int)
-        throws
-    {
-        let cluster = try cluster(["n1", "n2"], ["n1", "n2"], without: rule, format: format)
+    @Test(arguments: [nil, Ablation.sentAt]) func aLateGrantIsShorter(without rule: Ablation?) throws {
+        let cluster = try cluster(["n1", "n2"], ["n1", "n2"], without: rule)
         cluster.network.slow[Link("n1", "n2")] = 400...400
         cluster.run(milliseconds: 260)
         cutOffN2(cluster)

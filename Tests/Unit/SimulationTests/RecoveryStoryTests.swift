@@ -13,11 +13,10 @@ import Testing
 @Suite struct RecoveryStoryTests {
     private let all = ["n1", "n2", "n3"]
 
-    private func story(isDurable: Bool = true, without rule: Ablation? = nil, format: Int = 6) throws -> Story {
+    private func story(isDurable: Bool = true, without rule: Ablation? = nil) throws -> Story {
         try Story(all, without: rule) {
             $0.hasDisks = true
             $0.isDurableByDefault = isDurable
-            $0.firstFormat = format
         }
     }
 
@@ -82,37 +81,21 @@ import Testing
         #expect(problems(story).contains { $0.kind == .shardsWait && $0.nodes == ["n1", "n3"] }, story.log)
     }
 
-    // MARK: A second fault during a recovery
+    // MARK: Former replicas
 
-    /// At format 5 the winner loses its disk while the others catch up.
-    @Test func oneCopyStaysExactUntilTheShardHasItsMinimum() throws {
-        let story = try story(format: 5)
+    /// R9: without disks, a catch-up mixes a node's only copy. A join that hangs does not keep the other out for good.
+    @Test(arguments: [nil, Ablation.spareCopy]) func oneCopyInMemoryStaysExact(without rule: Ablation?) throws {
+        let story = try Story(all, without: rule)
         let cluster = story.cluster
         set("key", story)
+        for name in ["n2", "n3"] { cluster.hang(name) }
+        story.waitForMembers(["n1"])
         story.hold(.getShardContents)
-        crashAll(thenStart: all, story)
-        #expect(cluster.run(atMost: 10_000) { story.members.count == 1 }, story.log)
-        cluster.run(milliseconds: 3000)
-        #expect(cluster.view(of: 1)?.joining.count == 1, story.log)
-
-        let winner = try #require(story.members.first)
-        crashAll(thenStart: [], story)
-        cluster.replaceDisk(winner)
-        cluster.network.holds = { _ in false }
-        story.restart(all)
-        #expect(cluster.get("key", on: "n2") == "value" && cluster.view(of: 1)?.loss == nil, story.log)
-    }
-
-    @Test func aJoiningReplicaThatHangsDoesNotKeepTheSpareCopyOut() throws {
-        let story = try story(format: 5)
-        let cluster = story.cluster
-        story.hold(.getShardContents)
-        crashAll(thenStart: all, story)
-        #expect(cluster.run(atMost: 10_000) { cluster.view(of: 1)?.joining.count == 1 }, story.log)
+        for name in ["n2", "n3"] { cluster.resume(name) }
+        cluster.run(milliseconds: 8000)
+        #expect(cluster.view(of: 1)?.joining.count == (rule == nil ? 1 : 2), story.log)
         #expect(cluster.run(atMost: 40_000) { cluster.view(of: 1)?.joining.count == 2 }, story.log)
     }
-
-    // MARK: Former replicas
 
     /// The last member's disk has long been stuck, and the replicas that it has dropped still run.
     @Test(arguments: [nil, Ablation.formerReplicas]) func anOldDiskWaitsForFormerReplicas(without rule: Ablation?)

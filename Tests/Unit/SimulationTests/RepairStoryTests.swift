@@ -174,13 +174,12 @@ import Testing
     }
 
     /// Sessions fill over half of the memory. While n3 is away, those of shard 1 make way for those of shard 2.
-    @Test(arguments: [nil, Ablation.makingRoom], [5, 6])
-    func aNodeThatReturnsAfterATurnoverStopsNoWrite(without rule: Ablation?, format: Int) throws {
+    @Test(arguments: [nil, Ablation.makingRoom])
+    func aNodeThatReturnsAfterATurnoverStopsNoWrite(without rule: Ablation?) throws {
         let limit = 3 << 20
         let (cluster, map) = try makeCluster([all, all]) { cluster in
             cluster.hasDisks = true
             cluster.unaskedCheckpoints = []
-            cluster.firstFormat = format
             cluster.ablations = rule.map { [$0] } ?? []
             cluster.maxCopyPageBytes = 1
             for name in all { cluster.memoryLimits[name] = limit }

@@ -45,30 +45,6 @@ import Testing
         #expect(cluster.set("key", "value", on: "n2") == "done")
     }
 
-    /// R8 at format 5: the change was written, though n1 never heard of it, and its next attempts fail for certain.
-    @Test(arguments: [false, true]) func aReplicaThatMayHaveBeenDroppedGetsNoGrant(isRuleOff: Bool) throws {
-        let (cluster, map) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) {
-            $0.ablations = isRuleOff ? [.regrant] : []
-            $0.firstFormat = ClusterSettings.firstFormat
-        }
-        #expect(cluster.set("key", "old", on: "n1") == "done")
-        cluster.run(milliseconds: 100)
-        cluster.registry.lossProbability = 1
-        cluster.registry.delayMilliseconds = 20...20
-        cluster.hang("n2")
-        let views = cluster.viewCount
-        #expect(cluster.run(atMost: 5000) { cluster.viewCount > views })
-        cluster.registry.cutOff = nil
-        cluster.resume("n2")
-        cluster.run(milliseconds: 3000)
-        cluster.cut(Link("n2", "n1"), holds: false)
-        cluster.registry.cutOff = ["n2"]
-        cluster.publish(map)
-        cluster.run(milliseconds: 50)
-        #expect(cluster.set("key", "new", on: "n1") == "done")
-        #expect((cluster.get("key", on: "n2") == "old") == isRuleOff, "\(cluster.events.joined(separator: "\n"))")
-    }
-
     /// R7: n1's first process has granted nothing for long, so it may drop n2 at any moment.
     @Test(arguments: [false, true]) func aSecondProcessGrantsNothingForTheFirst(isRuleOff: Bool) throws {
         let (cluster, _) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) { $0.ablations = isRuleOff ? [.twins] : [] }

@@ -1,5 +1,6 @@
 import KVCluster
 import KVCore
+import KVMembership
 import KVNode
 import KVSharding
 import KVStatus
@@ -73,16 +74,21 @@ import Testing
     }
 
     /// R8: n2 notices the fault a lease later than n1, as it may if it stalls or if the losses are random.
-    @Test func aFaultThatShowsLateOnItsSecondLinkDropsNoHealthyNode() throws {
-        let (cluster, _) = try makeCluster([["n1", "n2", "n3"]]) { $0.network.conditions.delayMilliseconds = 1...2 }
+    @Test(arguments: [nil, Ablation.wait])
+    func aFaultThatShowsLateOnItsSecondLinkDropsNoHealthyNode(without rule: Ablation?) throws {
+        let (cluster, _) = try makeCluster([["n1", "n2", "n3"]]) {
+            $0.ablations = rule.map { [$0] } ?? []
+            $0.network.conditions.delayMilliseconds = 1...2
+        }
         cluster.run(milliseconds: 4000)
         cluster.registry.cutOff = ["n1", "n2"]
         cluster.network.refused = [Link("n1", "n3")]
         cluster.run(milliseconds: 1400)
+        #expect(members(cluster).contains("n1") == (rule == nil))
         cluster.network.refused.insert(Link("n2", "n3"))
         cluster.registry.cutOff = []
         cluster.run(milliseconds: 3000)
-        #expect(members(cluster) == ["n1", "n2"])
+        if rule == nil { #expect(members(cluster) == ["n1", "n2"]) }
     }
 
     /// R8: only one link of n3 is down, but its other one has lost a heartbeat. The link between n1 and n2 is as slow

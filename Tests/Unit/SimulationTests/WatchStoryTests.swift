@@ -43,11 +43,8 @@ import Testing
     }
 
     /// R9: a node keeps no tombstones when it loads its disk, so its catch-up must copy them again.
-    @Test(arguments: [5, 6]) func aWatchGoesOnAfterAllNodesHaveRestartedInTurn(format: Int) throws {
-        let story = try Story(["n1", "n2", "n3"]) {
-            $0.hasDisks = true
-            $0.firstFormat = format
-        }
+    @Test func aWatchGoesOnAfterAllNodesHaveRestartedInTurn() throws {
+        let story = try Story(["n1", "n2", "n3"]) { $0.hasDisks = true }
         let cluster = story.cluster
         #expect(cluster.set("key", "value", on: "n1") == "done")
         let cursor = try poll([], cluster).cursor
@@ -61,7 +58,7 @@ import Testing
         }
         let response = try poll(cursor, cluster)
         #expect(!response.beginAgain && response.changes.map(\.deleted) == [true], story.log)
-        if format == 6 { #expect(cluster.copiedRecords - before == 3, "each node copies only the tombstone") }
+        #expect(cluster.copiedRecords - before == 3, "each node copies only the tombstone")
     }
 
     /// F4: the Redis port confirms a subscription when this watch is answered.

@@ -1,11 +1,10 @@
 # Runs the commands of docs/containers.md on a real Kubernetes with one kubelet, under load. Needs root, and about 20
 # minutes. Kubernetes runs in its rootless mode, in namespaces of its own, and can change no setting of this machine.
 #
-#   scripts/test.sh containers [IMAGE.tar] [--only PART,…] [--old-image IMAGE.tar] [--save]
+#   scripts/test.sh containers [IMAGE.tar] [--only PART,…] [--save]
 #
-# Without an image it takes the one in .build/package: run scripts/package.sh first. The parts are docker, chart,
-# certificate and upgrade. The last one runs only with --old-image, the image of release 0.2.0. --save writes
-# docs/results/tests.md#containers.
+# Without an image it takes the one in .build/package: run scripts/package.sh first. The parts are docker, chart
+# and certificate. --save writes docs/results/tests.md#containers.
 #
 # Debian lacks Kubernetes, Helm and CoreDNS. The first run installs them from conda-forge into .build/tools, which needs
 # micromamba on the PATH.

@@ -8,8 +8,8 @@
 # --programs takes programs that are built already; OLD must be that of REVISION.
 # The options are --small, --size, --clients, --rate, --shards, --threads and --result of the drill.
 
-# The commit of 0.2.0.
-last_release=e5fab58f45e3ea8661227db0f861964625a7a45d
+# The commit of 0.3.0.
+last_release=45a7e6abc0f08c40c527c66e06d0b20a21c1c834
 
 revision=$last_release
 if [[ ${1:--} != -* ]]; then

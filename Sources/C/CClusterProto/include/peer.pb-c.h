@@ -150,7 +150,7 @@ struct  Kv__HeartbeatRequest
    */
   protobuf_c_boolean frequent;
   /*
-   * From format 6 on: as in the sender's answers. If that is news, the recipient asks for the sender's row at once.
+   * As in the sender's answers. If that is news, the recipient asks for the sender's row at once.
    */
   size_t n_accused;
   char **accused;
@@ -220,17 +220,17 @@ struct  Kv__HeartbeatResponse
    */
   uint32_t full_databases;
   /*
-   * From format 6 on: for how long the grant is fresh, and for how long it is valid. 0 means one lease period.
+   * For how long the grant is fresh, and for how long it is valid.
    */
   uint32_t fresh_ms;
   uint32_t valid_ms;
   /*
-   * From format 6 on: the partners that refuse this node's connections, or have stopped answering it.
+   * The partners that refuse this node's connections, or have stopped answering it.
    */
   size_t n_accused;
   char **accused;
   /*
-   * From format 6 on: the sender of the request has not answered this node lately, so it should join no shard yet.
+   * The sender of the request has not answered this node lately, so it should join no shard yet.
    */
   protobuf_c_boolean unreached;
 };
@@ -273,7 +273,7 @@ struct  Kv__StoreResponse
    */
   ProtobufCBinaryData positions;
   /*
-   * From format 6 on: the recipient takes some of the batches only after this time, because a dropped replica may still
+   * The recipient takes some of the batches only after this time, because a dropped replica may still
    * hold a lease.
    */
   uint32_t wait_ms;

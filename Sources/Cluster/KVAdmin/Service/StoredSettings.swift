@@ -24,9 +24,7 @@ package struct StoredSettings: Sendable {
             if next == settings { return SettingsReport(settings, revision: revision) }
             if let fault = next.fault { throw RPCError(.invalidArgument, fault) }
             let nodes = record.nodesThatMustMeetSettings
-            let objections = next.nodes.filter { nodes.contains($0.node) }.compactMap {
-                next.objection(to: $0) ?? change.objection(to: $0)
-            }
+            let objections = next.nodes.filter { nodes.contains($0.node) }.compactMap(next.objection)
             if let first = objections.first {
                 let others = objections.count > 1 ? " (\(objections.count) nodes cannot meet the settings)" : ""
                 throw RPCError(.failedPrecondition, "nothing was changed: \(first)\(others)")

@@ -2372,7 +2372,7 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
     package var padding: [UInt8]
     /// The sender needs this link measured at the pace of partners, so the recipient sends its heartbeats as often.
     package var isFrequent: Bool
-    /// From format 6 on: as in the sender's answers. If that is news, the recipient asks for the sender's row at once.
+    /// As in the sender's answers. If that is news, the recipient asks for the sender's row at once.
     package var accused: [String]
 
     package init(
@@ -2476,12 +2476,12 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     package var callsCrowded: Bool
     /// Bit N is set if Redis database N has reached its memory limit at the node.
     package var fullDatabases: Int
-    /// From format 6 on: for how long the grant is fresh, and for how long it is valid. 0 means one lease period.
+    /// For how long the grant is fresh, and for how long it is valid.
     package var freshMilliseconds: Int
     package var validMilliseconds: Int
-    /// From format 6 on: the partners that refuse this node's connections, or have stopped answering it.
+    /// The partners that refuse this node's connections, or have stopped answering it.
     package var accused: [String]
-    /// From format 6 on: the sender of the request has not answered this node lately, so it should join no shard yet.
+    /// The sender of the request has not answered this node lately, so it should join no shard yet.
     package var isUnreached: Bool
 
     package init(
@@ -2675,7 +2675,7 @@ package struct AppendEntriesRequest: GeneratedMessage, Hashable {
 package struct AppendEntriesResponse: GeneratedMessage, Hashable {
     /// For each batch: the recipient's view, and how far it has applied and flushed the replication log.
     package var positions: [UInt8]
-    /// From format 6 on: the recipient takes some of the batches only after this time, because a dropped replica may still
+    /// The recipient takes some of the batches only after this time, because a dropped replica may still
     /// hold a lease.
     package var waitMilliseconds: Int
 

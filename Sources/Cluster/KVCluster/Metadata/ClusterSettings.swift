@@ -22,14 +22,9 @@ package struct ClusterSettings: Sendable, Hashable {
 
     package static let key = "settings"
     /// The format of clusters and programs that name none.
-    package static let firstFormat = 5
-    /// The format from which a disk keeps its copy during a catch-up, and notes its commits, and views list cuts.
-    package static let diskCopyFormat = 6
-    /// The format from which grants have two terms, and members wait for a dropped replica's lease after its drop.
-    package static let quickFailoverFormat = 6
-    /// The format from which every node knows the Redis port's feeds of all key events and of all databases, and can
-    /// watch an absent key.
-    package static let redisEventsFormat = 6
+    fileprivate static let firstFormat = 5
+    /// The oldest format of a cluster in which this program runs. It still reads the files of older ones.
+    package static let leastFormat = 6
 
     /// The durability level of writes that do not specify one.
     package private(set) var durability: Durability
@@ -48,7 +43,7 @@ package struct ClusterSettings: Sendable, Hashable {
     package private(set) var databaseLimits: [Int: Int] = [:]
     package var unknownFields = UnknownFields()
 
-    package init(durability: Durability, limits: Limits = Limits(), format: Int = firstFormat) {
+    package init(durability: Durability, limits: Limits = Limits(), format: Int = leastFormat) {
         self.format = format
         self.durability = durability
         self.limits = limits
@@ -97,7 +92,8 @@ package struct ClusterSettings: Sendable, Hashable {
         }
         if format < capacity.formats.lowerBound {
             return "format \(format) is too old for the program of \(capacity.node), which needs at least "
-                + "\(capacity.formats.lowerBound): first run shardkv settings --upgrade-format with an earlier release"
+                + "\(capacity.formats.lowerBound): run release 0.3.0 on all nodes, "
+                + "and then its shardkv settings --upgrade-format"
         }
         if durability > .memory, !capacity.hasDisk {
             return "the durability level \(durability) needs a disk, and \(capacity.node) has none: "
@@ -124,7 +120,7 @@ package struct NodeCapacity: Sendable, Hashable {
         node: String,
         hasDisk: Bool,
         requestBytes: Int,
-        formats: ClosedRange<Int> = ClusterSettings.firstFormat...ClusterSettings.firstFormat
+        formats: ClosedRange<Int> = ClusterSettings.leastFormat...ClusterSettings.leastFormat
     ) {
         self.formats = formats
         self.node = node
@@ -169,14 +165,6 @@ package struct SettingsChange: Sendable, Hashable {
 
     package var isEmpty: Bool {
         durability == nil && maxKeyBytes == nil && maxValueBytes == nil && format == nil && databaseLimits.isEmpty
-    }
-
-    /// Explains why a node would ignore this change, or returns nil. A node of 0.2.0 may still come back later.
-    package func objection(to capacity: NodeCapacity) -> String? {
-        guard capacity.formats.upperBound == ClusterSettings.firstFormat,
-            databaseLimits.values.contains(where: { $0 > 0 })
-        else { return nil }
-        return "the program of \(capacity.node) knows no memory limits of databases: run a newer release there"
     }
 
     /// Returns only the fields of this change that differ from `settings`.

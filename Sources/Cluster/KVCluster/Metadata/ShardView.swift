@@ -120,8 +120,8 @@ package struct ShardView: Sendable, Hashable {
     package var members: [Replica]
     /// The replicas that are still copying the shard. They receive writes, but serve no reads yet.
     package var joining: [Replica]
-    /// The replicas that have left but keep their data. Shorter copies come first, as far as is known. Once all nodes
-    /// in the shard map are members, only holders remain.
+    /// The replicas that have left but keep their data. Once all nodes in the shard map are members, only holders
+    /// remain.
     package var former: [Former] = []
     /// The number of members that the shard needs to accept writes.
     package var minMembers = 1
@@ -137,9 +137,6 @@ package struct ShardView: Sendable, Hashable {
     /// Whether a recovery has left out a member that may still answer reads, so that the winner must pause before it
     /// serves (R7). It is cleared after the next commit.
     package var needsPause = false
-    /// Whether replicas are dropped at once, so that the members must then wait for their leases (P3). Otherwise the
-    /// proposer has waited, as at format 5. Once it is set, it stays.
-    package var membersWait = false
     /// The process that has proposed this view in order to leave, and has given up its lease before (P4).
     package var resigned: UInt64?
     /// The members that were dropped since the last known commit, and may still hold leases (P5).
@@ -287,7 +284,7 @@ extension ShardView: RegistryValue {
         durableCopies = try fields.take("copies")
         lastCommitted = try fields.takeIfPresent("lastCommitted") ?? 0
         needsPause = try fields.takeIfPresent("needsPause") ?? false
-        membersWait = try fields.takeIfPresent("membersWait") ?? false
+        let _: Bool? = try fields.takeIfPresent("membersWait")
         resigned = try fields.takeIfPresent("resigned")
         dropped = try fields.takeIfPresent("dropped") ?? []
         logStart = try fields.take("streamStart")
@@ -314,7 +311,8 @@ extension ShardView: RegistryValue {
         fields.put("copies", durableCopies)
         fields.put("lastCommitted", lastCommitted > 0 ? lastCommitted : nil)
         fields.put("needsPause", needsPause ? true : nil)
-        fields.put("membersWait", membersWait ? true : nil)
+        // Release 0.3.0 waits for the leases of dropped replicas only in a view with this mark (P3).
+        fields.put("membersWait", true)
         fields.put("resigned", resigned)
         fields.put("dropped", dropped.isEmpty ? nil : dropped)
         fields.put("streamStart", logStart)

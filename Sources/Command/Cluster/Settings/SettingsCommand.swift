@@ -45,7 +45,7 @@ struct SettingsCommand: AsyncParsableCommand {
         // A server that predates the setting ignores it.
         if upgradeFormat { throw CommandFailure("the format is unchanged: upgrade all nodes first") }
         StandardStream.note(
-            "note: this program has format \(DataFormat.newest); once all nodes run it: shardkv settings --upgrade-format"
+            "note: this program needs format \(DataFormat.newest); with 0.3.0, run: shardkv settings --upgrade-format"
         )
     }
 }

@@ -205,7 +205,7 @@ final class DraftKeyspace: Keyspace {
         // A value that has just expired still gets its tombstone, which is no change.
         if item.hasValue || item.isWritten { return item.version.rawValue }
         let absentAt = max(version, newestVersionRead.rawValue)
-        return Self.isComplement(~absentAt) && settings.cluster.hasRedisEvents ? ~absentAt : 0
+        return Self.isComplement(~absentAt) ? ~absentAt : 0
     }
 
     func hasChanged(_ key: Bytes, since watched: UInt64) -> Bool {

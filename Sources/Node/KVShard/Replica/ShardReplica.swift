@@ -74,7 +74,7 @@ package final class ReplicaSettings: Sendable {
 
     /// The position of the copy that the disk keeps if a copy at `position` becomes inconsistent now, if any (R9).
     func diskCopy(at position: CopyPosition) -> Version? {
-        guard log != nil, !position.isInconsistent, !position.version.isNone, cluster.hasDiskCopies else { return nil }
+        guard log != nil, !position.isInconsistent, !position.version.isNone else { return nil }
         return position.version
     }
 

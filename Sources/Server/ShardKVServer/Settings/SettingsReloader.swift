@@ -45,7 +45,7 @@ final class SettingsReloader: Sendable {
             node: configuration.node,
             hasDisk: hasDisk,
             requestBytes: memory.requestBytes,
-            formats: DataFormat.supported
+            formats: ClusterSettings.leastFormat...DataFormat.newest
         )
         self.registry = registry
         self.logger = logger

@@ -87,11 +87,6 @@ final class Checkers {
     /// A process may have received a grant or an entry.
     func checkLeases() { for checker in shards { checker.checkLeases() } }
 
-    /// A process gives a grant, which may never arrive.
-    func noteGrant(of giver: SimulatedProcess, to receiver: SimulatedProcess) {
-        for checker in shards { checker.checkGrant(of: giver, to: receiver) }
-    }
-
     /// A process has loaded these copies from a node's disk.
     func note(_ found: FoundRecords, on node: String) {
         for (shard, position) in found.positions.sorted(by: { $0.key < $1.key }) {

@@ -6,20 +6,11 @@ internal import KVSharding
 /// Checks the leases of one shard at every view, grant and AppendEntries request. A stale read would also need a write
 /// and a reader at the right moments.
 /// - A process that has left holds no lease once all members of a later view have an entry of that view (P1 to P5).
-/// - If it has resigned, or was dropped at format 5, it holds none once that view is written (P4, R7).
-/// - At format 5 the view's author grants it none before it knows that view.
+/// - If it has resigned, it holds none once that view is written (P4, R7).
 struct LeaseChecker {
-    /// A view that was written, though its author may not know that.
-    private struct Proposal {
-        let replacedView: UInt64
-        let dropped: Set<UInt64>
-    }
-
     /// The processes that were members, and have not become members again. Each has the views since its drop, or nil if
     /// nobody waits for its lease.
     private var dropped: [UInt64: [ShardView]?] = [:]
-    /// The last view of format 5 by which each process has dropped members.
-    private var proposals: [UInt64: Proposal] = [:]
 
     mutating func note(_ view: ShardView, after old: ShardView, by author: UInt64?, in cluster: SimulatedCluster) {
         let leaving = Set(old.members.map(\.process)).subtracting(view.members.map(\.process))
@@ -28,11 +19,8 @@ struct LeaseChecker {
             let isRecovery = view.logStart != old.logStart
             // The only replica of a view needs no grant.
             for process in leaving where !isRecovery || old.replicas.count > 1 {
-                let isAwaited = isRecovery || view.membersWait && process != author
+                let isAwaited = isRecovery || process != author
                 dropped.updateValue(isAwaited ? [] : nil, forKey: process)
-            }
-            if !leaving.isEmpty, !isRecovery, !view.membersWait {
-                proposals[author] = Proposal(replacedView: old.number, dropped: leaving)
             }
         }
         if author == nil, old.replicas.count > 1 {
@@ -50,13 +38,6 @@ struct LeaseChecker {
                 && views?.contains { hasEntryAtAllMembers($0, of: shard, in: cluster) } ?? true
         }
         return readers.keys.min().flatMap(cluster.living).map { "has dropped \($0.name), which holds a lease" }
-    }
-
-    func violation(of shard: Int, byGrantOf giver: SimulatedProcess, to receiver: SimulatedProcess) -> String? {
-        guard let proposal = proposals[giver.number], proposal.dropped.contains(receiver.number),
-            giver.node.observedReplica(of: shard).view == proposal.replacedView
-        else { return nil }
-        return "has dropped \(receiver.name) at the proposal of \(giver.name), which still grants it a lease"
     }
 
     private func hasEntryAtAllMembers(_ view: ShardView, of shard: Int, in cluster: SimulatedCluster) -> Bool {

@@ -126,10 +126,6 @@ final class ShardChecker {
 
     func checkLeases() { if let text = leases.violation(of: shard, in: cluster) { fail(.staleLease, text) } }
 
-    func checkGrant(of giver: SimulatedProcess, to receiver: SimulatedProcess) {
-        if let text = leases.violation(of: shard, byGrantOf: giver, to: receiver) { fail(.staleLease, text) }
-    }
-
     private func checkHolders() {
         guard let text = holderChecker.violation(in: cluster) else { return }
         // A view cannot claim copies of a write that a snapshot has cost. `checkSaved` covers that loss.
@@ -158,16 +154,8 @@ final class ShardChecker {
         for node in nodes { holders.giveUp(node) }
     }
 
-    /// Whether the shard must resume by itself once the nodes with intact disks run. At format 5 it need not if one
-    /// disk is lost while another one is catching up.
-    var mustRecover: Bool {
-        guard ledger.promisesDurability, !isGivenUp else { return false }
-        if hasDiskCopies { return true }
-        let intact = Set(cluster.disks.keys).subtracting(ledger.harmedDisks)
-        return ledger.harmedDisks.isEmpty || !intact.contains { holders.isCatchingUp($0, in: cluster) }
-    }
-
-    private var hasDiskCopies: Bool { cluster.firstFormat >= ClusterSettings.diskCopyFormat }
+    /// Whether the shard must resume by itself once the nodes with intact disks run.
+    var mustRecover: Bool { ledger.promisesDurability && !isGivenUp }
 
     func noteWaitForOperator() {
         if mustRecover { fail(.needlessWait, "waits for an operator; lost disks: \(ledger.harmedDisks.sorted())") }
@@ -430,10 +418,10 @@ final class ShardChecker {
         if !keys.isEmpty { fail(.wrongCopy, "differs in the end from its history in \(tree.names(of: keys))") }
     }
 
-    /// A snapshot has cost a write. From format 6 on, the nodes that were absent with it must have saved its values,
+    /// A snapshot has cost a write. The nodes that were absent with it must have saved its values,
     /// unless later writes have replaced those.
     private func checkSaved(_ write: Acknowledgement, by nodes: [String], after recovery: Recovery) {
-        guard hasDiskCopies, let state = tree.entries[recovery.oldTip]?.state else { return }
+        guard let state = tree.entries[recovery.oldTip]?.state else { return }
         let keys = (tree.entries[write.version]?.keys ?? []).filter { state[$0] == write.version }
         for node in nodes {
             verdict.count(.noSilentLoss)

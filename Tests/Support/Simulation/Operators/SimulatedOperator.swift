@@ -1,7 +1,6 @@
 internal import KVAdmin
 internal import KVCluster
 internal import KVCore
-internal import KVDiskLog
 internal import KVHistory
 internal import KVNode
 internal import KVRegistry
@@ -52,12 +51,6 @@ final class SimulatedOperator {
         let lower: ClusterSettings.Durability = schedule.random.chance(0.7) ? .logged : .memory
         let change = SettingsChange(durability: cluster.durability == .durable ? lower : .durable)
         console.run("settings \(change.options)", mayUseRegistry: true) { admin, _ in _ = try await admin.change(change)
-        }
-    }
-
-    func upgradeFormat() {
-        console.run("settings --upgrade-format", mayUseRegistry: true) { admin, _ in
-            _ = try await admin.change(SettingsChange(format: DataFormat.newest))
         }
     }
 

@@ -169,9 +169,7 @@ final class CatchUp: Sendable {
         guard !catchUpPoint.isExact, own > since || catchUpPoint.mayLackTombstones else {
             return completion(copier.raisePurgeVersion(to: since))
         }
-        // A node of release 0.2.0 cannot choose the tombstones, so at format 5 the values of that time come too.
-        let buckets = node.settings.hasDiskCopies ? BucketSet.tombstones.bits : []
-        let part = ShardCopy(part: .records, view: view, since: since, buckets: buckets)
+        let part = ShardCopy(part: .records, view: view, since: since, buckets: BucketSet.tombstones.bits)
         copier.copy(part, visit: notePurgeVersion) { [self] result in
             guard case .success = result else { return completion(result) }
             let version = purgeVersion.withLock { $0 }

@@ -118,7 +118,6 @@ final class MembershipDriver: Sendable {
     private func apply(_ entries: [RegistryEntry]) {
         node.settings.take(entries)
         step(.level(isDurable: node.settings.durability == .durable))
-        step(.format(node.settings.value.format))
         adoptViews(among: entries)
         step(.registry(entries))
     }

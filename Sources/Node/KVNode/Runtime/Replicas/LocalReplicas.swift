@@ -171,7 +171,7 @@ final class LocalReplicas: Sendable {
 
     /// Notes in the write-ahead log how far the replicas know their shards to be committed (R16).
     func saveCommitMarks() {
-        guard node.log != nil, node.settings.hasDiskCopies else { return }
+        guard node.log != nil else { return }
         for shard in 1...node.shardCount where table.hasReplica(shard) {
             commitMarks.raise(shard, to: withReplica(shard) { $0.commit })
         }

@@ -23,7 +23,7 @@ struct SubscriberLink {
     private var underWay: Report?
     private var knownRevision = 0
     private var sentAt: MonotonicTime?
-    /// Whether the last report has failed. A node of release 0.2.0 refuses every one.
+    /// Whether the last report has failed.
     private var isFailing = false
 
     /// Whether it is worth waiting until the node knows this revision.

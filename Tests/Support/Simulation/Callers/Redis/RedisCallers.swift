@@ -1,5 +1,4 @@
 internal import KVBackup
-internal import KVDiskLog
 internal import KVHistory
 internal import KVSharding
 
@@ -20,7 +19,7 @@ final class RedisCallers {
         data = RedisDataCaller(clients)
         queue = clients.random.chance(0.4) ? RedisQueueCallers(clients) : nil
         messages = clients.random.chance(0.4) ? RedisMessageCallers(clients) : nil
-        events = clients.random.chance(0.25) && scenario.format == DataFormat.newest ? RedisEventCallers(clients) : nil
+        events = clients.random.chance(0.25) ? RedisEventCallers(clients) : nil
         sessions = clients.random.chance(0.4) ? RedisSessionCaller(clients) : nil
         probes = RedisProbes(clients)
         guard clients.isSharded else { return }

@@ -1,4 +1,3 @@
-internal import KVDiskLog
 internal import KVHistory
 internal import KVNode
 import KVShard
@@ -212,7 +211,6 @@ final class RedisDataCaller {
     /// Whether the primary must still know of a key that was deleted in this calm period.
     private func keepsTombstones(since calm: Int?) -> Bool {
         calm != nil && calm == clients.cluster.checkers?.calmPeriod && !clients.mayLackMemory
-            && clients.scenario.format == DataFormat.newest
     }
 
     private func audits() -> [Part] {

@@ -1,6 +1,5 @@
 internal import KVAdmin
 internal import KVCluster
-internal import KVDiskLog
 internal import KVHistory
 internal import KVSharding
 
@@ -31,13 +30,12 @@ final class RedisProbes {
     func run(_ map: ShardMap, emptyDatabase: Int?) {
         nodes = map.nodeNames.filter { !map.shards(of: $0).isEmpty }
         let (begin, views) = (cluster.instant(), cluster.viewCount)
-        let hasAllEvents = clients.scenario.format == DataFormat.newest
         defer { for connection in connections { connection.close() } }
         do throws(Objection) {
             switch random.number(1...5) {
             case 1: try findMasters()
-            case 2 where hasAllEvents: try countSubscribers()
-            case 3 where hasAllEvents: try chooseEvents()
+            case 2: try countSubscribers()
+            case 3: try chooseEvents()
             case 4 where !clients.mayLackMemory: if let emptyDatabase { try fill(emptyDatabase) }
             default: try waitInVain()
             }
