@@ -1373,7 +1373,7 @@ const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor =
   (ProtobufCMessageInit) kv__heartbeat_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[22] =
+static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[23] =
 {
   {
     "process",
@@ -1639,6 +1639,18 @@ static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "disk_nearly_full",
+    24,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatResponse, disk_nearly_full),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
   20,   /* field[20] = accused */
@@ -1646,6 +1658,7 @@ static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
   4,   /* field[4] = change */
   14,   /* field[14] = copying */
   13,   /* field[13] = disk_fails */
+  22,   /* field[22] = disk_nearly_full */
   8,   /* field[8] = down */
   12,   /* field[12] = flush_ms */
   18,   /* field[18] = fresh_ms */
@@ -1668,7 +1681,7 @@ static const ProtobufCIntRange kv__heartbeat_response__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 9, 7 },
-  { 0, 22 }
+  { 0, 23 }
 };
 const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
 {
@@ -1678,7 +1691,7 @@ const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
   "Kv__HeartbeatResponse",
   "kv",
   sizeof(Kv__HeartbeatResponse),
-  22,
+  23,
   kv__heartbeat_response__field_descriptors,
   kv__heartbeat_response__field_indices_by_name,
   2,  kv__heartbeat_response__number_ranges,

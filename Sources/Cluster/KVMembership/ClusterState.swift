@@ -16,6 +16,7 @@ struct ClusterState: Sendable {
     /// The earliest time that may be the right one, which one clock that is ahead does not affect.
     var earliestWall = WallTime.zero
     var disk = DiskCondition.good
+    var isDiskNearlyFull = false
     /// Whether the cluster's durability level is `durable`.
     var isDurable = false
     /// The period from the start of this process's shutdown to its exit deadline, or nil if it is not shutting down.
@@ -71,6 +72,15 @@ struct ClusterState: Sendable {
     /// Whether the named node's disk has failed (rule R17 of docs/replication.md).
     func diskFails(at name: String) -> Bool {
         name == node ? disk == .failed : links.condition(of: name).diskFails
+    }
+
+    /// Whether a commit in the view needs a disk that is nearly full (R17).
+    func lacksDiskRoom(in view: ShardView) -> Bool {
+        let withRoom = view.members.map(\.node).count { name in
+            let isNearlyFull = name == node ? isDiskNearlyFull : links.condition(of: name).isDiskNearlyFull
+            return !isNearlyFull && !diskFails(at: name)
+        }
+        return withRoom < min(view.flushQuorum, view.members.count)
     }
 
     /// Returns the members whose disks have failed or are missing, if the others are too few for a commit in the view.

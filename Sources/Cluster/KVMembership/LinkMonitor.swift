@@ -21,6 +21,7 @@ struct LinkMonitor: Sendable {
         var isLeaving = false
         /// Whether the node's disk has failed.
         var diskFails = false
+        var isDiskNearlyFull = false
     }
 
     /// The resource usage that a node reports. Unlike a `Condition`, it does not affect any shard's membership.
@@ -395,7 +396,8 @@ struct LinkMonitor: Sendable {
             hasRoom: answer.hasRoom,
             fullDatabases: UInt16(truncatingIfNeeded: answer.fullDatabases),
             isLeaving: answer.isLeaving,
-            diskFails: answer.diskFails
+            diskFails: answer.diskFails,
+            isDiskNearlyFull: answer.isDiskNearlyFull
         )
         news.hasNewCondition = exchange(&link.condition, with: condition) != condition
         return news

@@ -14,6 +14,8 @@ package struct ReplicaRole: Hashable, Sendable {
     package var isFull: Bool
     /// Bit N is set if Redis database N has reached its memory limit at another member of the shard.
     package var fullDatabases: UInt16
+    /// Whether a commit needs a disk that is nearly full (R17).
+    package var lacksDiskRoom = false
 
     package init(isMember: Bool = false, isPrimary: Bool = false, isFull: Bool = false, fullDatabases: UInt16 = 0) {
         self.fullDatabases = fullDatabases
@@ -86,6 +88,7 @@ package struct ReplicaState: Sendable, Equatable {
                 member.node == known.node ? mask : mask | known.links.condition(of: member.node).fullDatabases
             }
         )
+        role.lacksDiskRoom = known.lacksDiskRoom(in: shardView)
         view = shardView.number
         viewEntry = replica.viewEntry
         joined = replica.joined

@@ -233,6 +233,9 @@ package struct ReplicationCoordinator: Sendable {
         case .disk(let condition):
             known.disk = condition
             markAll()
+        case .diskRoom(let isNearlyFull):
+            known.isDiskNearlyFull = isNearlyFull
+            markAll()
         case .quarantine(let shard, let isEmpty): quarantineEnded(shard, isEmpty: isEmpty)
         case .reloaded(let shard): reloadEnded(shard)
         case .memoryIsShort(let isOverLimit): makeRoom(isOverLimit: isOverLimit)
@@ -453,6 +456,7 @@ package struct ReplicationCoordinator: Sendable {
         response.isLeaving = known.isLeaving
         response.padding = request.padding
         response.diskFails = known.capacity.diskFails
+        response.isDiskNearlyFull = known.isDiskNearlyFull
         response.isCopying = known.capacity.isCopying
         response.memoryPercent = known.capacity.memoryPercent
         // Keep no state for unknown nodes.

@@ -43,6 +43,8 @@ package enum ReplicationInput: Sendable {
     case answered(node: String)
     /// The condition of this node's disk has changed.
     case disk(DiskCondition)
+    /// Whether the room on the node's disk suffices only for deletes and a checkpoint (R17).
+    case diskRoom(isNearlyFull: Bool)
     /// The action `quarantine` has ended. `isEmpty` says that it has found nothing to save.
     case quarantine(shard: Int, isEmpty: Bool)
     /// The action `reload` has ended, successfully or not.

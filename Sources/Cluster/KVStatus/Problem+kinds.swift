@@ -35,6 +35,7 @@ extension Problem {
 
         // Resources and configuration.
         case diskFails = "disk_fails"
+        case diskFills = "disk_fills"
         case diskBehind = "disk_behind"
         case diskDamaged = "disk_damaged"
         case databaseLarge = "database_large"
@@ -258,6 +259,26 @@ extension Problem {
             nodes: [node],
             "the disk of \(node) is full, so it takes no durable writes",
             remedy: "make room"
+        )
+    }
+
+    package static func diskFills(at node: String, missingBytes: Int) -> Problem {
+        Problem(
+            .diskFills,
+            .warning,
+            nodes: [node],
+            "the disk of \(node) is filling up: its records should have \(missingBytes >> 20 + 1) MiB more",
+            remedy: "make room or delete keys, before writes are refused"
+        )
+    }
+
+    package static func diskNearlyFull(at node: String) -> Problem {
+        Problem(
+            .diskFills,
+            .critical,
+            nodes: [node],
+            "the disk of \(node) is nearly full, so shards that need it take only deletes",
+            remedy: "make room or delete keys"
         )
     }
 

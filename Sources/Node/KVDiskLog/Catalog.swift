@@ -21,6 +21,8 @@ struct Catalog: Sendable {
     /// The files reserved for the running checkpoint. The log must not use them, because only a finished checkpoint can
     /// free the log's disk space.
     private var checkpointSpares: [String] = []
+    /// How many files were reserved for it, including those that it has used since.
+    private var checkpointFileCount = 0
     /// The files in which damage was found. They are never recycled, because their sectors may be bad.
     private var damaged: Set<String> = []
     private var nextNumber: UInt64
@@ -53,6 +55,9 @@ struct Catalog: Sendable {
     }
 
     private var hasReserve: Bool { spares.count >= reservedSegments }
+
+    /// The preallocated space beyond the reserve, with all that the running checkpoint has got.
+    var surplusBytes: Int { (spares.count - reservedSegments + checkpointFileCount) * segmentBytes }
 
     // MARK: Valid files
 
@@ -174,10 +179,14 @@ struct Catalog: Sendable {
             endCheckpoint(dropping: [])
             throw error
         }
+        checkpointFileCount += 1
     }
 
     /// Ends the checkpoint, and queues `names` and the checkpoint's unused spare files for deletion.
-    mutating func endCheckpoint(dropping names: [String]) { dropped += names + exchange(&checkpointSpares, with: []) }
+    mutating func endCheckpoint(dropping names: [String]) {
+        dropped += names + exchange(&checkpointSpares, with: [])
+        checkpointFileCount = 0
+    }
 
     /// Whether the disk is full, and a checkpoint of this size would free more space than it takes. The checkpoint must
     /// fit into the spare files, leaving one for the log.
@@ -238,6 +247,12 @@ struct Catalog: Sendable {
             try fillReserve()
         }
         return !dropped.isEmpty || !hasReserve || !hasManifestRoom || fullness != nil
+    }
+
+    /// Makes spare files of obsolete ones, such as those of an unfinished checkpoint, until the reserve is complete and
+    /// the disk has room.
+    mutating func recycleIntoReserve() throws(DiskError) {
+        while !dropped.isEmpty, !hasReserve || fullness != nil { _ = try tidy() }
     }
 
     mutating func fillReserve() throws(DiskError) {

@@ -180,8 +180,9 @@ package final class LogReplay: Sendable {
         var catalog = Catalog(disk: disk, configuration, manifest: manifest, names: names)
         // Write the manifest before the first segment, which could not be identified without it.
         try catalog.commit()
+        let obsolete = lastFileWithOnlyNotes
         // Remove writes that a power cut tore, and release unused space.
-        for (old, new) in zip(self.manifest.files, manifest.files) where old.end == nil {
+        for (old, new) in zip(self.manifest.files, manifest.files) where old.end == nil && old.name != obsolete {
             if let end = new.end { try? disk.open(new.name, room: 0).truncate(to: end) }
         }
         let notes = LogNotes(state.withLock { $0.notes })
@@ -195,11 +196,20 @@ package final class LogReplay: Sendable {
                 catalog: catalog,
                 notes: notes,
                 signals: signals,
-                faults: state.withLock { $0.faults }
+                faults: state.withLock { $0.faults },
+                replacing: obsolete
             ),
             notes: notes,
             now: now
         )
+    }
+
+    /// The name of the newest log file if the next one can replace it, because that begins with all notes too.
+    private var lastFileWithOnlyNotes: String? {
+        guard let file = manifest.files.last, file.kind == .log,
+            let outcome = state.withLock({ $0.outcomes[manifest.files.count - 1] })
+        else { return nil }
+        return outcome.hasEntries || !outcome.damaged.isEmpty ? nil : file.name
     }
 }
 

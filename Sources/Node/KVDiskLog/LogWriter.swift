@@ -23,8 +23,14 @@ struct LogWriter: Sendable {
     private var found = DamageReport()
 
     /// Creates the writer, and opens a new log file.
+    ///
+    /// On a full disk that file comes from the reserve, and takes only notes. The next start puts it back, so no number
+    /// of starts uses up the reserve.
     /// - Parameter faults: what was wrong when the directory was read.
-    init(catalog: Catalog, notes: LogNotes, signals: LogSignals, faults: [LogFault]) throws(DiskError) {
+    /// - Parameter obsolete: the name of a log file that has only notes.
+    init(catalog: Catalog, notes: LogNotes, signals: LogSignals, faults: [LogFault], replacing obsolete: String?)
+        throws(DiskError)
+    {
         self.catalog = catalog
         self.notes = notes
         self.signals = signals
@@ -33,8 +39,11 @@ struct LogWriter: Sendable {
             reasonForGap = "records were missing when the data directory was read"
             signals.interrupt()
         }
-        try openSegment(usesReserve: true)
+        try? self.catalog.recycleIntoReserve()
+        try openSegment(usesReserve: true, replacing: obsolete)
+        try? self.catalog.recycleIntoReserve()
         try? self.catalog.fillReserve()
+        if let fullness = self.catalog.fullness { dropRecords([], because: fullness) }
     }
 
     // MARK: Writing
@@ -112,7 +121,7 @@ struct LogWriter: Sendable {
 
     // MARK: Segments
 
-    private mutating func openSegment(usesReserve: Bool) throws(DiskError) {
+    private mutating func openSegment(usesReserve: Bool, replacing obsolete: String? = nil) throws(DiskError) {
         let next: Segment
         do {
             next = try catalog.makeSegment(
@@ -130,6 +139,7 @@ struct LogWriter: Sendable {
         catalog.manifest.isClosed = false
         var entry = next.entry(isSealed: false)
         entry.isProvisional = isProvisional && !catalog.ablations.contains(.provisional)
+        catalog.manifest.files.removeAll { $0.name == obsolete }
         catalog.manifest.files.append(entry)
         do {
             try catalog.commit()
@@ -138,6 +148,7 @@ struct LogWriter: Sendable {
             catalog.drop([next.name])
             throw error
         }
+        if let obsolete { catalog.drop([obsolete]) }
         segment = next
     }
 
@@ -160,7 +171,8 @@ struct LogWriter: Sendable {
             catalog.manifest.isClosed = false
             throw error
         }
-        last?.giveBackRoom()
+        // On a full disk the next start may need this file, and would not get its room back.
+        if catalog.fullness == nil { last?.giveBackRoom() }
     }
 
     // MARK: State

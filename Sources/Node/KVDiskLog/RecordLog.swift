@@ -47,6 +47,7 @@ package final class RecordLog: Sendable {
     private let lastState: Mutex<LogState>
     private let lastLogBytes = Atomic(0)
     private let lastCheckpointBytes = Atomic(0)
+    private let lastSurplusBytes = Atomic(0)
     private let flushedAt: Atomic<UInt64>
     private let confirmedAt: Atomic<UInt64>
     private let wantedFormat = Atomic(0)
@@ -197,6 +198,7 @@ package final class RecordLog: Sendable {
             defer {
                 lastLogBytes.store(writer.bytes(of: .log), ordering: .relaxed)
                 lastCheckpointBytes.store(writer.bytes(of: .checkpoint), ordering: .relaxed)
+                lastSurplusBytes.store(writer.catalog.surplusBytes, ordering: .relaxed)
                 writer.checkState()
                 let state = writer.state
                 let damage = writer.damage
@@ -233,6 +235,18 @@ extension RecordLog {
     /// Whether the disk has room for a checkpoint of this size, and for the log meanwhile, as far as is known.
     package func hasRoom(forCheckpointOf bytes: Int) -> Bool {
         disk.freeBytes.map { $0 > bytes + bytes / 4 + 2 * segmentBytes } ?? true
+    }
+
+    /// Measures the disk's room for records of this size. Returns nil if the disk does not tell its free space.
+    package func room(liveBytes: Int) -> DiskRoom? {
+        guard let freeBytes = disk.freeBytes else { return nil }
+        return DiskRoom(
+            availableBytes: freeBytes + lastSurplusBytes.load(ordering: .relaxed),
+            checkpointBytes: lastCheckpointBytes.load(ordering: .relaxed),
+            logBytes: lastLogBytes.load(ordering: .relaxed),
+            liveBytes: liveBytes,
+            segmentBytes: segmentBytes
+        )
     }
 
     /// Begins a checkpoint, to which table scans then append their records. Only one may run at a time. The call

@@ -18,6 +18,8 @@ struct SegmentReader: ~Copyable {
         /// The read error behind those ranges, if the file may be intact all the same (see `FileWindow.outage`).
         var outage: DiskError?
         var hasValidFrame = false
+        /// Whether the replay has taken anything but notes from the file.
+        var hasEntries = false
         var notes: [String: LogNotes.Note] = [:]
 
         /// The valid frames that may not have been flushed.
@@ -140,6 +142,7 @@ struct SegmentReader: ~Copyable {
         }
         if position >= entry.start {
             for entry in entries { body(entry) }
+            if !entries.isEmpty { outcome.hasEntries = true }
             outcome.records += records
             outcome.tombstones += tombstones
         }

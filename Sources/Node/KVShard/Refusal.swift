@@ -66,6 +66,8 @@ package enum Refusal: Error {
     case noDisk(shard: Int)
     /// The write must be durable, but too many of the members' disks have failed.
     case diskFails(shard: Int)
+    /// The members' disks have room only for writes that shrink the records.
+    case disksNearlyFull(shard: Int)
     /// Too much memory is taken by writes and answers that wait for other replicas, or by forwarded requests.
     case overloaded
     /// Watchers and lock waiters have reached their memory limit.
@@ -77,7 +79,7 @@ package enum Refusal: Error {
         switch self {
         case .tooOld, .forgotten, .clockAhead, .idReused: false
         case .notHosted, .notReady, .wrongView, .memoryFull, .replicaFull, .noDisk, .diskFails, .overloaded: false
-        case .awaitsMemory, .databaseFull, .tooManyMessages: false
+        case .awaitsMemory, .disksNearlyFull, .databaseFull, .tooManyMessages: false
         // The first reaches no caller, and the second rests on a committed record.
         case .lockIsHeld, .shardedDatabase: false
         default: true

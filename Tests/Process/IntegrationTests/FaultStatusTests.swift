@@ -114,25 +114,6 @@ extension ProcessTests {
             }
         }
 
-        @Test func aDiskIsFull() async throws {
-            let cluster = try await Cluster.unstarted(.mapFile([[1]]))
-            let directory = cluster.dataPath("n1")
-            try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
-            // A disk of the server's own, with room for the log's first files.
-            let script = "mount -t tmpfs -o size=200m tmpfs \(directory) && exec \"$@\""
-            try cluster.start(
-                "n1",
-                options: ["--max-value-bytes", "32MiB"],
-                by: ["/usr/bin/env", "unshare", "--map-root-user", "--mount", "sh", "-c", script, "sh"]
-            )
-            try await cluster.waitReady()
-            let value = [UInt8](repeating: 1, count: 30_000_000)
-            for number in 0..<5 {
-                _ = try await cluster.command(["set", "k\(number)", "-", "--timeout", "7s"], input: value).finish()
-            }
-            try await expect(cluster, "the disk of n1")
-        }
-
         @Test func memoryIsNearlyFull() async throws {
             let cluster = try await healthy(.own(.mapFile([[1]]), .noDisks, .serverOptions(["--max-memory", "8MiB"])))
             let value = String(repeating: "v", count: 100_000)

@@ -13,6 +13,8 @@ package final class SimulatedDisk: Disk {
         package var readFailures = 0.0
         /// How much room all files have together, in bytes.
         package var capacity = Int.max
+        /// Whether `freeBytes` tells of the capacity. A quota is a limit that does not show there.
+        package var showsCapacity = false
         /// The file that cannot be opened.
         package var forbidden: String?
         /// The bytes that cannot be read, by file.
@@ -72,6 +74,10 @@ package final class SimulatedDisk: Disk {
 
     /// What the files take, in bytes.
     package var usedBytes: Int { state.withLock { $0.usedBytes } }
+
+    package var freeBytes: Int? {
+        state.withLock { $0.faults.showsCapacity ? max(0, $0.faults.capacity - $0.usedBytes) : nil }
+    }
 
     /// The power is back, and what was not flushed has come through or not.
     package func restart() {

@@ -149,6 +149,15 @@ extension SimulatedCluster {
         }
     }
 
+    /// Leaves the disk so much free space, which its node can measure.
+    package func limitDisk(_ name: String, freeBytes: Int) {
+        let capacity = disk(name).usedBytes + freeBytes
+        disk(name).setFaults { faults in
+            faults.capacity = capacity
+            faults.showsCapacity = true
+        }
+    }
+
     /// The machine gets another disk, with nothing on it.
     package func replaceDisk(_ name: String) { disks[name] = nil }
 

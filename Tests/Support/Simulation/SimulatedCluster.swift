@@ -96,7 +96,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// Nodes that make checkpoints now and then though nothing needs them, or nil for all.
     package var unaskedCheckpoints: Set<String>?
     /// Checkpoints take seconds, so that faults meet them. Otherwise they run without a pause, as in a server.
-    var hasSlowUpkeep = true
+    package var hasSlowUpkeep = true
     /// What copies of shards have brought to all nodes.
     package internal(set) var copiedRecords = 0
     /// For how long faults have held up the copies of values with times to live. They end so much later at most.

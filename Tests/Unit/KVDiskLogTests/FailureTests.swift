@@ -173,6 +173,27 @@ import Testing
         #expect(try reload().rows["k"]?.value == "last")
     }
 
+    /// Another program takes all the room that a process gives back.
+    @Test(arguments: [false, true], [false, true])
+    func aLogStartsOnAFullDiskAnyNumberOfTimes(closes: Bool, duringCheckpoint: Bool) throws {
+        fillDisk()
+        if duringCheckpoint { try log.beginCheckpoint(bytes: 100).write() }
+        for number in 0..<30 as Range<UInt8> {
+            let used = disk.usedBytes
+            // This disk counts bytes. On a real one the manifests can grow within their last blocks.
+            disk.setFaults { $0.capacity = used + 1000 }
+            let loaded = try Loaded(disk)
+            #expect(loaded.faults.isEmpty)
+            #expect(loaded.rows["k"]?.value == "v")
+            if number > 0 { #expect(loaded.logReplay.notes["label"] == [number - 1]) }
+            let log = try loaded.logReplay.start(now: 0)
+            log.setNote("label", to: [number])
+            log.makeAppender().append(Row("other", "v", at: 9000))
+            #expect(log.flush(now: 0))
+            if closes { try log.close() }
+        }
+    }
+
     @Test func aCheckpointThatDoesNotFitTakesNothingFromTheLog() throws {
         let used = disk.usedBytes
         disk.setFaults { $0.capacity = used + (50 << 10) }

@@ -43,6 +43,7 @@ FIELD_NAMES = {
     "HeartbeatResponse.granted": "isGranted",
     "HeartbeatResponse.leaving": "isLeaving",
     "HeartbeatResponse.unreached": "isUnreached",
+    "HeartbeatResponse.disk_nearly_full": "isDiskNearlyFull",
     "PeerStatus.ended": "hasEnded",
     "PeerStatus.down": "isDown",
     "PeerStatus.heard": "isHeard",

@@ -233,10 +233,14 @@ struct  Kv__HeartbeatResponse
    * The sender of the request has not answered this node lately, so it should join no shard yet.
    */
   protobuf_c_boolean unreached;
+  /*
+   * The room on the node's disk suffices only for deletes and a checkpoint.
+   */
+  protobuf_c_boolean disk_nearly_full;
 };
 #define KV__HEARTBEAT_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_response__descriptor) \
-    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0 }
+    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0 }
 
 
 /*

@@ -2483,6 +2483,8 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     package var accused: [String]
     /// The sender of the request has not answered this node lately, so it should join no shard yet.
     package var isUnreached: Bool
+    /// The room on the node's disk suffices only for deletes and a checkpoint.
+    package var isDiskNearlyFull: Bool
 
     package init(
         process: UInt64 = 0,
@@ -2506,7 +2508,8 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         freshMilliseconds: Int = 0,
         validMilliseconds: Int = 0,
         accused: [String] = [],
-        isUnreached: Bool = false
+        isUnreached: Bool = false,
+        isDiskNearlyFull: Bool = false
     ) {
         self.process = process
         self.incarnation = incarnation
@@ -2530,6 +2533,7 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.validMilliseconds = validMilliseconds
         self.accused = accused
         self.isUnreached = isUnreached
+        self.isDiskNearlyFull = isDiskNearlyFull
     }
 
     package init(_ message: Kv__HeartbeatResponse) {
@@ -2555,10 +2559,11 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.validMilliseconds = Int(clamping: message.valid_ms)
         self.accused = UnsafeBufferPointer(start: message.accused, count: message.n_accused).map { String(cString: $0!) }
         self.isUnreached = message.unreached != 0
+        self.isDiskNearlyFull = message.disk_nearly_full != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 138
+        var count = 141
         count += 7 * self.views.count
         for element in self.views { count += element.maxEncodedBytes }
         count += 7 * self.down.count
@@ -2613,6 +2618,7 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         message.n_accused = self.accused.count
         message.accused = arena.list(self.accused) { element, arena in arena.text(element) }
         message.unreached = self.isUnreached ? 1 : 0
+        message.disk_nearly_full = self.isDiskNearlyFull ? 1 : 0
         return message
     }
 }

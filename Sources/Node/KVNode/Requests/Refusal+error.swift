@@ -96,6 +96,12 @@ extension Refusal {
             )
         case .noDisk(let shard):
             RPCError(.failedPrecondition, Self.noDisk(shard, node))
+        case .disksNearlyFull(let shard):
+            RPCError(
+                .resourceExhausted,
+                "the disks of shard \(shard) are nearly full: delete keys, or make room where shardkv status says so",
+                reason: .memoryFull
+            )
         case .diskFails(let shard):
             RPCError(
                 .resourceExhausted,

@@ -126,6 +126,7 @@ extension ShardReplica {
     ) throws(Refusal) {
         let renews = !hasJoiningReplica || !keeps(.wholeRecords)
         var totals = draft.totals(response, renews: renews)
+        if role.lacksDiskRoom, totals.growth >= 0, draft.writesValue { throw .disksNearlyFull(shard: shard) }
         let isSingle = draft.count == 1
         if totals.growth > 0 || totals.resizesValue, draft.mayUseAllowances || settings.cluster.limitsDatabases {
             try DatabaseAdmission(self).admit(draft, &totals)

@@ -298,6 +298,14 @@ package struct Draft {
         Response.fixedBytes * (1 + response.pointer.pointee.n_results) + returnedBytes
     }
 
+    /// Whether the call does more than delete keys and change their times to live.
+    var writesValue: Bool {
+        for index in 0..<count where items[index].isWritten {
+            if items[index].hasValue, items[index].storedVersion.isNone { return true }
+        }
+        return false
+    }
+
     /// Whether the response has stored values that the entry refers to instead of carrying them.
     var hasReferences: Bool { returnedCount > 0 }
 

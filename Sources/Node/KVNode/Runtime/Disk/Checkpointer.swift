@@ -59,6 +59,8 @@ final class Checkpointer: Sendable {
 
     /// The pause after a checkpoint that did not fit on the disk, or could not read the old files.
     private static let retryMilliseconds: UInt64 = 5000
+    /// The least time between two measurements of the disk's room.
+    private static let measureMilliseconds: UInt64 = 100
 
     private let node: NodeContext
     private let log: NodeLog
@@ -70,6 +72,8 @@ final class Checkpointer: Sendable {
     private let countedAtBytes = Atomic(0)
     /// The size of the last checkpoint if it did not fit.
     private let shortage = Mutex<Int?>(nil)
+    private let lastRoom = Mutex<DiskRoom?>(nil)
+    private let measureAt = Atomic(MonotonicTime.zero)
     private let retryAt = Atomic(MonotonicTime.zero)
     /// The memory of the records, or while there are disk copies the most since before those.
     private let usualBytes = Atomic(0)
@@ -88,12 +92,16 @@ final class Checkpointer: Sendable {
     /// The size of the checkpoint that does not fit on the disk, or nil if there is none.
     var blockedBytes: Int? { shortage.withLock { $0 } }
 
+    /// The disk's room at the last measurement, or nil if it is unknown.
+    var room: DiskRoom? { lastRoom.withLock { $0 } }
+
     /// Writes one slice, or starts a checkpoint if one is due. It blocks on the disk.
     /// - Parameter isWanted: start a checkpoint however short the write-ahead log is.
     /// - Returns: whether there is more to do now.
     func advance(isWanted: Bool) -> Bool {
         state.withLock { state in
             noteRecordCounts()
+            measureRoom()
             switch exchange(&state, with: .idle) {
             case .idle: state = prepare(isWanted: isWanted)
             case .surveying(let reader, let diskCopies): state = survey(reader, diskCopies)
@@ -114,6 +122,7 @@ final class Checkpointer: Sendable {
         let usual = usualBytes.load(ordering: .relaxed)
         if bytes < usual, !diskCopies.isEmpty { bytes = usual }
         usualBytes.store(bytes, ordering: .relaxed)
+        let isWanted = isWanted || room?.wantsCheckpoint == true && log.records.state == .healthy
         guard isWanted || log.records.wantsCheckpoint(liveBytes: bytes) || log.clock.needsCheckpoint else {
             shortage.withLock { $0 = nil }
             return .idle
@@ -173,6 +182,7 @@ final class Checkpointer: Sendable {
             // lock waits until all of that write is in the write-ahead log.
             for shard in 1...node.shardCount { replicas.withReplica(shard) { _ in } }
             try run.files.finish()
+            measureAt.store(.zero, ordering: .relaxed)
             shortage.withLock { $0 = nil }
             // The copies that were carried over have their old deadlines.
             if run.diskCopies.isEmpty { log.clock.checkpointIsInstalled() }
@@ -218,6 +228,18 @@ final class Checkpointer: Sendable {
     /// The estimated size of a checkpoint. No statistic has the key lengths of tombstones, so those are a guess.
     private var checkpointBytes: Int {
         statistics.reduce(0) { $0 + $1.liveBytes + 24 * $1.liveCount + 48 * $1.tombstoneCount }
+    }
+
+    private func measureRoom() {
+        let now = node.environment.now
+        guard now >= measureAt.load(ordering: .relaxed) else { return }
+        measureAt.store(now + Self.measureMilliseconds, ordering: .relaxed)
+        // The records' memory is an upper bound. The better estimate visits all shards, so only a close case gets it.
+        var room = log.records.room(liveBytes: node.pool.allocatedBytes)
+        if let rough = room, rough.isNearlyFull || rough.wantsCheckpoint || rough.missingBytes > 0 {
+            room = log.records.room(liveBytes: checkpointBytes)
+        }
+        lastRoom.withLock { [room] in $0 = room }
     }
 
     /// Saves each shard's number of records whenever memory use has changed by a sixteenth, so that a restart can

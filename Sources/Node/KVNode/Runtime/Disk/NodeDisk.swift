@@ -19,6 +19,8 @@ final class NodeDisk: Sendable {
     private let checkpointer: Checkpointer?
     /// Whether the last report to the operator was that the disk has failed.
     private let isFailureReported = Atomic(false)
+    /// What the coordinator was last told about the disk's room.
+    private let wasNearlyFull = Atomic(false)
     private let verdict: Mutex<DiskVerdict>
 
     init(_ node: NodeContext, replicas: LocalReplicas, membership: MembershipDriver, checkpointer: Checkpointer?) {
@@ -46,7 +48,7 @@ final class NodeDisk: Sendable {
 
     // MARK: Health
 
-    /// Tells the coordinator when the disk fails or recovers (R17). Call it on every tick.
+    /// Tells the coordinator when the disk fails, fills or recovers (R17). Call it on every tick.
     func checkHealth() {
         guard let log else { return }
         let isHealthy = log.records.state == .healthy
@@ -56,6 +58,10 @@ final class NodeDisk: Sendable {
             return verdict.condition
         }
         if condition != membership.read({ $0.disk }) { membership.step(.disk(condition)) }
+        let isNearlyFull = checkpointer?.room?.isNearlyFull == true
+        if wasNearlyFull.exchange(isNearlyFull, ordering: .relaxed) != isNearlyFull {
+            membership.step(.diskRoom(isNearlyFull: isNearlyFull))
+        }
         // A node without shards logs nothing, and an empty flush says nothing about its disk.
         if condition == .onProbation {
             log.records.setNote(NodeNote.probe, to: withUnsafeBytes(of: log.nextFlush) { Array($0) })
@@ -72,11 +78,18 @@ final class NodeDisk: Sendable {
         case .healthy:
             let seconds = log.records.backlog(now: node.environment.now.milliseconds).milliseconds / 1000
             if seconds >= 5 { return .diskStalls(at: node.name, seconds: seconds) }
-            return verdict.withLock { $0.condition } == .onProbation ? .diskOnProbation(at: node.name) : shortage
+            if verdict.withLock({ $0.condition }) == .onProbation { return .diskOnProbation(at: node.name) }
+            return roomProblem ?? shortage
         case .incomplete(let reason): return shortage ?? .diskLacksRecords(at: node.name, reason)
         case .full: return .diskFull(at: node.name)
         case .failed(let reason): return .diskFails(at: node.name, reason)
         }
+    }
+
+    private var roomProblem: Problem? {
+        guard let room = checkpointer?.room else { return nil }
+        if room.isNearlyFull { return .diskNearlyFull(at: node.name) }
+        return room.missingBytes > 0 ? .diskFills(at: node.name, missingBytes: room.missingBytes) : nil
     }
 
     // MARK: Start and stop
