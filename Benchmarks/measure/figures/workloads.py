@@ -1,6 +1,6 @@
 """Latency and CPU of the reference cluster, beside Valkey and etcd.
 
-The reference cluster is `shardkv init` with its defaults: 256 shards with 3 replicas at the level `durable`, on three
+The reference cluster is `shardkv init` with its defaults: 256 shards with 3 replicas, on three
 nodes with disks, etcd, TLS and tokens. Clients use its native protocol. Valkey has TLS, an AOF that is never rewritten,
 and a primary with two replicas. Its equal guarantee is `appendfsync always` with `WAIT 2`, because such a replica
 flushes before it answers; `WAITAOF` would report the previous flush. By default it waits for no replica, and flushes

@@ -17,7 +17,7 @@ struct ClusterState: Sendable {
     var earliestWall = WallTime.zero
     var disk = DiskCondition.good
     var isDiskNearlyFull = false
-    /// Whether the cluster's durability level is `durable`.
+    /// Whether the cluster is durable. It stays the same for the life of the process.
     var isDurable = false
     /// The period from the start of this process's shutdown to its exit deadline, or nil if it is not shutting down.
     var drain: ClosedRange<MonotonicTime>?

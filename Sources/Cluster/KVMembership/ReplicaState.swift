@@ -16,6 +16,9 @@ package struct ReplicaRole: Hashable, Sendable {
     package var fullDatabases: UInt16
     /// Whether a commit needs a disk that is nearly full (R17).
     package var lacksDiskRoom = false
+    /// Whether release 0.3.0 has lowered the view's level while a member's disk cannot record that. A rebuilt registry
+    /// would take the view's entries for durable (R18).
+    package var refusesEntries = false
 
     package init(isMember: Bool = false, isPrimary: Bool = false, isFull: Bool = false, fullDatabases: UInt16 = 0) {
         self.fullDatabases = fullDatabases
@@ -56,8 +59,6 @@ package struct ReplicaState: Sendable, Equatable {
     package var tooFewMembers: String?
     /// The other replicas' nodes.
     package var others: [String] = []
-    /// The other replicas that have no disk.
-    package var withoutDisk: [String] = []
     /// How many members must flush an entry for its commit, or 0 if the view is not durable (S3).
     package var flushQuorum = 0
     /// Why too few of the members' disks work for a commit, or nil if enough of them do (R17).
@@ -78,7 +79,8 @@ package struct ReplicaState: Sendable, Equatable {
         }
         let others = replica.others(than: known.node).map(\.node)
         leaseWaitEnd = replica.leaseWaitEnd(known) ?? .zero
-        let isHeldBack = isBeingDropped || leaseWaitEnd != .zero || replica.pauseEnd(known) != nil
+        let isLowered = known.isDurable && !shardView.isDurable
+        let isHeldBack = isBeingDropped || isLowered || leaseWaitEnd != .zero || replica.pauseEnd(known) != nil
         let needingRoom = known.keeps(.makingRoom) ? shardView.members : shardView.replicas
         role = ReplicaRole(
             isMember: replica.member != nil,
@@ -89,6 +91,7 @@ package struct ReplicaState: Sendable, Equatable {
             }
         )
         role.lacksDiskRoom = known.lacksDiskRoom(in: shardView)
+        role.refusesEntries = isLowered && shardView.members.contains { known.diskFails(at: $0.node) }
         view = shardView.number
         viewEntry = replica.viewEntry
         joined = replica.joined
@@ -98,7 +101,6 @@ package struct ReplicaState: Sendable, Equatable {
         isFirstMember = replica.isFirstMember
         tooFewMembers = shardView.tooFewMembersText.map { "shard \(replica.shard): \($0)" }
         self.others = others
-        withoutDisk = others.filter { !known.roster.hasDisk($0) }
         flushQuorum = shardView.flushQuorum
         let failed = known.disksThatBlock(shardView)
         if !failed.isEmpty {

@@ -86,6 +86,7 @@ package struct ReplicationCoordinator: Sendable {
         node: String,
         process: UInt64,
         shardCount: Int,
+        isDurable: Bool,
         times: ReplicationTimes,
         disabled: Ablations = [],
         intactSince: UInt64? = nil,
@@ -95,6 +96,7 @@ package struct ReplicationCoordinator: Sendable {
         lookUpCopy = copies
         inheritedSince = intactSince
         known = ClusterState(node: node, process: process, times: times, disabled: disabled, now: now)
+        known.isDurable = isDurable
         replicas = (1...shardCount).map { Replica(shard: $0, hasCopy: copies($0) != nil) }
         planning = PlanningSchedule(shardCount: shardCount, times: times, now: now)
         published = Array(repeating: nil, count: shardCount)
@@ -202,7 +204,6 @@ package struct ReplicationCoordinator: Sendable {
         let now = now
         switch input {
         case .registry(let entries): for entry in entries { take(entry) }
-        case .level(let isDurable): if exchange(&known.isDurable, with: isDurable) != isDurable { markAll() }
         case .replaced(let result): proposalsEnded(result)
         case .registryAnswered(let askedAt):
             known.registry.answered(askedAt: askedAt, now: now)

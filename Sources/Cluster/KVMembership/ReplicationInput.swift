@@ -12,8 +12,6 @@ package enum ReplicationInput: Sendable {
     case registry([RegistryEntry])
     /// The registry has answered a read that began at this time. Pass its entries first.
     case registryAnswered(askedAt: MonotonicTime)
-    /// Whether the cluster's durability level is `durable`.
-    case level(isDurable: Bool)
     /// The registry's response to the view changes that the action `replace` proposed. Several inputs may each bring a
     /// slice of the outcomes, in their order.
     case replaced(Result<[RegistryOutcome], RegistryError>)

@@ -257,8 +257,8 @@ struct ViewRules {
                 isDue = true
             }
             if let loss = view.loss, loss.view <= primary.acknowledgedThrough { next.loss = nil }
-            next.isDurable = known.isDurable || view.isDurable && !mayLowerLevel(of: view)
-            if isLoweringLevel, view.durableCopies > 0 { isDue = true }
+            // A primary of release 0.3.0 may have lowered the level.
+            if known.isDurable { next.isDurable = true }
             if view.awaitsCommit {
                 if replica.hasSeenCommit, !postponesRelease(of: view) {
                     isDue = true
@@ -277,14 +277,6 @@ struct ViewRules {
     /// with the failovers of the other shards. If the node returns meanwhile, its view does the same.
     private func postponesRelease(of view: ShardView) -> Bool {
         view.former.contains(where: \.isHolder) && known.now < replica.learnedAt + known.times.silence
-    }
-
-    private var isLoweringLevel: Bool { replica.primary != nil && !known.isDurable }
-
-    /// Whether the view's successor may commit without flushes. The disks must first know that the shard claims no
-    /// copies, or a rebuilt registry would claim them again. Disks that take no commit cannot be told (R18).
-    private func mayLowerLevel(of view: ShardView) -> Bool {
-        view.durableCopies == 0 && replica.hasSeenCommit || !known.disksThatBlock(view).isEmpty
     }
 
     /// Drops the replicas whose processes have exited, those that all other members accuse, and those that this
@@ -399,7 +391,7 @@ struct ViewRules {
 
     /// Returns on how many holders' disks every committed entry is, including those that `next` will commit (R18).
     private func durableCopies(after view: ShardView, in next: ShardView) -> Int {
-        guard next.isDurable, !isLoweringLevel, !next.members.isEmpty else { return 0 }
+        guard next.isDurable, !next.members.isEmpty else { return 0 }
         if next.recordsNewLoss { return min(view.durableCopies, 1) }
         if next.hasTooFewMembers { return view.durableCopies }
         return known.keeps(.raisedLevel) ? min(view.durableCopies, next.flushQuorum) : next.flushQuorum

@@ -6,8 +6,7 @@ import KVWire
 ///
 /// Each of the node's shards must keep enough replicas to accept writes. A shard that is configured with too few
 /// replicas for that refuses writes during any stop. For such a shard it is enough that all its other replicas are in
-/// sync or, if it has no others, that this node's disk works. The durability level does not matter, because a graceful
-/// shutdown flushes all records.
+/// sync or, if it has no others, that this node's disk works.
 package struct StopVerdict: Sendable {
     private let node: String
     /// Why the node should keep running, or empty if it may stop.
@@ -60,7 +59,7 @@ package struct StopVerdict: Sendable {
 
     private static func hasWorkingDisk(_ node: String, _ cluster: ClusterStatus) -> Bool {
         guard let status = cluster.statuses.first(where: { $0.node == node }) else {
-            // The node gave no status. Infer a disk from the durability level: above `memory`, every node needs one.
+            // The node gave no status, but all nodes have disks or none has.
             return cluster.settings?.durability ?? .memory != .memory
         }
         return status.hasDisk && !status.reports(.diskFails)

@@ -25,8 +25,6 @@ package final class NodeSettings: Sendable {
     package let requestLimit = RequestLimit(bytes: 0)
 
     private let known: Mutex<Known>
-    /// The index of the durability level, from the weakest.
-    private let level = Atomic<UInt8>(0)
     private let maxKeyBytes = Atomic(0)
     private let maxValueBytes = Atomic(0)
     private let storedKeyBytes = Atomic(0)
@@ -37,16 +35,6 @@ package final class NodeSettings: Sendable {
     package init(_ value: ClusterSettings) {
         known = Mutex(Known(value: value))
         publish(value)
-    }
-
-    /// The durability level of all writes.
-    @inline(__always)
-    package var durability: ClusterSettings.Durability {
-        switch level.load(ordering: .relaxed) {
-        case 0: .memory
-        case 1: .logged
-        default: .durable
-        }
     }
 
     /// The limits of new writes.
@@ -105,7 +93,6 @@ package final class NodeSettings: Sendable {
         storedValueBytes.store(stored.maxValueBytes, ordering: .relaxed)
         maxKeyBytes.store(limits.maxKeyBytes, ordering: .relaxed)
         maxValueBytes.store(limits.maxValueBytes, ordering: .relaxed)
-        level.store(value.durability == .memory ? 0 : value.durability == .logged ? 1 : 2, ordering: .relaxed)
         for (database, limit) in databaseLimits.enumerated() {
             let bytes = value.databaseLimits[database] ?? 0
             guard limit.bytes.exchange(bytes, ordering: .relaxed) != bytes else { continue }

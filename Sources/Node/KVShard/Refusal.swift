@@ -62,8 +62,6 @@ package enum Refusal: Error {
     case databaseFull(Int)
     /// A Redis database publishes faster than the memory of its older messages can be freed.
     case tooManyMessages(database: Int)
-    /// The write must be logged to disk, but some replica has no disk.
-    case noDisk(shard: Int)
     /// The write must be durable, but too many of the members' disks have failed.
     case diskFails(shard: Int)
     /// The members' disks have room only for writes that shrink the records.
@@ -78,7 +76,7 @@ package enum Refusal: Error {
     package var dependsOnRecords: Bool {
         switch self {
         case .tooOld, .forgotten, .clockAhead, .idReused: false
-        case .notHosted, .notReady, .wrongView, .memoryFull, .replicaFull, .noDisk, .diskFails, .overloaded: false
+        case .notHosted, .notReady, .wrongView, .memoryFull, .replicaFull, .diskFails, .overloaded: false
         case .awaitsMemory, .disksNearlyFull, .databaseFull, .tooManyMessages: false
         // The first reaches no caller, and the second rests on a committed record.
         case .lockIsHeld, .shardedDatabase: false

@@ -56,7 +56,7 @@ extension Logger {
         case .registryBack: notice("the registry works again")
         case .planned(let epoch, let summary): notice("the planner has written shard map \(epoch): \(summary)")
         case .diskFails(let reason):
-            error("some records do not reach the disk; the node continues in memory: \(reason)")
+            error("some records do not reach the disk, so it counts for no commit: \(reason)")
         case .memoryFull(let limitBytes):
             warning(
                 "the memory limit of \(limitBytes) bytes is reached, so writes that need more are refused: delete keys, raise --max-memory or add a node"

@@ -45,9 +45,9 @@ extension ProcessTests {
             #expect(result.exitCode == 0, "\(result.text) \(result.errors)")
         }
 
-        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"), arguments: ["--not-durable", "--no-flush"])
-        func powerCutsLoseWritesThatAreNotFlushed(option: String) async throws {
-            let result = try await chaos(option, "--fault", "power-cut-of-all", "--seed", "1")
+        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
+        func powerCutsLoseWritesThatAreNotFlushed() async throws {
+            let result = try await chaos("--no-flush", "--fault", "power-cut-of-all", "--seed", "1")
             #expect(result.exitCode == 1, "\(result.text) \(result.errors)")
             #expect(result.text.contains("VIOLATION of linearizability: no order explains"), "\(result.text)")
         }

@@ -102,9 +102,8 @@ extension ProcessTests {
         }
 
         /// A limit on the size of files makes every write to them fail, as a full disk does.
-        @Test func aFullDiskRefusesDurableWritesOnly() async throws {
-            let logged = ["--durability", "logged"]
-            let cluster = try await Cluster.own(.nodes(1), .shards(1), .initOptions(logged))
+        @Test func aFullDiskRefusesWritesUntilItHasRoom() async throws {
+            let cluster = try await Cluster.own(.nodes(1), .shards(1))
             func limit(_ size: String) async throws {
                 let pid = "\(cluster.server("n1").identifier)"
                 let set = try await RunningProcess(
@@ -116,38 +115,30 @@ extension ProcessTests {
             func problems() async throws -> Bool {
                 try await cluster.run("status").text.contains("the disk of n1")
             }
-            func setLevel(_ level: String) async throws {
-                #expect(try await cluster.run("settings", "--durability", level).exitCode == 0)
-            }
             #expect(try await cluster.set("durable", "1").exitCode == 0)
 
             // Small files, such as the one with the server's own words, still grow.
             try await limit("4096")
-            #expect(try await cluster.shell(["set a 1", "get a"]) == ["OK", "1"])
+            #expect(try await cluster.set("a", "2", "--timeout", "3s").exitCode != 0)
             try await eventually("the status tells of the disk") { try await problems() }
-            try await setLevel("durable")
-            #expect(try await cluster.set("durable", "2", "--timeout", "3s").exitCode != 0)
-            try await setLevel("logged")
-            #expect(try await cluster.shell(["set b 2", "get b", "delete durable"]) == ["OK", "2", "OK"])
-            #expect(cluster.server("n1").errors.contains("continues in memory"), "\(cluster.logs)")
+            #expect(try await cluster.get("durable").text == "1")
 
             try await limit("unlimited")
             try await eventually("the disk has everything again") { try await !problems() }
-            try await setLevel("durable")
             #expect(try await cluster.set("c", "3").exitCode == 0)
             try await cluster.stopAll(SIGKILL)
             try cluster.start("n1")
             try await cluster.waitReady()
-            #expect(try await cluster.shell(["get a", "get b", "get durable"]) == ["1", "2", "(nil)"])
+            #expect(try await cluster.shell(["get durable", "get c"]) == ["1", "3"])
         }
 
-        @Test(arguments: ["logged", "durable"]) func aRemovedDirectoryTakesNoDurableWrite(level: String) async throws {
-            let cluster = try await Cluster.own(.nodes(1), .initOptions(["--durability", level]))
+        @Test func aRemovedDirectoryTakesNoDurableWrite() async throws {
+            let cluster = try await Cluster.own(.nodes(1))
             try await eventually("it is removed") {
                 (try? FileManager.default.removeItem(atPath: cluster.dataPath("n1"))) != nil
             }
-            let set = try await cluster.set("k", "v", "--timeout", level == "logged" ? "60s" : "3s")
-            #expect((set.exitCode == 0) == (level == "logged"))
+            let set = try await cluster.set("k", "v", "--timeout", "3s")
+            #expect(set.exitCode != 0)
         }
 
         @Test func aDirectoryForgetsTheShardsThatHaveMovedAway() async throws {
@@ -186,8 +177,8 @@ extension ProcessTests {
             #expect(restored.text == "1 records restored, 1 left out: they have expired\n", "\(restored)")
         }
 
-        @Test func aSingleReplicaWithADiskMayStopAtTheLevelMemory() async throws {
-            let cluster = try await Cluster.own(.nodes(1), .initOptions(["--durability", "memory"]))
+        @Test func aSingleReplicaWithADiskMayStop() async throws {
+            let cluster = try await Cluster.own(.nodes(1))
             #expect(try await cluster.run("node", "may-stop", "n1").text == "n1 may stop\n")
             #expect(try await cluster.set("k", "v").exitCode == 0)
             try await cluster.stopAll(SIGTERM)

@@ -85,10 +85,11 @@ extension ProcessTests {
         }
 
         @Test func aShardWaitsForTheRecordsOfADisk() async throws {
-            // At `durable` the shard would go on by itself.
-            let logged = ["--durability", "logged"]
-            let cluster = try await Cluster.own(.mapFile([[1, 2]]), .serverOptions(logged))
-            try await cluster.stopAll(SIGKILL)
+            let cluster = try await Cluster.own(.mapFile([[1, 2]]))
+            // n1 goes on alone, so the disk of n2 does not suffice.
+            cluster.server("n2").signal(SIGTERM)
+            _ = try await cluster.server("n2").finish()
+            try await kill("n1", of: cluster)
             try cluster.start("n2")
             try await expect(cluster, "shard 1: waiting for n1", "shardkv recover --without n1")
         }

@@ -10,12 +10,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     items.sort(key=lambda item: item.get_closest_marker("waits") is None)
 
 
-@pytest.fixture(params=["logged", "durable"])
-def level(request: pytest.FixtureRequest) -> str:
-    """The test runs at both durability levels of a cluster with disks."""
-    return str(request.param)
-
-
 @pytest.fixture
 def network() -> Iterator[Network]:
     if not Network.is_available():

@@ -6,7 +6,7 @@ import contextlib
 import itertools
 import socket
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 import pytest
@@ -33,14 +33,13 @@ CALLS: dict[type, tuple[int, Any]] = {
 PIPELINED = 100
 
 
-def one_shard(level: str | None, *, options: Mapping[str, object] | None = None, **departures: Any) -> Cluster:
-    """A map file puts one shard on three nodes, so that a test knows its primary. Without a level they have no disks.
+def one_shard(**departures: Any) -> Cluster:
+    """A map file puts one shard on three nodes, so that a test knows its primary.
 
     These tests run side by side, so the cluster has no TLS, and one member of etcd.
     """
-    options = {**({"durability": level} if level else {}), **(options or {})}
-    usual = {"shard_map": [ALL], "etcd_members": 1, "disks": level is not None, "secure": False}
-    return Cluster(**usual | departures, options=options)
+    usual = {"shard_map": [ALL], "etcd_members": 1, "secure": False}
+    return Cluster(**usual | departures)
 
 
 def becomes(condition: Callable[[], object], seconds: float) -> bool:

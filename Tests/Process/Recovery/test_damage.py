@@ -10,7 +10,7 @@ from shardkv.kv_pb2 import SetRequest
 
 def test_the_scrubber_repairs_all_disks_from_memory() -> None:
     keys = keys_of("session", 50)
-    with one_shard("durable") as cluster:
+    with one_shard() as cluster:
         wait_settled(cluster)
         write_all(cluster, "n1", keys, b"precious")
         for node in cluster.nodes.values():
@@ -29,12 +29,20 @@ def test_the_scrubber_repairs_all_disks_from_memory() -> None:
 
 
 def test_periodic_flushes_do_not_wait_by_the_wall_clock() -> None:
-    with one_shard("logged", start=False) as cluster:
+    """In an idle log only a periodic flush moves the mark in the file's header, which docs/log.md describes."""
+    with one_shard(start=False) as cluster:
         node = cluster.nodes["n1"]
         # The kernel's clock is then behind that of the process, as if it had been set back during each wait.
         SimulatedDisk(node).set_clock_offset(7200)
         cluster.start()
         eventually("n1 takes writes", lambda: attempt(cluster, "n1", SetRequest(key=b"first")), 60)
+        (log,) = node.data.glob("log-*")
+
+        def is_confirmed(value: bytes) -> bool:
+            with log.open("rb") as file:
+                start = file.read(1 << 20)
+            return 0 < start.find(value) < int.from_bytes(start[3600:3608], "little")
+
         for value in (b"value one", b"value two", b"value three"):
             write_all(cluster, "n1", [b"key"], value)
-            eventually("the disk has it", lambda v=value: any(v in f.read_bytes() for f in node.data.glob("log-*")))
+            eventually("the header says that it is flushed", lambda value=value: is_confirmed(value))

@@ -190,17 +190,26 @@ def test_data_alone_can_rebuild_its_registry(cluster: Cluster) -> None:
     assert color(cluster) == "green"
 
 
-@pytest.mark.parametrize("has_disk", [False, True])
-def test_a_node_without_data_may_be_the_first_to_restart(cluster: Cluster, has_disk: bool) -> None:
+@pytest.mark.parametrize("kind", ["durable", "memory"])
+def test_a_cluster_keeps_its_kind(cluster: Cluster, kind: str) -> None:
+    give_disks(cluster, **{"n1" if kind == "durable" else "n2": "left"})
+    cluster.write_map([["n1"]])
+    cluster.nodes["n1"].options["durability"] = kind
+    start_in_turn(cluster, "n1")
+    assert "restore a backup into a new cluster" in refusal(cluster, "n2")
+    for level in ("durable", "logged", "memory"):
+        with cluster.launch("settings", "--durability", level, "--timeout", "60s") as command:
+            assert (command.finish() == 0) == (level == kind)
+            assert ("leave out --durability" in command.errors) == (level != kind)
+
+
+def test_a_node_without_data_may_be_the_first_to_restart(cluster: Cluster) -> None:
     cluster.write_map([["n2"]])
-    if not has_disk:
-        give_disks(cluster, n2="right")
     start_in_turn(cluster, "n1", "n2")
     expect_new_and_write(cluster, "green")
     cluster.kill("n1")
     cluster.stop("n2")
-    if has_disk:
-        shutil.rmtree(cluster.folder / "left")
+    shutil.rmtree(cluster.folder / "left")
     start_in_turn(cluster, "n1", "n2")
     assert color(cluster) == "green"
 
@@ -211,11 +220,11 @@ def test_changes_to_a_stopped_cluster_with_data_take_effect(cluster: Cluster) ->
     cluster.write_map([["n2"]])
     eventually("the shard has moved", lambda: placement(cluster) == [["n2"]])
     cluster.kill()
-    cluster.run("settings", "--durability", "logged", "--timeout", "1s")
+    cluster.run("settings", "--max-key-bytes", 100, "--timeout", "1s")
     cluster.write_map(BOTH)
     cluster.start()
     eventually("the earlier map is back", lambda: placement(cluster) == BOTH, 60)
-    assert json.loads(cluster.run("settings", "--json", "--timeout", "60s"))["durability"] == "logged"
+    assert json.loads(cluster.run("settings", "--json", "--timeout", "60s"))["max_key_bytes"] == 100
 
 
 def test_a_bare_server_is_a_new_cluster_each_time(cluster: Cluster) -> None:

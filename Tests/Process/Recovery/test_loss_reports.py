@@ -13,7 +13,7 @@ KEYS = keys_of("key", 50)
 def test_no_loss_is_reported_where_none_is_possible() -> None:
     """The replicas are stopped in turn, and the last one gets an empty disk. Alone it was below the minimum of members,
     so it has acknowledged nothing that n2 lacks."""
-    with one_shard("durable", etcd_members=0) as cluster:
+    with one_shard(etcd_members=0) as cluster:
         wait_settled(cluster)
         write_all(cluster, "n1", KEYS, b"value")
         for name in ALL:
@@ -50,7 +50,7 @@ def test_only_recover_accepts_a_loss_and_it_shows_the_choices_first() -> None:
 
 def test_the_alert_for_a_loss_survives_a_restart() -> None:
     """A shard without disks begins empty. A monitor that looks once a minute must learn of that."""
-    with one_shard(None) as cluster:
+    with one_shard(disks=False) as cluster:
 
         def witnesses() -> list[str]:
             return [name for name, node in cluster.nodes.items() if node.metric("emptied_shards") > 0]
@@ -66,8 +66,8 @@ def test_the_alert_for_a_loss_survives_a_restart() -> None:
         eventually("a node still shows the loss", witnesses, 30)
 
 
-def test_a_crash_of_all_at_logged_is_reported_until_an_operator_acknowledges_it() -> None:
-    with Cluster(policy={"shards": 4}, options={"durability": "logged"}) as cluster:
+def test_a_crash_of_all_without_disks_is_reported_until_an_operator_acknowledges_it() -> None:
+    with Cluster(policy={"shards": 4}, disks=False) as cluster:
         cluster.run("set", "color", "green", "--timeout", "30s")
         assert cluster.problems("records_lost") == []
         cluster.kill()

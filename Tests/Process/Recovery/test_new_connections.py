@@ -91,7 +91,7 @@ def has_all_members(cluster: Cluster, name: str) -> bool:
 
 def test_scans_go_on_after_a_pause_while_etcd_is_down() -> None:
     """The others have proposed to drop the paused primary, and grant it no lease until they know the outcome."""
-    with one_shard("durable", etcd_members=3) as cluster:
+    with one_shard(etcd_members=3) as cluster:
         assert cluster.etcd
         cluster.run("set", "order", "paid")
         primary = call(cluster, "n1", kv.GetViewRequest(shard=1)).members[0].node

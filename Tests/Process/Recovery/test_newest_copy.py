@@ -31,9 +31,9 @@ from harness import Network
 from shardkv import kv_pb2 as kv
 
 
-def test_a_cleanly_stopped_replica_loses_no_write(level: str) -> None:
+def test_a_cleanly_stopped_replica_loses_no_write() -> None:
     """Two replicas crash. The third is stopped a moment later, and has every write on its disk."""
-    with one_shard(level) as cluster:
+    with one_shard() as cluster:
         # Three rounds, because a flush may fall between the writes and the crash. All must pass.
         for turn in range(3):
             wait_settled(cluster)
@@ -50,10 +50,9 @@ def test_a_cleanly_stopped_replica_loses_no_write(level: str) -> None:
             assert read_all(cluster, "n1", sessions) == [None] * 100
 
 
-def test_a_late_copy_is_not_erased_in_silence(level: str) -> None:
-    """A stopped replica has writes that the other two lost in a crash. If those go on, it returns only after their
-    tombstones have gone. Its writes must come back, be quarantined, or be reported as lost."""
-    with one_shard(level) as cluster:
+def test_a_late_copy_costs_no_write() -> None:
+    """Two replicas crash, and one is stopped. If the two go on, it returns only after their tombstones have gone."""
+    with one_shard() as cluster:
         wait_settled(cluster)
         orders = keys_of("order", 100)
         write_all(cluster, "n1", orders, b"paid")
@@ -66,15 +65,13 @@ def test_a_late_copy_is_not_erased_in_silence(level: str) -> None:
         cluster.start("n3")
         cluster.wait_ready(90)
         time.sleep(2)
-        if read_all(cluster, "n1", orders) != [b"paid"] * 100:
-            assert level == "logged"
-            assert list(cluster.nodes["n3"].data.glob("set-aside*")) or cluster.problems("records_lost")
+        assert read_all(cluster, "n1", orders) == [b"paid"] * 100
 
 
-def test_an_older_disk_does_not_outrank_newer_copies(level: str) -> None:
+def test_an_older_disk_does_not_outrank_newer_copies() -> None:
     """The disk of n3 takes no more bytes. n1 and n2 are paused, and n3 drops them if it is still a member. Then n3
     crashes and restarts. Two replicas live, and have every write."""
-    with one_shard(level) as cluster:
+    with one_shard() as cluster:
         wait_settled(cluster)
         time.sleep(1)
         resource.prlimit(cluster.nodes["n3"].process.id, resource.RLIMIT_FSIZE, (4096, 4096))
@@ -104,7 +101,7 @@ def test_older_copies_tear_no_transaction(network: Network) -> None:
         )
 
     accounts = [b"a", b"b", b"c"]
-    with one_shard(None, network=network, start=False) as cluster:
+    with one_shard(disks=False, network=network, start=False) as cluster:
         for count, name in enumerate(ALL, 1):
             cluster.start(name)
             wait_for_members(cluster, "n1", ALL[:count])
@@ -130,11 +127,11 @@ DEPOSITS = 120
 
 
 @pytest.mark.parametrize("turn", range(4))  # a flush may have ended exactly at the cut
-def test_a_transaction_is_whole_after_a_crash_with_two_threads(level: str, turn: int) -> None:
+def test_a_transaction_is_whole_after_a_crash_with_two_threads(turn: int) -> None:
     """Two clients make deposits: one transaction adds 1 to the balance and records the request's key. All replicas
     lose the last quarter of their log. The balance must equal the number of request keys."""
     requests = keys_of("request", DEPOSITS)
-    with one_shard(level, options={"threads": 2}, etcd_members=0) as cluster:
+    with one_shard(options={"threads": 2}, etcd_members=0) as cluster:
         wait_settled(cluster)
         with Connection(cluster, "n1") as first, Connection(cluster, "n1") as second:
             for number, key in enumerate(requests):

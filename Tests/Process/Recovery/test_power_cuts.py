@@ -58,10 +58,8 @@ class Site:
 
 
 @contextmanager
-def filled_site(level: str | None = None, network: Network | None = None) -> Iterator[Site]:
-    """Without a level the cluster has its default, which is `durable`."""
-    options = {"durability": level} if level else {}
-    with Cluster(policy={"shards": len(SHARDS)}, options=options, network=network, start=False) as cluster:
+def filled_site(network: Network | None = None) -> Iterator[Site]:
+    with Cluster(policy={"shards": len(SHARDS)}, network=network, start=False) as cluster:
         site = Site(cluster)
         cluster.start()
         cluster.wait_ready(90)
@@ -95,17 +93,6 @@ def test_two_of_three_go_on_by_themselves_although_one_stalls_now_and_then() -> 
         site.cluster.wait_ready(90)
         site.expect(b"after", *ALL)
         assert site.cluster.problems("records_lost") == []
-
-
-def test_two_of_three_wait_at_logged() -> None:
-    """The third disk may have acknowledged writes that the other two lack."""
-    with filled_site("logged") as site:
-        site.cut_power(*ALL)
-        site.cluster.start("n2", "n3")
-        site.expect_to_wait_for("n1", "n2", "n3")
-        site.cluster.start("n1")
-        site.cluster.wait_ready(90)
-        assert b"refused" not in read_all(site.cluster, "n1", KEYS)
 
 
 def test_logs_that_have_lost_their_ends_do_not_count_as_whole_disks() -> None:

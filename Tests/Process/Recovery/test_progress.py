@@ -47,11 +47,11 @@ def test_a_starting_node_asks_for_a_retry_until_it_serves() -> None:
 
 
 @pytest.mark.long
-def test_a_cluster_with_room_to_spare_restarts(level: str) -> None:
+def test_a_cluster_with_room_to_spare_restarts() -> None:
     """Keys come and go, and no node uses more than two thirds of its memory. After a crash of all, the tombstones that
     were removed long ago must not fill it."""
     keys = [b"%0900d" % number for number in range(30_300)]  # long keys only make the test quick
-    with one_shard(level, options={"max_memory": "48MiB"}) as cluster:
+    with one_shard(options={"max_memory": "48MiB"}) as cluster:
         wait_settled(cluster)
         write_all(cluster, "n1", keys[:15_500], b"1")
         write_all(cluster, "n1", keys[:15_500], None)
@@ -71,10 +71,10 @@ def test_a_cluster_with_room_to_spare_restarts(level: str) -> None:
 
 
 @pytest.mark.long
-def test_a_recovery_ends_on_a_slow_disk(level: str) -> None:
+def test_a_recovery_ends_on_a_slow_disk() -> None:
     """Three replicas have the same 600 MB, and crash. Their disks write 60 MB/s. Nothing needs to be written again."""
     megabytes, value = 600, b"v" * 10_000
-    with one_shard(level) as cluster:
+    with one_shard() as cluster:
         with Client(cluster.map, options=Options(timeout=60, attempt_timeout=5, retry_floor=1000)) as client:
             for part in range(megabytes):
                 client.set_many(dict.fromkeys(keys_of(f"key-{part}", 100), value))
@@ -101,7 +101,7 @@ def test_a_copy_leaves_a_source_that_was_dropped(network: Network) -> None:
         for name in names:
             network.cut(caller, [network.addresses[name]], only_to_port=cluster.nodes[name].port)
 
-    with one_shard(None, network=network, shard_map=[pair, pair], options={"copy_rate": "256KiB"}) as cluster:
+    with one_shard(disks=False, network=network, shard_map=[pair, pair], options={"copy_rate": "256KiB"}) as cluster:
         wait_settled(cluster, shard=2)
         write_all(cluster, "n1", keys, value)
         cluster.write_map([pair, ALL])

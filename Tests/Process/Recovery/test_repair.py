@@ -30,7 +30,7 @@ SESSION = bytes(2000)
 def test_a_node_that_returns_after_a_turnover_stops_no_write() -> None:
     """Sessions fill two thirds of the records' share. While n3 is away, others replace all of them."""
     old, new = keys_of("old", 7500), keys_of("new", 7500)
-    with one_shard("durable", options={"max_memory": "32MiB", "copy_rate": "4MiB"}) as cluster:
+    with one_shard(options={"max_memory": "32MiB", "copy_rate": "4MiB"}) as cluster:
         wait_settled(cluster)
         write_all(cluster, "n1", old, SESSION)
         cluster.stop("n3")
@@ -56,7 +56,7 @@ def test_a_node_that_returns_after_a_turnover_stops_no_write() -> None:
 def test_a_disk_that_was_catching_up_recovers_the_shard(keeps_running: bool) -> None:
     """Only n1 and n2 have the writes. n2 restarts, and n1 loses its disk while n2 catches up."""
     keys = keys_of("key", 300)
-    with one_shard("durable") as cluster:
+    with one_shard() as cluster:
         wait_settled(cluster)
         cluster.stop("n3")
         write_all(cluster, "n1", keys, SESSION)
@@ -85,7 +85,7 @@ def test_a_disk_that_was_catching_up_recovers_the_shard(keeps_running: bool) -> 
 def test_a_disk_that_returns_after_a_rollback_gives_its_writes_back() -> None:
     """n3 is in maintenance when the power fails. n1's volume is replaced by its snapshot, and n2 boots late."""
     keys = keys_of("order", 300)
-    with one_shard("durable") as cluster:
+    with one_shard() as cluster:
         wait_settled(cluster)
         write_all(cluster, "n1", [b"untouched", b"lock", *keys[:100]], b"open")
         cluster.stop("n3")

@@ -18,7 +18,7 @@ PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_FOR_THREADS = 0x4206, 0x4207, 0x40000000
 
 
 def test_an_overdue_failover_is_logged_and_shown() -> None:
-    with one_shard("durable", etcd_members=1) as cluster:
+    with one_shard(etcd_members=1) as cluster:
         wait_settled(cluster)
         cluster.etcd.kill(*cluster.etcd.addresses)
         cluster.kill("n1")

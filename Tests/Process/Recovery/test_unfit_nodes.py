@@ -39,9 +39,9 @@ def is_whole_without(cluster: Cluster, name: str) -> bool:
 
 
 @pytest.mark.parametrize("is_removed", [False, True])
-def test_a_node_with_a_failed_disk_is_replaced(level: str, is_removed: bool) -> None:
+def test_a_node_with_a_failed_disk_is_replaced(is_removed: bool) -> None:
     replace_after = "5m" if is_removed else "5s"
-    with planned(4, replace_after=replace_after, disks=True, options={"durability": level}, start=False) as cluster:
+    with planned(4, replace_after=replace_after, disks=True, start=False) as cluster:
         disk = SimulatedDisk(cluster.nodes["n2"])
         cluster.start()
         cluster.wait_ready()

@@ -26,7 +26,7 @@ SHARDED = 8
 
 @pytest.fixture(scope="module")
 def small() -> Iterator[Cluster]:
-    options = {"max_memory": "128MiB", "durability": "logged"}
+    options = {"max_memory": "128MiB"}
     with Cluster(2, redis=True, etcd_members=0, policy={"shards": 4, "replicas": 2}, options=options) as started:
         started.run("redis", "shard", SHARDED)
         yield started

@@ -87,7 +87,7 @@ package struct Scenario: Sendable {
     package var isLocal = false
     /// The nodes keep their records on disks.
     package var hasDisks = false
-    /// Where there are disks, the cluster's level is `durable`, and not `logged`.
+    /// Where there are disks, the views are durable. See `SimulatedCluster.isLevelLowered`.
     package var isDurable = true
     /// The time between two flushes that no write has asked for. 0 = each tick flushes.
     package var flushMilliseconds: UInt64 = 0
@@ -329,7 +329,7 @@ package struct Scenario: Sendable {
     package var lines: [String] {
         [
             "seed \(seed), \(milliseconds) ms, lease \(leaseMilliseconds) ms, \(nodes.count) nodes, \(shardCount) shards"
-                + (isLocal ? ", one machine" : "") + (hasDisks ? isDurable ? ", durable" : ", logged" : "")
+                + (isLocal ? ", one machine" : "") + (hasDisks ? isDurable ? ", durable" : ", lowered" : "")
                 + (minMembers.map { ", at least \($0) members" } ?? ""),
             "\(load)", "also \(work)\(hashTags ? ", with hash tags" : "")\(usesRedis ? " and Redis" : "")",
             "smallest clients \(smallestClients.sorted { $0.key < $1.key })",

@@ -60,10 +60,10 @@ package final class SimulatedCluster: @unchecked Sendable {
     package var zones: [String: String] = [:]
     /// Each machine has a disk.
     package var hasDisks = false
-    /// Where there are disks, the cluster begins with the level `durable`, and not `logged`.
-    package var isDurableByDefault = true
-    /// The last one.
-    var levelChange: LevelChange?
+    /// The processes that start from now on make no view durable although they have disks, like those of release 0.3.0
+    /// at the level `logged`. The present program meets such views, and must report what their recoveries lose.
+    package var isLevelLowered = false
+    var durability: ClusterSettings.Durability { hasDisks ? isLevelLowered ? .logged : .durable : .memory }
     /// How many event loops each process has.
     package var loopCount = 1
     /// The time between two flushes that no write has asked for. 0 = each tick flushes.
@@ -288,9 +288,6 @@ package final class SimulatedCluster: @unchecked Sendable {
                 checkers?.note(planned)
                 log("map: \(planned.shards.map { planned.members(of: $0).joined(separator: ",") })")
             }
-            if case .written(let revision) = outcome, change.key == ClusterSettings.key {
-                noteSettings(change.value, revision: revision)
-            }
             guard case .written = outcome, change.key.hasPrefix("shard/"), let shard = Int(change.key.dropFirst(6)),
                 let view = try? ShardView(json: change.value)
             else { continue }
@@ -316,7 +313,6 @@ package final class SimulatedCluster: @unchecked Sendable {
                 process.whenAwake { [self] in
                     process.node.registryChanged(entries)
                     updateDialer(of: process)
-                    followLevelChange()
                 }
             }
         }
@@ -403,7 +399,7 @@ package final class SimulatedCluster: @unchecked Sendable {
             times: times,
             thresholds: thresholds,
             ablations: ablations,
-            settings: settings(durability),
+            settings: ClusterSettings(durability: durability),
             hasTokens: hasTokens,
             report: { [unowned self] event in
                 reports.append((name, event))

@@ -74,7 +74,7 @@ package struct SimulatedHistory: Sendable {
         cluster.steps.follow(scenario, observer: observer)
         cluster.clocks = scenario.clocks
         cluster.ablations = scenario.ablations
-        (cluster.hasDisks, cluster.isDurableByDefault) = (scenario.hasDisks, scenario.isDurable)
+        (cluster.hasDisks, cluster.isLevelLowered) = (scenario.hasDisks, !scenario.isDurable)
         (cluster.hasTokens, cluster.loopCount) = (scenario.hasTokens, scenario.loopCount)
         cluster.flushMilliseconds = scenario.flushMilliseconds
         cluster.maxCopyPageBytes = scenario.hasSmallPages ? scenario.thresholds.copyPageBytes : nil

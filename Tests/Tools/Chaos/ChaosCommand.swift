@@ -57,9 +57,6 @@ struct ChaosCommand: AsyncParsableCommand {
     @Flag(help: "Begin no more runs after a violation.")
     var stopAtViolation = false
 
-    @Flag(help: "The level is `logged`, so the check has to find losses.")
-    var notDurable = false
-
     @Flag(help: "Flushes of the log do nothing, so the check has to find losses.")
     var noFlush = false
 
@@ -87,8 +84,8 @@ struct ChaosCommand: AsyncParsableCommand {
     func validate() throws {
         if runs < 1 || jobs < 1 { throw ValidationError("--runs and --jobs must be above 0") }
         if pause < 0 { throw ValidationError("--pause must not be negative") }
-        if notDurable || noFlush, scenario.varied {
-            throw ValidationError("--not-durable and --no-flush need disks: leave out --varied")
+        if noFlush, scenario.varied {
+            throw ValidationError("--no-flush needs disks: leave out --varied")
         }
     }
 
@@ -119,7 +116,7 @@ struct ChaosCommand: AsyncParsableCommand {
                 from: Repository.file("Tests/Tools/ChaosPreload/machine.c"),
                 in: directory
             ),
-            serverOptions: (notDurable ? ["--durability", "logged"] : []) + unsafeOff.flatMap { ["--unsafe-off", $0] },
+            serverOptions: unsafeOff.flatMap { ["--unsafe-off", $0] },
             skipsFlushes: noFlush,
             isRoot: isRoot,
             pauseMilliseconds: pause
@@ -140,7 +137,7 @@ struct ChaosCommand: AsyncParsableCommand {
 
     /// Those that a second call needs to repeat a run.
     private var options: String {
-        let unsafe = (notDurable ? ["--not-durable"] : []) + (noFlush ? ["--no-flush"] : [])
+        let unsafe = noFlush ? ["--no-flush"] : []
         return (scenario.words + unsafe + unsafeOff.map { "--unsafe-off \($0)" }).joined(separator: " ")
     }
 

@@ -51,7 +51,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--size", type=size)
     for option in ("--clients", "--rate", "--threads", "--shards"):
         parser.add_argument(option, type=positive)
-    parser.add_argument("--durability", choices=["logged", "durable"])
+    parser.add_argument("--no-flush", action="store_true")
     parser.add_argument("--result", type=Path)
     parser.add_argument("--upgrade-to", type=Path)
     parser.add_argument("--older-client", type=Path)

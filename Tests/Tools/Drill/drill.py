@@ -71,7 +71,7 @@ class Drill:
 
     def new_cluster(self, name: str) -> Cluster:
         """The reference cluster, with the departures that the command line asks for."""
-        options = {each: value for each in ("threads", "durability") if (value := getattr(self.options, each))}
+        options = {"threads": self.options.threads} if self.options.threads else {}
         if self.options.turnover:
             options["max_memory"] = self.options.size
         policy = {"shards": self.options.shards} if self.options.shards else None
@@ -80,6 +80,9 @@ class Drill:
         cluster = Cluster(options=options, policy=policy, redis=True, disks=not self.options.without_disks, start=False)
         with cluster.starting():
             cluster.callback(_keep_logs, cluster, self.logs)
+            if self.options.no_flush:
+                for node in cluster.nodes.values():
+                    node.environment["CHAOS_NO_FLUSH"] = "1"
             if self.options.upgrade_to:
                 self.disks = {name: SimulatedDisk(node) for name, node in cluster.nodes.items()}
             cluster.start()

@@ -32,9 +32,10 @@ def page(drill: Drill, failure: Exception | None) -> str:
     counts["losses, or replicas that differ, reported by `status`"] = len(drill.reported_problems)
     counts["steps that needed `recover`"] = int(isinstance(failure, ShardsWaitError))
     figures = [Figure(title, f"{count:,}", "0", count == 0) for title, count in counts.items()] + drill.figures
-    departures = [
-        f"`--{name} {value}`" for name in ("threads", "shards", "durability") if (value := vars(options)[name])
-    ] + ["`--without-disks`"] * options.without_disks
+    departures = [f"`--{name} {value}`" for name in ("threads", "shards") if (value := vars(options)[name])] + [
+        "`--without-disks`"
+    ] * options.without_disks
+    departures += ["`--no-flush`"] * options.no_flush
     departures += [f"`--max-memory {options.size >> 20}MiB`"] * options.turnover
     events = ", ".join(f"{count:,} {name}" for name, count in sorted(drill.ledger.counts.items()))
     about = f"""[The drill](../testing.md#the-drill) ran on the reference cluster{" with " * bool(departures)}\

@@ -48,6 +48,17 @@ def try_to_raise_the_format(drill: Drill) -> None:
         raise HarnessError("--upgrade-format has succeeded beside older nodes")
 
 
+def lower_the_level(drill: Drill) -> None:
+    """n2 lowers the level, which n1 reports and takes back"""
+    cluster = drill.cluster
+    cluster.program = server_program()
+    cluster.run("settings", "--durability", "logged", "--node", "n2")
+    cluster.program = drill.options.upgrade_to
+    eventually("status reports the level", lambda: cluster.problems("level_lowered"), pause=0.5)
+    drill.run_load()
+    cluster.run("settings", "--durability", "durable", "--node", "n1")
+
+
 def kill_two_in_turn(drill: Drill) -> None:
     """kill -9 of n1, and later of n2"""
     _kill(drill, "n1")
@@ -111,6 +122,7 @@ STEPS: list[Step] = [
     upgrade_clients,
     upgrade_one,
     try_to_raise_the_format,
+    lower_the_level,
     kill_two_in_turn,
     cut_power,
     upgrade_the_others,

@@ -7,7 +7,7 @@ import Testing
     private let small = ClusterSettings(durability: .memory, limits: Limits(maxKeyBytes: 100, maxValueBytes: 1000))
 
     @Test func theyRememberTheirGreatestLimitsInTheRegistry() throws {
-        let settings = small.applying(SettingsChange(durability: .logged, maxKeyBytes: 10, maxValueBytes: 5000))
+        let settings = small.applying(SettingsChange(maxKeyBytes: 10, maxValueBytes: 5000))
             .applying(SettingsChange(maxValueBytes: 2000))
             .recording(NodeCapacity(node: "n1", hasDisk: true, requestBytes: 1 << 20))
         #expect(settings.limits == Limits(maxKeyBytes: 10, maxValueBytes: 2000))
@@ -18,7 +18,9 @@ import Testing
     @Test func aNodeNeedsADiskAndMemoryForTheLargestRequest() {
         let node = NodeCapacity(node: "n1", hasDisk: false, requestBytes: small.limits.maxPayloadBytes)
         #expect(small.objection(to: node) == nil)
-        #expect(small.applying(SettingsChange(durability: .logged)).objection(to: node)?.contains("--data-dir") == true)
+        #expect(
+            small.applying(SettingsChange(durability: .durable)).objection(to: node)?.contains("--data-dir") == true
+        )
         #expect(
             small.applying(SettingsChange(maxValueBytes: 1001)).objection(to: node)?.contains("--max-memory") == true
         )

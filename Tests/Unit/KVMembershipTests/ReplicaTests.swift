@@ -58,6 +58,7 @@ import Testing
     @Test mutating func aRaisedLevelCountsAfterACommit() throws {
         replica.adopt(.make(2, all, durable: false), known)
         known.isDurable = true
+        #expect(!ReplicaState(replica, known, isBeingDropped: false).role.isPrimary)
         let raised = try #require(proposal)
         replica.adopt(raised, known)
         #expect(raised.flushQuorum == 2 && raised.durableCopies == 0 && proposal == nil)
@@ -65,18 +66,6 @@ import Testing
         let confirmed = try #require(proposal)
         replica.adopt(confirmed, known)
         #expect(confirmed.durableCopies == 2 && !confirmed.awaitsCommit)
-    }
-
-    /// R18
-    @Test mutating func theLevelIsLoweredAfterTheDisksKnowOfIt() throws {
-        replica.adopt(.make(2, all), known)
-        replica.hasSeenCommit = true
-        known.isDurable = false
-        let announced = try #require(proposal)
-        replica.adopt(announced, known)
-        #expect(announced.flushQuorum == 2 && announced.durableCopies == 0 && proposal == nil)
-        replica.hasSeenCommit = true
-        #expect(proposal?.flushQuorum == 0 && proposal?.durableCopies == 0)
     }
 
     /// R18

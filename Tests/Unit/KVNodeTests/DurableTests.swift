@@ -73,11 +73,4 @@ import Testing
         server.now += 5000
         #expect(server.exchange([]).map { $0.header.code != 0 } == [true])
     }
-
-    @Test func withoutALogADurableWriteIsNotExecuted() {
-        let server = Server(shardCount: 1)
-        server.change(SettingsChange(durability: .durable))
-        let error = server.submit(SetRequest(key: [1], value: [1])).error
-        #expect(error?.code == .failedPrecondition && server.record([1]) == nil)
-    }
 }

@@ -28,7 +28,6 @@ import Testing
     }
 
     private func write(_ key: UInt8, _ value: UInt8?, to replicas: Replicas) {
-        for server in replicas.all { server.change(SettingsChange(durability: .logged)) }
         let (view, call) = (replicas.view, replicas.call())
         if let value {
             _ = replicas.n1.submit(SetRequest(key: [key], value: [value], view: view, call: call))

@@ -43,8 +43,8 @@ import Testing
             settings.take([RegistryEntry(key: ClusterSettings.key, value: json, revision: revision)])
         }
         take(ClusterSettings(durability: .durable).json, revision: 5)
-        take(ClusterSettings(durability: .logged).json, revision: 4)
+        take(ClusterSettings(durability: .memory).json, revision: 4)
         take(Array(#"{"format": 2}"#.utf8), revision: 6)
-        #expect(settings.durability == .durable && settings.fault != nil)
+        #expect(settings.value.durability == .durable && settings.fault != nil)
     }
 }

@@ -85,7 +85,7 @@ import Testing
     @Test(arguments: [[], [Ablation.quarantine], [.quarantine, .catchUpLog]])
     func aCatchUpPointOfAnEarlierLogDoesNotCount(without rules: Set<Ablation>) throws {
         let story = try Story(["n1", "n2"]) {
-            ($0.hasDisks, $0.isDurableByDefault, $0.ablations) = (true, false, rules)
+            ($0.hasDisks, $0.isLevelLowered, $0.ablations) = (true, true, rules)
         }
         let cluster = story.cluster
         cluster.hungDisks = ["n1"]

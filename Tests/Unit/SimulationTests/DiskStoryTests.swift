@@ -59,7 +59,7 @@ import Testing
     @Test func aShardThatReturnsHasNothingOld() throws {
         let (cluster, both) = try makeCluster([["n1", "n2"]], ["n1", "n2"]) {
             $0.hasDisks = true
-            $0.isDurableByDefault = false
+            $0.isLevelLowered = true
         }
         #expect(cluster.set("key", "value", on: "n1") == "done")
         cluster.run(milliseconds: 100)

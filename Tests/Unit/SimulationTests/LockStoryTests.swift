@@ -42,7 +42,7 @@ import Testing
     /// The first lock is only logged, and both replicas crash before it reaches a disk.
     @Test(arguments: [false, true]) func aTokenGrowsAfterACrashOfAll(hasDisks: Bool) throws {
         let story = try Story(["n1", "n2"]) {
-            ($0.hasDisks, $0.isDurableByDefault) = (hasDisks, false)
+            ($0.hasDisks, $0.isLevelLowered) = (hasDisks, true)
             $0.clocks = ["n1": MachineClock(offset: 60_000), "n2": MachineClock(offset: 60_000)]
         }
         let cluster = story.cluster

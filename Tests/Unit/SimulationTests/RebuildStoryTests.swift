@@ -97,30 +97,6 @@ import Testing
         #expect(story.cluster.get("key", on: "n1") == "old" && story.cluster.view(of: 1)?.loss == nil)
     }
 
-    /// The hosts lose their power as soon as the first write needs no flush.
-    @Test func theDisksKnowOfALoweredLevel() throws {
-        let story = try story()
-        let cluster = story.cluster
-        cluster.setDurability(.logged)
-        #expect(cluster.run(atMost: 5000) { story.cluster.view(of: 1)?.isDurable == false }, story.log)
-        #expect(cluster.set("key", "new", on: "n1") == "done")
-        cluster.loseRegistry()
-        cluster.cutPower(Self.all, duringFlush: false)
-        for name in Self.all { cluster.start(name) }
-        cluster.run(milliseconds: 500)
-        #expect(rebuild(story) == "done", story.log)
-        settle(story)
-        #expect(cluster.get("key", on: "n1") == "new" || cluster.view(of: 1)?.loss?.kind == .recentWrites, story.log)
-    }
-
-    @Test func fullDisksDoNotHoldUpALowerLevel() throws {
-        let story = try story()
-        for name in Self.all { story.cluster.setDiskFaults(name, failures: 1, isFull: true) }
-        story.cluster.setDurability(.logged)
-        #expect(story.cluster.run(atMost: 20_000) { story.cluster.view(of: 1)?.isDurable == false }, story.log)
-        #expect(story.cluster.set("key", "new", on: "n1") == "done")
-    }
-
     /// n3 still runs, and takes itself for a member. Only the others' disks know that it was dropped.
     @Test func aViewThatOnlyDisksRememberCounts() throws {
         let story = try story()

@@ -16,7 +16,7 @@ import Testing
     private func story(isDurable: Bool = true, without rule: Ablation? = nil) throws -> Story {
         try Story(all, without: rule) {
             $0.hasDisks = true
-            $0.isDurableByDefault = isDurable
+            $0.isLevelLowered = !isDurable
         }
     }
 
@@ -131,19 +131,41 @@ import Testing
         #expect(cluster.view(of: 1)?.loss?.kind == (rule == nil ? .olderCopy : nil), story.log)
     }
 
-    // MARK: Levels
+    // MARK: A level that release 0.3.0 has lowered
 
-    /// The disks have not flushed a logged write when the level is raised.
+    /// n1 and n3 stand for nodes of 0.3.0. Only n2 knows no lower level.
+    private func mixedStory(without rule: Ablation? = nil) throws -> Story {
+        let story = try story(isDurable: false, without: rule)
+        story.cluster.exit("n2")
+        story.waitForMembers(["n1", "n3"])
+        story.cluster.isLevelLowered = false
+        story.cluster.start("n2")
+        story.waitForMembers(all)
+        story.cluster.run(milliseconds: 2000)
+        return story
+    }
+
+    @Test func noWriteIsAcknowledgedWhileTheDisksCannotRecordTheLevel() throws {
+        let story = try mixedStory()
+        let cluster = story.cluster
+        for name in ["n1", "n3"] { cluster.setDiskFaults(name, failures: 1, isFull: true) }
+        set("first", story)
+        cluster.run(milliseconds: 4000)
+        #expect(cluster.set("second", "value", on: "n1") != "done", story.log)
+    }
+
+    /// The disks have not flushed a write when n2 becomes the primary, and makes the view durable.
     @Test(arguments: [nil, Ablation.raisedLevel]) func aRaisedLevelCountsWhenAllHaveFlushed(without rule: Ablation?)
         throws
     {
-        let story = try story(isDurable: false, without: rule)
+        let story = try mixedStory(without: rule)
         let cluster = story.cluster
         cluster.hungDisks = Set(all)
         set("key", story)
-        cluster.setDurability(.durable)
-        cluster.run(milliseconds: 300)
+        cluster.publish(try makeMap([["n2", "n1", "n3"]]))
+        #expect(cluster.run(atMost: 10_000) { cluster.view(of: 1)?.isDurable == true }, story.log)
         crashAll(thenStart: all, story)
+        cluster.publish(story.map)
         story.restart([])
         #expect(cluster.get("key", on: "n1") == "nothing", story.log)
         #expect(cluster.view(of: 1)?.loss?.kind == (rule == nil ? .recentWrites : nil), story.log)

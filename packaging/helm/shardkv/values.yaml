@@ -39,8 +39,8 @@ drainSeconds: 60
 # metadata.labels['topology.kubernetes.io/zone'].
 zoneField: spec.nodeName
 clusterDomain: cluster.local
-# More options for shardkv server, such as --threads=2. Writes are durable by default. --durability and the size limits
-# apply only to a new cluster: later, run shardkv settings.
+# More options for shardkv server, such as --threads=2. The size limits apply only to a new cluster: later,
+# run shardkv settings.
 options: []
 
 backups:

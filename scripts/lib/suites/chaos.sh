@@ -14,7 +14,7 @@
 # history and logs are in DIRECTORY (chaos-failures), and a line says how to run it again. --result adds a row to a
 # Markdown file; `Benchmarks/measure record` uses it to update docs/results.
 #
-# With --not-durable, --no-flush or --unsafe-off RULE (lease, hold-read, deduplication, …) the check has to find
+# With --no-flush or --unsafe-off RULE (lease, hold-read, deduplication, …) the check has to find
 # violations. --pause N is the longest that a caller waits between two calls, in milliseconds. --show-schedule says what
 # would happen, and does nothing.
 

@@ -14,7 +14,7 @@
 #   --clients N          (200)
 #   --rate N             calls a second of all clients together, at most (1000)
 #   --shards N           fewer than the default of `shardkv init` suit a debug build
-#   --durability LEVEL   at `logged` the drill must fail
+#   --no-flush           simulated disks ignore the flushes of the log, so the drill must fail
 #
 # The exit code is 1 if the drill fails. A measurement that misses its target is marked in the report, and does not
 # change the exit code. The servers' logs remain in .build/drill.

@@ -88,11 +88,11 @@ typedef enum _Kv__Durability {
    */
   KV__DURABILITY__DURABILITY_DURABLE = 1,
   /*
-   * All nodes have a write-ahead log, but writes do not wait for a flush.
+   * Only up to release 0.3.0: nodes have disks, but writes do not wait for them.
    */
   KV__DURABILITY__DURABILITY_LOGGED = 2,
   /*
-   * Nodes need no disk.
+   * Nodes have no disks.
    */
   KV__DURABILITY__DURABILITY_MEMORY = 3
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__DURABILITY)
@@ -654,6 +654,9 @@ struct  Kv__DatabaseLimit
 struct  Kv__ChangeSettingsRequest
 {
   ProtobufCMessage base;
+  /*
+   * It must agree with the nodes: DURABLE if they have disks, and otherwise MEMORY.
+   */
   Kv__Durability durability;
   uint32_t max_key_bytes;
   uint32_t max_value_bytes;

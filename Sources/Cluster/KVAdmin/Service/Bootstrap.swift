@@ -42,6 +42,9 @@ package struct Bootstrap {
         do throws(RegistryError) { existing = try await StoredSettings(service.registry).prepare(settings) } catch {
             throw RPCError(.unavailable, error.message)
         }
+        if let existing, let objection = settings.objection(toLevelWithDisks: existing.durability != .memory) {
+            throw RPCError(.failedPrecondition, objection)
+        }
         var headline = ""
         let written = try await StoredPolicy(service.registry).replace { record throws(RPCError) in
             if let kept = record.policy, record.map != nil {

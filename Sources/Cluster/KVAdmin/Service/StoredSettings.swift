@@ -24,7 +24,13 @@ package struct StoredSettings: Sendable {
             if next == settings { return SettingsReport(settings, revision: revision) }
             if let fault = next.fault { throw RPCError(.invalidArgument, fault) }
             let nodes = record.nodesThatMustMeetSettings
-            let objections = next.nodes.filter { nodes.contains($0.node) }.compactMap(next.objection)
+            let capacities = next.nodes.filter { nodes.contains($0.node) }
+            // The only change of the level is the way back from one that release 0.3.0 has lowered.
+            let hasDisks = settings.durability != .memory || capacities.contains(where: \.hasDisk)
+            if let objection = change.objection(toLevelWithDisks: hasDisks) {
+                throw RPCError(.failedPrecondition, "nothing was changed: \(objection)")
+            }
+            let objections = capacities.compactMap(next.objection)
             if let first = objections.first {
                 let others = objections.count > 1 ? " (\(objections.count) nodes cannot meet the settings)" : ""
                 throw RPCError(.failedPrecondition, "nothing was changed: \(first)\(others)")

@@ -33,9 +33,9 @@ public enum DurabilityLevel: UInt8, Sendable, CaseIterable {
     case sameLevel = 0
     /// Writes wait for the disks.
     case durable = 1
-    /// All nodes have a write-ahead log, but writes do not wait for a flush.
+    /// Only up to release 0.3.0: nodes have disks, but writes do not wait for them.
     case logged = 2
-    /// Nodes need no disk.
+    /// Nodes have no disks.
     case memory = 3
 
     /// A value that this version does not know counts as the first one.

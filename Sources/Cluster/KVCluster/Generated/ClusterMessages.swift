@@ -1267,6 +1267,7 @@ package struct DatabaseLimit: GeneratedMessage, Hashable {
 /// change. The other nodes follow within moments. The call fails with FAILED_PRECONDITION if a node of the cluster
 /// cannot meet the settings.
 package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
+    /// It must agree with the nodes: DURABLE if they have disks, and otherwise MEMORY.
     package var durability: DurabilityLevel
     package var maxKeyBytes: Int
     package var maxValueBytes: Int

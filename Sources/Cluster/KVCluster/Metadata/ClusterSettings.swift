@@ -6,18 +6,12 @@ import KVWire
 /// The value also records each node's capacity. Starting a node and changing the settings both update this one value by
 /// compare-and-set. So the two cannot race, and leave a running node with settings that it cannot support.
 package struct ClusterSettings: Sendable, Hashable {
-    /// Where all replicas have a write when it is acknowledged, from the weakest level to the strongest.
-    package enum Durability: String, Sendable, CaseIterable, Comparable, RegistryField {
-        /// In memory.
+    /// Where a write is when it is acknowledged. A cluster is durable if its nodes have disks.
+    package enum Durability: String, Sendable, CaseIterable, RegistryField {
         case memory
-        /// In memory, and on disk within a second.
+        /// Only release 0.3.0 runs at this level, at which writes do not wait for the disks.
         case logged
-        /// On disk.
         case durable
-
-        package static func < (left: Self, right: Self) -> Bool {
-            left != right && (left == .memory || right == .durable)
-        }
     }
 
     package static let key = "settings"
@@ -25,8 +19,8 @@ package struct ClusterSettings: Sendable, Hashable {
     fileprivate static let firstFormat = 5
     /// The oldest format of a cluster in which this program runs. It still reads the files of older ones.
     package static let leastFormat = 6
+    package static let howToChangeKind = "To get or give up disks, restore a backup into a new cluster"
 
-    /// The durability level of writes that do not specify one.
     package private(set) var durability: Durability
     /// The limits of new writes.
     package private(set) var limits: Limits
@@ -95,9 +89,9 @@ package struct ClusterSettings: Sendable, Hashable {
                 + "\(capacity.formats.lowerBound): run release 0.3.0 on all nodes, "
                 + "and then its shardkv settings --upgrade-format"
         }
-        if durability > .memory, !capacity.hasDisk {
-            return "the durability level \(durability) needs a disk, and \(capacity.node) has none: "
-                + "start it with --data-dir DIR"
+        if durability != .memory, !capacity.hasDisk {
+            return "a durable cluster needs disks, and \(capacity.node) has none: start it with --data-dir DIR. "
+                + Self.howToChangeKind
         }
         guard limits.maxPayloadBytes > capacity.requestBytes else { return nil }
         return "values of \(SettingsChange.text(bytes: limits.maxValueBytes)) make requests of "
@@ -167,16 +161,22 @@ package struct SettingsChange: Sendable, Hashable {
         durability == nil && maxKeyBytes == nil && maxValueBytes == nil && format == nil && databaseLimits.isEmpty
     }
 
-    /// Returns only the fields of this change that differ from `settings`.
+    /// Explains why a cluster cannot have the level that this change names, or returns nil if it can.
+    package func objection(toLevelWithDisks hasDisks: Bool) -> String? {
+        guard let durability, durability != (hasDisks ? .durable : .memory) else { return nil }
+        let kind = hasDisks ? "with --data-dir is always durable" : "without --data-dir keeps its records in memory"
+        return "a cluster \(kind), so leave out --durability \(durability). \(ClusterSettings.howToChangeKind)"
+    }
+
+    /// Returns only the limits of this change that differ from `settings`.
     package func differing(from settings: ClusterSettings) -> SettingsChange {
         SettingsChange(
-            durability: durability == settings.durability ? nil : durability,
             maxKeyBytes: maxKeyBytes == settings.limits.maxKeyBytes ? nil : maxKeyBytes,
             maxValueBytes: maxValueBytes == settings.limits.maxValueBytes ? nil : maxValueBytes
         )
     }
 
-    /// The change as command-line options, such as `--durability logged --max-value-bytes 4MiB`.
+    /// The change as command-line options, such as `--max-key-bytes 1KiB --max-value-bytes 4MiB`.
     package var options: String {
         let options = [
             durability.map { "--durability \($0)" },

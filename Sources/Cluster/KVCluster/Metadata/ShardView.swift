@@ -81,7 +81,7 @@ package struct ShardView: Sendable, Hashable {
     package struct Loss: Sendable, Hashable {
         /// The extent of the loss, from the mildest to the worst. The registry stores the raw values.
         package enum Kind: String, Sendable, CaseIterable {
-            /// The shard's level was below `durable`, and its most recent writes may be missing.
+            /// The view promised no copies on disks, and the shard's most recent writes may be missing.
             case recentWrites
             /// A disk has returned with committed writes that a recovery without it has left out, and has saved them.
             /// That recovery has trusted a disk that was rolled back (R16).
@@ -127,7 +127,7 @@ package struct ShardView: Sendable, Hashable {
     package var minMembers = 1
     /// The number of the last view that had its minimum of members. No later view has acknowledged a write.
     package var lastWritable: UInt64 = 0
-    /// Whether a commit in this view needs flushes. The primary sets it by the cluster's durability level (R18).
+    /// Whether a commit in this view needs flushes. A shard's first view sets it, and only release 0.3.0 clears it.
     package var isDurable = false
     /// Every committed entry is on the disks of this many `holders`. With 0 the view promises nothing (R18).
     package var durableCopies = 0

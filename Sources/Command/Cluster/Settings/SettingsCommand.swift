@@ -8,7 +8,7 @@ import KVStatus
 struct SettingsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "settings",
-        abstract: "Show or change the cluster's durability level, size limits and format.",
+        abstract: "Show the cluster's settings, or change its size limits and format.",
         discussion: """
             A change needs the permission administer, and no restart. It is refused if a node of the cluster cannot meet \
             it. A lowered limit applies only to new writes. With --registry the command asks no node, so it also works \
@@ -16,7 +16,6 @@ struct SettingsCommand: AsyncParsableCommand {
 
             EXAMPLES
               shardkv settings
-              shardkv settings --durability logged
               shardkv settings --max-value-bytes 1MiB --json
               shardkv settings --upgrade-format
             """

@@ -3,16 +3,17 @@ import KVCluster
 import KVCore
 import KVSharding
 
-extension ClusterSettings.Durability: ExpressibleByArgument {}
+extension ClusterSettings.Durability: ExpressibleByArgument {
+    package static var allValueStrings: [String] { [durable.rawValue, memory.rawValue] }
+}
 
 /// The options for the cluster's settings, which `shardkv server`, `init` and `settings` share.
 struct SettingsOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            The durability of all writes: on the disks before they are acknowledged ("durable"), on the disks \
-            within a second ("logged"), or without need of a disk ("memory"). A new cluster has durable if its first \
-            server has --data-dir, otherwise memory.
+            Fail unless the cluster is of this kind. It is "durable" if its servers have --data-dir, and otherwise \
+            keeps its records only in "memory".
             """,
             valueName: "level"
         )
@@ -38,6 +39,9 @@ struct SettingsOptions: ParsableArguments {
 
     /// Validates the options by themselves. Their combination with the cluster's other limits is checked later.
     func validate() throws {
+        if durability == .logged {
+            throw ValidationError("The level logged is gone: leave out --durability. A cluster with disks is durable")
+        }
         let least = ClusterSettings(durability: .memory, limits: Limits(maxKeyBytes: 1, maxValueBytes: 1))
         if let fault = least.applying(change).fault { throw ValidationError(fault) }
     }

@@ -94,8 +94,6 @@ extension Refusal {
                 "the messages of database \(database) have used up their allowance of memory: publish less, and retry",
                 reason: .memoryFull
             )
-        case .noDisk(let shard):
-            RPCError(.failedPrecondition, Self.noDisk(shard, node))
         case .disksNearlyFull(let shard):
             RPCError(
                 .resourceExhausted,
@@ -179,12 +177,5 @@ extension Refusal {
             reason: .wrongView,
             view: view
         )
-    }
-
-    private static func noDisk(_ shard: Int, _ node: Node) -> String {
-        let others = node.directory.replicaState(of: shard)
-        let missing = (node.log == nil ? [node.name] : []) + (others?.withoutDisk ?? [])
-        return
-            "durable writes to shard \(shard) need disks, and there is none on \(missing.listed): start all servers with --data-dir"
     }
 }

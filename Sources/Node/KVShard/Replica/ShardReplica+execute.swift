@@ -238,19 +238,12 @@ extension ShardReplica {
     @inline(__always)
     private func diskRefusal(of write: Write) -> Refusal? {
         if isBlocked { return .diskFails(shard: shard) }
-        guard isDurable else { return settings.cluster.durability == .durable ? notYetDurable() : nil }
+        guard isDurable else { return nil }
         // Apply backpressure when the commits fall behind. Otherwise the buffers of all logs would overflow.
         guard write.uncommittedBytes > 1 << 20, write.uncommittedBytes > settings.budget.maxUnflushedBytes / 2 else {
             return nil
         }
         return commit < last || settings.log?.records.isBusy == true ? .overloaded : nil
-    }
-
-    /// The refusal while the cluster's level is `durable`, but that of the shard's view is not.
-    @inline(never)
-    private func notYetDurable() -> Refusal {
-        let haveDisks = log != nil && replicaState?.withoutDisk.isEmpty ?? true
-        return haveDisks ? .notReady(shard: shard) : .noDisk(shard: shard)
     }
 
     /// The time for an id that this node assigns.

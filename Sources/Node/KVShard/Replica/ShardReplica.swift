@@ -430,7 +430,7 @@ package struct ShardReplica: ~Copyable {
         shift: ClockShift,
         now: MonotonicTime
     ) -> Bool {
-        if now < leaseWaitEnd { return false }
+        if now < leaseWaitEnd || role.refusesEntries { return false }
         guard store != nil, view > 0, !role.isPrimary, batch.view == view || !keeps(.oneView),
             batch.watermarks.replicated.view <= view
         else {

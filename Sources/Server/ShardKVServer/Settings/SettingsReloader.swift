@@ -6,6 +6,8 @@ import KVNode
 import KVRegistry
 import KVShard
 import KVSharding
+import KVStatus
+import KVWire
 import Logging
 import Synchronization
 
@@ -38,6 +40,10 @@ final class SettingsReloader: Sendable {
         let existing = record.settings?.value
         let choices = [configuration.settings, record.initialSettings?.value ?? SettingsChange()]
         let settings = existing ?? Self.settingsOfNewCluster(choices, hasDisk: hasDisk, memory)
+        if let objection = configuration.settings.objection(toLevelWithDisks: hasDisk) { throw StartFailure(objection) }
+        if existing == nil, let objection = record.initialSettings?.value.objection(toLevelWithDisks: hasDisk) {
+            throw StartFailure("run shardkv init again: \(objection)")
+        }
         if let fault = settings.fault { throw StartFailure(fault) }
         atStart = settings
         options = configuration.settings
@@ -57,11 +63,10 @@ final class SettingsReloader: Sendable {
     static func settingsOfNewCluster(_ choices: [SettingsChange], hasDisk: Bool, _ memory: MemoryLimits)
         -> ClusterSettings
     {
-        let durability = choices.compactMap(\.durability).last ?? (hasDisk ? .durable : .memory)
         let keyBytes = choices.compactMap(\.maxKeyBytes).last ?? Limits.defaultMaxKeyBytes
         func settings(valueBytes: Int) -> ClusterSettings {
             let limits = Limits(maxKeyBytes: keyBytes, maxValueBytes: valueBytes)
-            return ClusterSettings(durability: durability, limits: limits, format: DataFormat.newest)
+            return ClusterSettings(durability: hasDisk ? .durable : .memory, limits: limits, format: DataFormat.newest)
         }
         if let chosen = choices.compactMap(\.maxValueBytes).last { return settings(valueBytes: chosen) }
         // No limit on values was requested, so halve the default until it suits this server's memory.
@@ -100,29 +105,37 @@ final class SettingsReloader: Sendable {
     /// nodes in use, so this happens only to a node that was not in the shard map at the time.
     func objection(to settings: NodeSettings) -> String? { settings.value.objection(to: capacity) }
 
+    /// The problem of a running node if a node of release 0.3.0 has lowered the level.
+    func problems(under settings: ClusterSettings) -> [Problem] {
+        isLowered(settings) ? [.levelLowered(to: settings.durability.rawValue)] : []
+    }
+
+    private func isLowered(_ settings: ClusterSettings) -> Bool { capacity.hasDisk && settings.durability != .durable }
+
     private func requireMet(_ settings: ClusterSettings, exist: Bool) throws(StartFailure) {
+        if isLowered(settings) {
+            throw StartFailure(
+                """
+                \(capacity.node) has a disk, but the cluster's level is \(settings.durability). If it has disks, \
+                first run shardkv settings --durability durable with release 0.3.0. Otherwise leave out --data-dir. \
+                \(ClusterSettings.howToChangeKind)
+                """
+            )
+        }
         guard let objection = settings.objection(to: capacity) else { return }
-        let mayChange = exist && capacity.formats.contains(settings.format)
+        let mayChange = exist && settings.limits.maxPayloadBytes > capacity.requestBytes
         let change = mayChange ? ", or change the settings with shardkv settings --registry \(registry.location)" : ""
         throw StartFailure("\(capacity.node) cannot meet the cluster's settings: \(objection)\(change)")
     }
 
     private func reportOptions(under settings: ClusterSettings) {
         let ignored = options.differing(from: settings)
-        if !ignored.isEmpty {
-            logger.warning(
-                """
-                \(ignored.options) has no effect, because the cluster has its settings already. To change them, run: \
-                shardkv settings \(ignored.options)
-                """
-            )
-        } else if capacity.hasDisk, settings.durability == .memory, options.durability == nil {
-            logger.warning(
-                """
-                the cluster's durability level is memory, so no write waits for this node's disk. Once all nodes have \
-                --data-dir, run: shardkv settings --durability durable
-                """
-            )
-        }
+        guard !ignored.isEmpty else { return }
+        logger.warning(
+            """
+            \(ignored.options) has no effect, because the cluster has its settings already. To change them, run: \
+            shardkv settings \(ignored.options)
+            """
+        )
     }
 }

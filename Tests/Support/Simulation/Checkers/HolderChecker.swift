@@ -12,8 +12,6 @@ struct HolderChecker {
     private var snapshots: [SimulatedDisk] = []
     private var view: ShardView?
     private(set) var newestTold = Version.none
-    /// The same, among the answers of views that claimed copies.
-    private var newestPromised = Version.none
     /// The last view that has given up earlier entries.
     private var lastGap: UInt64 = 0
 
@@ -32,13 +30,7 @@ struct HolderChecker {
 
     mutating func note(_ next: ShardView) { (view, lastGap) = (next, next.gaps.last?.view ?? 0) }
 
-    mutating func noteAnswer(with version: Version) {
-        newestTold = max(newestTold, version)
-        if view?.durableCopies ?? 0 > 0 { newestPromised = newestTold }
-    }
-
-    /// Forgets the answers since the level was lowered.
-    mutating func forgetLowerLevel() { newestTold = newestPromised }
+    mutating func noteAnswer(with version: Version) { newestTold = max(newestTold, version) }
 
     func violation(in cluster: SimulatedCluster) -> String? {
         guard let view, view.durableCopies > 0, !newestTold.isNone, newestTold.view >= lastGap else { return nil }

@@ -21,7 +21,6 @@ final class ShardChecker {
         /// Each recovery after this replication log must keep the entry.
         var logStart: UInt64
         var isRead: Bool
-        var isDurable: Bool
         var instant: UInt64
     }
 
@@ -58,8 +57,6 @@ final class ShardChecker {
     private var leases = LeaseChecker()
     private var views: [UInt64: ShardView] = [:]
     private var newestView: ShardView?
-    /// When the level was lowered while disks may have been unable to write, if no view has claimed copies since.
-    private var loweredAt: UInt64?
     /// The newest replication log that a primary has opened.
     private var openStream: UInt64 = 0
     /// When the youngest process started that has ever been a member. Earlier values may have come from its disk.
@@ -94,8 +91,7 @@ final class ShardChecker {
         if let old = newestView, view.logStart != old.logStart {
             pending.reported = max(pending.reported, view.reportedLoss)
             pending.copies = holders.copies(in: cluster)
-            // After a change of level, the promise begins with the first view that claims it.
-            pending.forbidsLoss = (ledger.isDurable || old.durableCopies > 0) && !isGivenUp
+            pending.forbidsLoss = ledger.isDurable && !isGivenUp
             pending.isTolerated = ledger.promisesDurability
             if let name = author.flatMap(cluster.living)?.name ?? view.primary?.node, pending.rollback == nil {
                 pending.rollback = Rollback(after: old, by: name, holderChecker, cluster, ledger)
@@ -112,10 +108,6 @@ final class ShardChecker {
                 .falseAlarm,
                 "reports that \(view.loss?.source ?? "") has saved lost writes, but no disk was rolled back"
             )
-        }
-        if view.durableCopies > 0 { loweredAt = nil }
-        if let old = newestView, old.isDurable, !view.isDurable, ledger.mayLackDisks(in: old) {
-            loweredAt = loweredAt ?? cluster.instant()
         }
         (views[view.number], newestView) = (view, view)
         holders.note(view, of: shard, isOpen: view.logStart == openStream, in: cluster)
@@ -135,17 +127,13 @@ final class ShardChecker {
 
     func note(_ map: ShardMap) { if let newestView { holders.note(wanted: map.members(of: shard), newestView) } }
 
-    /// A rebuild of the registry is about to write this view. It may still claim copies if the level was lowered while
-    /// the disks could not record that. The answers since then are not promised (a price in docs/consistency.md).
+    /// A rebuild of the registry is about to write this view.
     func noteRebuild(_ view: ShardView) {
         if let old = newestView, let name = view.primary?.node,
             let rollback = Rollback(after: old, by: name, holderChecker, cluster, ledger)
         {
             rebuildRollbacks.append(rollback)
         }
-        guard view.durableCopies > 0, let loweredAt else { return }
-        holderChecker.forgetLowerLevel()
-        acknowledgements = acknowledgements.filter { $0.value.isDurable || $0.value.instant < loweredAt }
     }
 
     /// An operator has accepted a loss, and has declared the copies of these nodes lost.
@@ -368,13 +356,10 @@ final class ShardChecker {
         if let known = acknowledgements[version], isRead || !known.isRead { return }
         // Below `durable`, and after an accepted loss, a lone survivor shows values that only it has.
         if isRead, !ledger.isDurable || isGivenUp { return }
-        // If the cluster's level has changed since the write was executed, the lower one counts.
-        let isDurable = cluster.durableSince ?? .max < entry.time
         acknowledgements[version] = Acknowledgement(
             version: version,
             logStart: acknowledgements[version]?.logStart ?? streamThatShows(version, writtenIn: entry.logStart),
             isRead: isRead,
-            isDurable: isDurable,
             instant: cluster.instant()
         )
         guard !isGivenUp, let tip = tree.entries[tree.tip], tree.lasting(key, in: tip.state) == version else { return }
@@ -440,16 +425,16 @@ final class ShardChecker {
         }
         // A durable write is on the disks of all members but one.
         let copies = circumstances.copies.filter { $0.until > write.instant }
-        if copies.contains(where: \.isComplete) || write.isDurable && copies.count > 1 {
+        if copies.contains(where: \.isComplete) || ledger.isDurable && copies.count > 1 {
             return (write.isRead ? .undoneRead : .avoidableLoss, "though the copies of \(copies.map(\.node)) are left")
         }
-        if circumstances.reported > (write.isDurable && ledger.isDurable ? .recentWrites : .nothing) { return nil }
+        if circumstances.reported > (ledger.isDurable ? .recentWrites : .nothing) { return nil }
         return (write.isRead ? .undoneRead : .unreportedLoss, "and does not report it")
     }
 
     private func describe(_ write: Acknowledgement) -> String {
         let keys = tree.names(of: tree.entries[write.version]?.keys ?? [])
-        return "the \(write.isDurable ? "durable " : "")write \(write.version.place) of \(keys) "
+        return "the \(ledger.isDurable ? "durable " : "")write \(write.version.place) of \(keys) "
             + "(\(write.isRead ? "read" : "acknowledged") at \(write.instant / 1000 - cluster.beginning))"
     }
 }

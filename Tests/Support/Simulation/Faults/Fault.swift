@@ -53,7 +53,7 @@ package enum Fault: String, Sendable, CaseIterable {
     case clockSkew
 
     // The registry, operators and other callers.
-    case registryOutage, restoredRegistry, mapChange, levelChange
+    case registryOutage, restoredRegistry, mapChange
     /// A node is started a second time, on another machine.
     case secondProcess
     /// An operator gives up the copies of a node that is down, without being advised to.
@@ -107,7 +107,7 @@ package enum Fault: String, Sendable, CaseIterable {
     /// The least reach within which the fault can happen.
     var reach: Reach {
         switch self {
-        case .levelChange, .hastyRecover, .advisedRecover: .everything
+        case .hastyRecover, .advisedRecover: .everything
         case .killOfAll, .suspension, .littleMemory, .partition, .badNetwork, .registryOutage, .restoredRegistry,
             .secondProcess, .lostRegistry, .returnAfterTurnover, .daysPass:
             .oneDisk
@@ -118,7 +118,7 @@ package enum Fault: String, Sendable, CaseIterable {
     var needsDisks: Bool {
         switch self {
         case .powerCut, .lostHost, .writeErrors, .readErrors, .fullDisk, .slowFlushes, .stalledFlushes, .flippedBit,
-            .replacedDisk, .narrowDisk, .missingVolume, .levelChange, .lostRegistry, .returnAfterTurnover,
+            .replacedDisk, .narrowDisk, .missingVolume, .lostRegistry, .returnAfterTurnover,
             .rolledBackDisk, .newAddress:
             true
         default: false

@@ -111,8 +111,7 @@ final class FaultLedger {
 
     var faultyNodes: [String] { episodes.keys.compactMap { if case .node(let name) = $0 { name } else { nil } } }
 
-    /// The cluster's level has been `durable` from the start.
-    var isDurable: Bool { cluster.durableSince == 0 }
+    var isDurable: Bool { cluster.durability == .durable }
 
     /// On how many disks a value must be before a caller sees it, in a cluster that `isDurable`.
     var promisedCopies: Int { hasThreeReplicas ? 2 : 1 }

@@ -119,7 +119,6 @@ final class Faults {
         case .restoredRegistry: person.restoreRegistry()
         case .lostRegistry: person.rebuilder.loseRegistry()
         case .mapChange: person.placement.change()
-        case .levelChange: person.changeLevel()
         case .secondProcess: person.startTwice()
         case .hastyRecover: person.giveUpNode()
         case .advisedRecover: person.followAdvice()

@@ -47,13 +47,6 @@ final class SimulatedOperator {
 
     // MARK: Changes
 
-    func changeLevel() {
-        let lower: ClusterSettings.Durability = schedule.random.chance(0.7) ? .logged : .memory
-        let change = SettingsChange(durability: cluster.durability == .durable ? lower : .durable)
-        console.run("settings \(change.options)", mayUseRegistry: true) { admin, _ in _ = try await admin.change(change)
-        }
-    }
-
     func maintain(stop: @escaping (String) -> Void) {
         let name = schedule.target()
         let wait = Duration.milliseconds(schedule.random.number(0...4) * lease)

@@ -39,7 +39,7 @@ final class SimulatedPlacement {
                 nodeCount: planning.policy.nodeCount,
                 shardCount: planning.policy.shardCount,
                 policy: plannedMode(planning),
-                settings: SettingsChange(durability: cluster.durability)
+                settings: SettingsChange(durability: cluster.hasDisks ? .durable : .memory)
             )
             cluster.administerAtOnce { service, _ in _ = try await bootstrap.run(on: service) }
         }

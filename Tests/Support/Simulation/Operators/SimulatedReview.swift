@@ -145,7 +145,9 @@ final class SimulatedReview {
         }
         var changes = [SettingsChange(maxValueBytes: 1 << 31), SettingsChange(format: DataFormat.newest + 1)]
         // The nodes have memory for requests of 64 MiB.
-        changes.append(cluster.hasDisks ? SettingsChange(maxValueBytes: 65 << 20) : SettingsChange(durability: .logged))
+        changes.append(
+            cluster.hasDisks ? SettingsChange(maxValueBytes: 65 << 20) : SettingsChange(durability: .durable)
+        )
         var commands: [Command] = []
         func add(_ title: String, _ body: @escaping (Admin, ConsoleConnections) async throws -> Void) {
             commands.append((title, body))

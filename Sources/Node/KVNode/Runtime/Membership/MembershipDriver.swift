@@ -58,6 +58,7 @@ final class MembershipDriver: Sendable {
                 node: node.name,
                 process: node.process,
                 shardCount: node.shardCount,
+                isDurable: node.settings.value.durability == .durable,
                 times: node.times,
                 disabled: node.ablations,
                 intactSince: intactSince,
@@ -117,7 +118,6 @@ final class MembershipDriver: Sendable {
 
     private func apply(_ entries: [RegistryEntry]) {
         node.settings.take(entries)
-        step(.level(isDurable: node.settings.durability == .durable))
         adoptViews(among: entries)
         step(.registry(entries))
     }
