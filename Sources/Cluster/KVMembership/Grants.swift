@@ -30,6 +30,7 @@ struct Grants: Sendable {
 
     /// Records a grant. Shorter terms end no earlier grant, because the peer may never receive this one.
     mutating func give(_ terms: Terms, to process: UInt64, now: MonotonicTime) {
+        precondition(terms.fresh <= terms.valid, "P3: a lone member waits for the longer term")
         if given[process] == nil { given = given.filter { $0.value.valid > now } }
         let earlier = disabled.contains(.longestGrant) ? Ends() : ends(givenTo: process)
         given[process] = Ends(

@@ -195,6 +195,16 @@ struct Replica: Sendable {
     /// The node from which a joining replica is currently copying the shard.
     var source: String? { if case .copying(let source, _)? = joiner?.progress { source } else { nil } }
 
+    /// Checks that the role is the one that the view gives to this node.
+    func checkInvariants(at node: String) {
+        precondition((joined == 0) == (outsider != nil), "only an outsider has not joined")
+        precondition(joiner == nil || view?.joiner(node)?.joined == joined, "the view names a joining replica")
+        precondition(member == nil || view?.member(node)?.joined == joined, "the view names a member")
+        precondition(member == nil || isFirstMember == (view?.primary?.node == node), "S7: the first member leads")
+        precondition(member == nil || recovery == nil, "R10: no member recovers its shard")
+        if let source { precondition(view?.member(source) != nil, "S8: a copy comes from a member") }
+    }
+
     // MARK: Changes of the role
 
     /// Adopts a newer view, and the role that it gives to this process.

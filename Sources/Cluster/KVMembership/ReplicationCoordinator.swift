@@ -535,6 +535,17 @@ package struct ReplicationCoordinator: Sendable {
             }
         }
         publish(shard)
+        checkInvariants(of: shard)
+    }
+
+    private func checkInvariants(of shard: Int) {
+        let replica = self[shard]
+        replica.checkInvariants(at: known.node)
+        precondition(copying.contains(shard) == (replica.source != nil), "each running copy is counted")
+        guard let terms = leases.terms(of: shard) else { return }
+        precondition(replica.member != nil, "R7: only a member has a lease")
+        precondition(terms.grantors.count + 1 == replica.view?.replicas.count, "R7: all other replicas grant a lease")
+        precondition(!proposals.isResigning(from: shard), "P4: a replica that leaves has no lease")
     }
 
     /// Checks whether the view's no-op entry is committed, which the next view records (R10, R18).

@@ -62,13 +62,32 @@ struct ViewRules {
     func checkInvariants(of next: ShardView) {
         precondition(next.number > replica.view?.number ?? 0, "R2: views follow each other")
         precondition(Set(next.replicas.map(\.node)).count == next.replicas.count, "a node has one replica of a shard")
+        precondition(next.replicas.allSatisfy { $0.joined <= next.number }, "R2: no replica joins in a later view")
+        precondition(
+            next.hasTooFewMembers || next.durableCopies <= next.flushQuorum,
+            "R18: a view claims no more copies than its commits have"
+        )
         guard let view = replica.view, !view.members.isEmpty, !next.members.isEmpty else { return }
+        precondition(next.isDurable || !view.isDurable, "R18: a durable shard stays durable")
+        precondition(next.former.allSatisfy { next.member($0.replica.node) == nil }, "R18: no disk counts twice")
+        if next.durableCopies > 0, !next.recordsNewLoss, known.keeps(.holders) {
+            precondition(view.members.allSatisfy { next.holder($0.node) != nil }, "R18: a dropped member is a holder")
+        }
+        if let loss = view.loss, next.loss == nil {
+            precondition(loss.view <= replica.primary?.acknowledgedThrough ?? 0, "R10: only an operator clears a loss")
+        }
         if next.logStart != view.logStart {
+            precondition(next.replicas.count == 1, "R10: the winner of a recovery begins alone")
             return precondition(ShardRecovery.isNeeded(in: view, known), "R10: no recovery while a member is in reach")
         }
         for member in next.members where !view.members.contains(member) {
             let isComplete = member.node == node && replica.joiner?.progress == .complete
             precondition(isComplete, "S9: only a complete replica makes itself a member")
+        }
+        for member in view.members where member.node != node && !next.members.contains(member) {
+            precondition(replica.member != nil, "R8: only a member drops another node")
+            let isListed = next.dropped.contains(member) || roster.hasExited(member.process)
+            precondition(isListed, "P5: a view lists the dropped members that may hold leases")
         }
     }
 
