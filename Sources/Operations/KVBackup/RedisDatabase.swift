@@ -79,7 +79,7 @@ package struct RedisDatabase: Sendable {
     private func requireEmpty() async throws(CommandFailure) {
         guard try await hasOrdinaryKeys() else { return }
         throw CommandFailure(
-            "database \(number) has keys, so nothing has changed: back it up, empty it, shard it, and restore it, "
+            "database \(number) has keys, so nothing has changed: restore a backup into an empty sharded one, "
                 + "as \"Shard a full database\" in docs/redis.md shows"
         )
     }

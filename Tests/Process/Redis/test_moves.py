@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 import redis
-from harness import ROOT, Cluster, call, eventually, real_redis, redis_program
+from harness import ROOT, Cluster, call, eventually, real_redis
 from imports import Import, count_wrong, numbered
 from servers import connect
 
@@ -60,9 +60,8 @@ def read_sessions(client: redis.Redis) -> list[bytes | None]:
 
 
 def test_the_recipe_shards_a_full_database(cluster: Cluster, tmp_path: Path) -> None:
-    """Runs the recipe of docs/redis.md, as it is printed there."""
+    """Runs the recipe of docs/redis.md, as it is printed there, beside a writer that was overlooked."""
     members = KEYS // 10 + 1000
-    assert cluster.credentials
     client = connect(cluster)
     fill(client, KEYS)
     for first in range(0, members, 500):
@@ -78,21 +77,28 @@ def test_the_recipe_shards_a_full_database(cluster: Cluster, tmp_path: Path) -> 
     for placeholder, value in {
         "shardkv ": shlex.quote(str(cluster.program)) + " ",
         "/backups": str(tmp_path),
-        "redis-cli": redis_program("cli"),
-        "HOST -p 9102": f"127.0.0.1 -p {cluster.nodes['n1'].redis_port}",
-        "ca.pem": str(cluster.credentials.authority),
     }.items():
         assert placeholder in recipe
         recipe = recipe.replace(placeholder, value)
     began = time.monotonic()
     environment = cluster.environment | {"SHARDKV_URL": cluster.url}
-    call("sh", "-c", recipe.removeprefix("sh"), environment=environment, timeout=1800)
+    payments: list[str] = []
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(call, "sh", "-c", recipe.removeprefix("sh"), environment=environment, timeout=1800)
+        while not running.done():
+            payments.append(f"payment:{len(payments)}")
+            client.set(payments[-1], "paid")
+            time.sleep(0.01)
+        running.result()
     sharding = time.monotonic() - began
     print(f"\n{KEYS} keys and a set of {members}: sharding took {sharding:.1f} s, ", end="")
     print(f"a backup and an ordinary restore {ordinary:.1f} s, ratio {sharding / ordinary:.2f}")
 
-    assert cluster.run("get", "{db0}!layout").strip() == "sharded"
-    assert (count_wrong(client, KEYS), client.scard("large"), client.dbsize()) == (0, members, KEYS + 1)
+    assert cluster.run("get", "{db4}!layout").strip() == "sharded"
+    assert set(client.mget(payments)) == {b"paid"}
+    for each in (client, connect(cluster, db=4)):
+        assert (count_wrong(each, KEYS), each.scard("large")) == (0, members)
+        assert each.dbsize() - sum(map(each.exists, payments)) == KEYS + 1
 
 
 def test_an_import_under_load_survives_the_death_of_a_node(cluster: Cluster, tmp_path: Path) -> None:
