@@ -61,7 +61,7 @@ package struct Feed: Sendable {
 
     /// Returns nil for an ordinary watch.
     package init?(key: [UInt8], isPrefix: Bool) {
-        let parsed = Self.tag(of: key)
+        let parsed = Self.tag(ofFeed: key)
         guard let end = key.starts(with: Self.allDatabases) ? Self.allDatabases.count : parsed?.end,
             key.count >= end + 2, key[end] == UInt8(ascii: "!"),
             let kind = Kind(rawValue: Unicode.Scalar(key[end + 1])), isPrefix == (kind != .pushes),
@@ -96,7 +96,7 @@ package struct Feed: Sendable {
     }
 
     /// The database of a record that the feed has reported.
-    package func database(of record: [UInt8]) -> Int? { database ?? Self.tag(of: record)?.database }
+    package func database(of record: [UInt8]) -> Int? { database ?? RedisPartition(ofRecord: record)?.database }
 
     /// The version of the Run that has published a message. The key of its tombstone still has it.
     package static func version(ofMessage record: Bytes) -> UInt64 {
@@ -118,34 +118,22 @@ package struct Feed: Sendable {
 
     /// The key of a message, as the feeds of all databases see it, or those of all slots. Nil for other records.
     package static func alias(ofMessage record: Bytes, inAllDatabases: Bool) -> [UInt8]? {
-        // This sees every record that is stored, so it first makes the cheap checks.
-        guard record.first == UInt8(ascii: "{"), let brace = record.prefix(13).firstIndex(of: UInt8(ascii: "}")),
-            record[brace...].starts(with: "}!m".utf8), let (database, isSharded, end) = tag(of: record)
-        else { return nil }
-        if inAllDatabases { return allDatabases + record[end...] }
-        return isSharded ? Array("{db\(database).*}".utf8) + record[end...] : nil
+        guard let tag = DatabaseTag(of: record), record[tag.count...].starts(with: "!m".utf8) else { return nil }
+        if inAllDatabases { return allDatabases + record[tag.count...] }
+        return tag.slot == nil ? nil : Array("{db\(tag.database).*}".utf8) + record[tag.count...]
     }
 
     /// The key under which the feeds of removals or events see a record. Nil unless the record is a Redis key.
     package static func alias(ofKey record: Bytes, in kind: Kind) -> [UInt8]? {
-        guard let (database, isSharded, end) = tag(of: record), record[end...].first == UInt8(ascii: ":") else {
-            return nil
-        }
-        let name = Array(record[(end + 1)...]) + [terminator]
-        return Feed(kind, database: database, isSharded: isSharded, name: name).key
+        guard let tag = DatabaseTag(of: record), record[tag.count...].first == UInt8(ascii: ":") else { return nil }
+        let name = Array(record[(tag.count + 1)...]) + [terminator]
+        return Feed(kind, database: tag.database, isSharded: tag.slot != nil, name: name).key
     }
 
-    /// Parses the hash tag of a database at the start of a key. `end` is the index after its closing brace.
-    private static func tag<Key: RandomAccessCollection<UInt8>>(of key: Key) -> (
-        database: Int, isSharded: Bool, end: Int
-    )? where Key.Index == Int {
-        guard key.starts(with: "{db".utf8), let brace = key.prefix(13).firstIndex(of: UInt8(ascii: "}")) else {
-            return nil
-        }
-        let digits = key[3..<brace].prefix { $0 != UInt8(ascii: ".") }
-        guard let database = UInt8(String(decoding: digits, as: UTF8.self)), database < RedisPartition.databaseCount,
-            digits.elementsEqual(String(database).utf8)
-        else { return nil }
-        return (Int(database), digits.endIndex < brace, brace + 1)
+    /// Parses a `DatabaseTag` or `{dbN.*}` at the start of a feed's key. `end` is the index after the closing brace.
+    private static func tag(ofFeed key: [UInt8]) -> (database: Int, end: Int)? {
+        if let tag = key.withUnsafeBytes({ DatabaseTag(of: $0) }) { return (tag.database, tag.count) }
+        guard let star = key.firstIndex(of: UInt8(ascii: "*")), key[star...].starts(with: "*}".utf8) else { return nil }
+        return DatabaseTag.database(ofSlotPrefix: key[..<star]).map { ($0, star + 2) }
     }
 }

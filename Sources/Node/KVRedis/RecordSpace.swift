@@ -40,16 +40,8 @@ package enum RecordSpace: UInt8, Sendable {
     /// The key by which ACLs check a record, or a prefix of records: `{db0}:K` for the Redis key `K`,
     /// whether or not its database is sharded. Returns nil for all other records.
     package static func aclKey(ofRecord key: Bytes) -> [UInt8]? {
-        func skipDigits(_ text: Slice<Bytes>) -> Slice<Bytes> { text.drop { $0 &- UInt8(ascii: "0") < 10 } }
-        guard key.starts(with: "{db".utf8) else { return nil }
-        var rest = skipDigits(key.dropFirst(3))
-        let database = Array(key[..<rest.startIndex]) + "}:".utf8
-        if rest.first == UInt8(ascii: ".") {
-            rest = skipDigits(rest.dropFirst())
-            // A prefix that ends within the tag covers keys of every name.
-            if rest.isEmpty { return database }
-        }
-        return rest.starts(with: "}:".utf8) ? database + rest.dropFirst(2) : nil
+        guard let tag = DatabaseTag(of: key), key[tag.count...].first == UInt8(ascii: ":") else { return nil }
+        return aclPrefix(of: tag.database) + key[(tag.count + 1)...]
     }
 }
 
@@ -57,7 +49,7 @@ package enum RecordSpace: UInt8, Sendable {
 package struct RecordGroup: Equatable {
     package enum Kind: Int {
         case key
-        /// The pages of large collections, and the layout.
+        /// The pages of large collections, the layout, and any other record with the database's tag.
         case structure
         case message
         case script
@@ -71,26 +63,17 @@ package struct RecordGroup: Equatable {
         self.kind = kind
     }
 
-    /// Returns nil unless the key begins with `{dbN}` or `{dbN.SLOT}`. It allocates nothing, because it sees each
-    /// record that is stored.
+    /// Returns nil unless the key begins with a `DatabaseTag`.
     package init?(ofRecord key: Bytes) {
-        func digit(at index: Int) -> UInt8 { key[index] &- UInt8(ascii: "0") }
-        guard key.count >= 6, key[0] == UInt8(ascii: "{") else { return nil }
-        guard key[1] == UInt8(ascii: "d"), key[2] == UInt8(ascii: "b"), digit(at: 3) < 10 else { return nil }
-        let hasTwoDigits = digit(at: 3) == 1 && digit(at: 4) < RedisPartition.databaseCount - 10
-        database = hasTwoDigits ? 10 + Int(digit(at: 4)) : Int(digit(at: 3))
-        var index = hasTwoDigits ? 5 : 4
-        if key[index] == UInt8(ascii: ".") {
-            repeat { index += 1 } while index < key.count && digit(at: index) < 10
+        guard let tag = DatabaseTag(of: key) else { return nil }
+        func byte(_ offset: Int) -> UInt8 { tag.count + offset < key.count ? key[tag.count + offset] : 0 }
+        database = tag.database
+        switch byte(0) {
+        case UInt8(ascii: ":"): kind = .key
+        case UInt8(ascii: "!") where byte(1) == UInt8(ascii: "m"): kind = .message
+        case UInt8(ascii: "!") where byte(1) == UInt8(ascii: "s"): kind = .script
+        default: kind = .structure
         }
-        guard index + 1 < key.count, key[index] == UInt8(ascii: "}") else { return nil }
-        if key[index + 1] == UInt8(ascii: ":") {
-            kind = .key
-            return
-        }
-        guard index + 2 < key.count, key[index + 1] == UInt8(ascii: "!") else { return nil }
-        kind =
-            key[index + 2] == UInt8(ascii: "m") ? .message : key[index + 2] == UInt8(ascii: "s") ? .script : .structure
     }
 
     /// A number below 64. For the keys of a database, it is that of the database.
@@ -100,14 +83,8 @@ package struct RecordGroup: Equatable {
 extension RedisPartition {
     /// The partition whose hash tag, such as `{db3}` or `{db3.1207}`, begins a record's key.
     package init?(ofRecord key: some Collection<UInt8>) {
-        guard key.starts(with: "{db".utf8) else { return nil }
-        let tag = key.dropFirst(3).prefix(8).prefix { $0 != UInt8(ascii: "}") }
-        let numbers = tag.split(separator: UInt8(ascii: ".")).compactMap { Int(String(decoding: $0, as: UTF8.self)) }
-        guard let database = numbers.first,
-            let partition = RedisPartition(database: database, number: numbers.count > 1 ? numbers[1] + 1 : 0),
-            key.starts(with: partition.tag)
-        else { return nil }
-        self = partition
+        guard let tag = Array(key.prefix(16)).withUnsafeBytes({ DatabaseTag(of: $0) }) else { return nil }
+        self = tag.partition
     }
 }
 

@@ -84,13 +84,12 @@ public struct TreeRecordKey {
 
     /// Returns nil for the key of any other record.
     package init?(_ key: Bytes) {
-        guard let end = key.prefix(12).firstIndex(of: UInt8(ascii: "}")), key[end...].starts(with: "}!t".utf8),
-            let id = TreeID(recordName: key.part(end + 3..<key.count)),
-            let partition = RedisPartition(ofRecord: key)
+        guard let tag = DatabaseTag(of: key), key[tag.count...].starts(with: "!t".utf8),
+            let id = TreeID(recordName: key.part(tag.count + 2..<key.count))
         else { return nil }
-        self.partition = partition
+        partition = tag.partition
         self.id = id
-        isRoot = key.count == end + 3 + TreeID.digitCount
+        isRoot = key.count == tag.count + 2 + TreeID.digitCount
     }
 
     /// The whole key of the collection's root record.

@@ -217,7 +217,13 @@ final class AccessControl: Authenticator {
             return feed.databases.contains { frame.caller.mayFollow(feed, in: $0) }
         }
         guard let keys = request.keys, case .permission(let permission) = frame.method.need else { return false }
-        return keys.allSatisfy { $0.withUnsafeBytes { allows($0, to: permission, on: frame.connection) } }
+        return keys.allSatisfy { key in
+            // A scan of a sharded database asks for all of its slots.
+            let wholeDatabase = DatabaseTag.database(ofSlotPrefix: key).map(RecordSpace.aclPrefix)
+            return [key, wholeDatabase].contains {
+                $0?.withUnsafeBytes { allows($0, to: permission, on: frame.connection) } == true
+            }
+        }
     }
 
     @inline(__always)
