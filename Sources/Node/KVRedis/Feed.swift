@@ -25,8 +25,8 @@ package struct Feed: Sendable {
 
     /// Follows a whole channel or key in a feed's name, so that the feed does not cover the longer ones.
     package static var terminator: UInt8 { 0 }
-    /// What follows the channel in a message's key: the terminator, the Run's version and the message's index.
-    private static var messageSuffixBytes: Int { 1 + 8 + 4 }
+    /// What follows the channel in a message's key: the terminator, the Run's version, the scope and the index.
+    private static var messageSuffixBytes: Int { 1 + 8 + 2 + 2 }
 
     package let kind: Kind
     /// Nil for a feed of all databases.

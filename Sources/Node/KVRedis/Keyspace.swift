@@ -39,6 +39,10 @@ package protocol Keyspace: AnyObject {
     func noteFailure(of script: ScriptCall, at limit: ExceededLimit.Kind)
     /// The number that WATCH keeps of a key, and that EXEC sends back.
     func watchedVersion(of key: Bytes) -> UInt64
+    /// Where the caller's messages on this channel may go.
+    func scope(of channel: Bytes) -> MessageScope
+    /// Fails the whole Run, as if it had used up its work budget.
+    func exceedWorkLimit()
     /// How many subscriptions, at all nodes, would get a message on this channel.
     func subscriberCount(of channel: Bytes) -> Int
     /// Whether anybody subscribes to key events. Otherwise `note` does nothing.
@@ -55,6 +59,8 @@ extension Keyspace {
     package var wantsEvents: Bool { false }
 
     package func watchedVersion(of key: Bytes) -> UInt64 { find(key, in: .key)?.version ?? 0 }
+    package func scope(of channel: Bytes) -> MessageScope { .everywhere }
+    package func exceedWorkLimit() {}
     package func subscriberCount(of channel: Bytes) -> Int { 0 }
     package func note(_ event: KeyEvent, of key: Bytes) {}
 }

@@ -10,7 +10,7 @@ package enum RecordSpace: UInt8, Sendable {
     /// The source of a Lua script, named by its SHA-1 in lowercase hexadecimal digits.
     case script
     /// A published message. Its name is its channel and `Feed.terminator`, followed by the Run's version
-    /// (8 bytes) and the message's index in the Run (4 bytes), both big-endian.
+    /// (8 bytes), the `MessageScope` (2 bytes) and the message's index in the Run (2 bytes), all big-endian.
     case message
     /// One record with an empty name, whose value is a `DatabaseLayout`. An ordinary database does not have it.
     case layout

@@ -11,12 +11,11 @@ package struct Subscriber: Hashable, Sendable {
     }
 
     package let topic: Topic
-    /// What the subscriber may read, as prefixes of an ACL. The channel `news` of database 1 is `{db1}:news` there.
-    package let readPrefixes: [[UInt8]]
+    package let listener: Listener
 
-    package init(_ topic: Topic, readPrefixes: [[UInt8]]) {
+    package init(_ topic: Topic, for listener: Listener) {
         self.topic = topic
-        self.readPrefixes = readPrefixes
+        self.listener = listener
     }
 }
 

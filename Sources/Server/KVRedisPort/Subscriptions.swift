@@ -28,7 +28,7 @@ final class Subscriptions {
     /// A subscription without a reader counts as one.
     private var readerCount = 0
     @exclusivity(unchecked) private var subscriptions: [Topic.Name: Subscription] = [:]
-    /// The subscribed topics that cover `Topic.switchMaster`.
+    /// The subscribed topics that cover `MessageScope.switchMaster`.
     @exclusivity(unchecked) private var sentinelTopics: [Topic.Name: Topic] = [:]
     /// The last announced master address of each database.
     private var masters: [NodeAddress?] = []
@@ -71,7 +71,7 @@ final class Subscriptions {
 
     private func open(_ name: Topic.Name, then next: @escaping (ErrorReply?) -> Void) {
         do throws(ErrorReply) {
-            let topic = try Topic(name)
+            let topic = try Topic(name, in: client.database)
             let sources = try topic.sources(for: client)
             guard readerCount + max(1, sources.count) <= Self.maxReaders else { throw Self.tooMany }
             let subscription = Subscription(topic: topic, subscriber: topic.subscriber(with: sources, of: client))
@@ -174,7 +174,9 @@ final class Subscriptions {
             guard let old = previous[database], let new = masters[database], old != new else { continue }
             for name in client.port.discovery.masterNames(of: database) {
                 let message = Array("\(name) \(old.host) \(old.port) \(new.host) \(new.port)".utf8)
-                for topic in sentinelTopics.values { topic.push(message, on: Topic.switchMaster, to: client.reply) }
+                for topic in sentinelTopics.values {
+                    topic.push(message, on: MessageScope.switchMaster, to: client.reply)
+                }
             }
         }
     }

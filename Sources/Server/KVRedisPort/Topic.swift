@@ -18,12 +18,11 @@ struct Topic {
         let prefix: [UInt8]
     }
 
-    /// The channel on which Redis Sentinel announces failovers. The port generates its messages itself.
-    static let switchMaster = Array("+switch-master".utf8)
     /// A node limits the length of a watched prefix. A feed with a shorter prefix only reports more.
     private static let maxPrefixBytes = 512
 
     let name: Name
+    private let selectedDatabase: Int
     private let pattern: Glob?
     /// What all of the topic's channels begin with.
     private let start: [UInt8]
@@ -32,8 +31,9 @@ struct Topic {
     /// Whether the topic names one event, which it then gets whatever CONFIG SET has chosen.
     private let namesEvent: Bool
 
-    init(_ name: Name) throws(ErrorReply) {
+    init(_ name: Name, in database: Int) throws(ErrorReply) {
         self.name = name
+        selectedDatabase = database
         pattern = name.isPattern ? name.text.withUnsafeBytes(Glob.init) : nil
         if name.isPattern, pattern == nil { throw ErrorReply(Glob.tooLong) }
         start = pattern?.literalPrefix ?? name.text
@@ -44,7 +44,7 @@ struct Topic {
 
     /// An estimate of the topic's memory, in bytes. A pattern has a table of 2 KiB for every 64 of its bytes.
     var heldBytes: Int { 256 + 2 * name.text.count + (name.isPattern ? 2048 + 32 * name.text.count : 0) }
-    var hearsSwitches: Bool { matches(Self.switchMaster) }
+    var hearsSwitches: Bool { matches(MessageScope.switchMaster) }
 
     // MARK: Sources
 
@@ -85,7 +85,7 @@ struct Topic {
             prefixes = Self.narrow(prefixes, to: RecordSpace.aclPrefix(of: database))
         }
         let topic = name.isPattern ? .pattern(name.text) : name.text.withUnsafeBytes { Subscriber.Topic(channel: $0) }
-        return Subscriber(topic, readPrefixes: prefixes)
+        return Subscriber(topic, for: Listener(readPrefixes: prefixes, database: selectedDatabase))
     }
 
     /// The prefixes that allow what both `prefixes` and `start` allow.
@@ -135,7 +135,13 @@ struct Topic {
     func push(_ changes: [WatchResponse.Change], of feed: Feed, to client: Client) {
         let reply = client.reply
         guard feed.kind.hasKeyEvents, let database = feed.database else {
-            for change in changes { push(change.value, on: feed.subject(of: change.key), to: reply) }
+            let listener = Listener(readPrefixes: client.grant.readPrefixes, database: selectedDatabase)
+            for change in changes {
+                let channel = feed.subject(of: change.key)
+                let scope = MessageScope(ofMessage: change.key)
+                guard !MessageScope.isReserved(channel), scope.includes(listener, on: channel) else { continue }
+                push(change.value, on: channel, to: reply)
+            }
             return
         }
         let classes = namesEvent ? .all : client.requestedEvents(in: database) ?? defaultClasses

@@ -38,3 +38,38 @@ def test_a_token_writes_only_keys_that_count_for_its_database(cluster: Cluster) 
             operator.set(key, "v")
             assert operator.get(key) == b"v"
             operator.delete(key)
+
+
+@pytest.mark.parametrize("subscription", ["SUBSCRIBE logouts", "PSUBSCRIBE log*"])
+def test_a_message_enters_only_the_databases_of_its_sender(cluster: Cluster, sharded: int, subscription: str) -> None:
+    token = add_tenant(cluster, subscription.split()[0], "{db2}:", f"{{db{sharded}}}:")
+    with Wire(cluster, "n1") as stranger, Wire(cluster, "n2") as neighbour, Wire(cluster, "n3") as unselected:
+        stranger.ask(subscription)
+        neighbour.ask("SELECT 2", subscription)
+        unselected.ask(f"AUTH {token}", subscription)
+        for database in (2, sharded):
+            tenant = connect(cluster, db=database, password=token)
+            assert tenant.publish("logouts", "own") == 2
+            assert tenant.eval("return redis.call('publish', KEYS[1], 'own')", 1, "logouts") == 2
+            assert connect(cluster, db=database).publish("logouts", "all") == 3
+            assert stranger.read().endswith(" all]")
+            for wire in (neighbour, unselected):
+                assert [wire.read().split()[-1] for _ in range(3)] == ["own]", "own]", "all]"]
+        for wire in (stranger, neighbour, unselected):
+            wire.ask("RESET")
+
+
+def test_nobody_publishes_the_events_of_the_server(cluster: Cluster) -> None:
+    with Wire(cluster, "n2") as wire, connect(cluster) as operator:
+        wire.ask("PSUBSCRIBE *")
+        for channel in ("__keyevent@0__:expired", "__keyspace@0__:session", "+switch-master"):
+            assert operator.publish(channel, "forged") == 0
+            assert operator.eval("return redis.call('publish', KEYS[1], 'forged')", 1, channel) == 0
+        operator.publish("news", "genuine")
+        assert wire.read() == "[pmessage * news genuine]"
+
+
+def test_a_limited_token_cannot_write_the_record_of_a_message(cluster: Cluster) -> None:
+    token = add_tenant(cluster, "whole-tag", "{db2}")
+    with native(cluster, token) as tenant, pytest.raises(ShardKVError, match="PERMISSION_DENIED"):
+        tenant.set(b"{db2}!mlogouts" + bytes(13), "forged")

@@ -23,7 +23,9 @@ import Testing
 
         func count(_ channel: String) -> Int {
             _ = primary.work(for: [], lost: [], now: now)
-            return Array(channel.utf8).withUnsafeBytes { primary.count(of: $0, in: 0) { _ in true } }
+            return Array(channel.utf8).withUnsafeBytes {
+                primary.count(of: $0, in: 0, scope: .everywhere) { _ in true }
+            }
         }
 
         func nextReport() -> ReportSubscribersRequest? {
@@ -45,7 +47,7 @@ import Testing
     private let isConfirmed = Atomic(false)
 
     private func subscriber(_ channel: String) -> Subscriber {
-        Subscriber(Array(channel.utf8).withUnsafeBytes { .init(channel: $0) }, readPrefixes: [[]])
+        Subscriber(Array(channel.utf8).withUnsafeBytes { .init(channel: $0) }, for: Listener(readPrefixes: [[]]))
     }
 
     @Test func aSubscriptionIsConfirmedAfterTheLastOfItsReports() {

@@ -66,7 +66,9 @@ import Testing
     func aSubscriptionIsConfirmedWhenTheOtherNodesKnowIt(without rule: Ablation?) throws {
         let story = try Story(["n1", "n2"], without: rule)
         story.hold(.reportSubscribers)
-        story.cluster.processes["n2"]?.node.redis.subscribers.add(Subscriber(.pattern([42]), readPrefixes: [[]]))
+        story.cluster.processes["n2"]?.node.redis.subscribers.add(
+            Subscriber(.pattern([42]), for: Listener(readPrefixes: [[]]))
+        )
         let confirmation = story.ask(Feed.reports.request, "n2")
         #expect((confirmation.response == nil) == (rule == nil))
         story.cluster.release()

@@ -149,7 +149,7 @@ final class DraftKeyspace: Keyspace {
         spend(value.count / Self.bytesPerStep)
         // Limit the arena's size too: it never frees overwritten values, so it can grow far beyond the final writes.
         if memory.extraBytes > 0, memory.extraBytes > max(settings.maxEntryBytes, settings.budget.workingBytes / 4) {
-            return fail(.redisLimit(ExceededLimit(.work)))
+            return exceedWorkLimit()
         }
         if space == .message || space == .script || space == .tree { state.pointee.draft.mayUseAllowances = true }
         // The request outlives the draft, so a value that lies within it needs no copy.
@@ -183,9 +183,17 @@ final class DraftKeyspace: Keyspace {
         events.append((event, recordKey(key, in: .key)))
     }
 
+    func scope(of channel: Bytes) -> MessageScope {
+        if caller.isUnlimited { return .everywhere }
+        return MessageScope { caller.mayUse(channel, in: RecordSpace.aclPrefix(of: $0), writing: true) }
+    }
+
+    func exceedWorkLimit() { fail(.redisLimit(ExceededLimit(.work))) }
+
     func subscriberCount(of channel: Bytes) -> Int {
+        if MessageScope.isReserved(channel) { return 0 }
         if let last = state.pointee.lastPublished, last.channel.hasSameBytes(as: channel) { return last.count }
-        let count = support.subscribers.count(of: channel, in: database) { steps in
+        let count = support.subscribers.count(of: channel, in: database, scope: scope(of: channel)) { steps in
             guard state.pointee.countingSteps < Self.maxCountingSteps else { return false }
             let before = budget.steps
             spend(steps)
@@ -271,7 +279,7 @@ final class DraftKeyspace: Keyspace {
 
     private func ttl(until expiresAt: Int64) -> Int64 { expiresAt == 0 ? 0 : max(expiresAt, now + 1) - now }
 
-    private func spend(_ steps: Int) { if !budget.allows(steps) { fail(.redisLimit(ExceededLimit(.work))) } }
+    private func spend(_ steps: Int) { if !budget.allows(steps) { exceedWorkLimit() } }
 
     private func fail(_ refusal: Refusal) { state.pointee.failure = state.pointee.failure ?? refusal }
 

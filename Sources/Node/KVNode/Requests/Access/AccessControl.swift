@@ -184,6 +184,8 @@ final class AccessControl: Authenticator {
     /// covers every key that begins with `key`.
     func allows(_ key: UnsafeRawBufferPointer, to permission: Permissions, on connection: UInt64) -> Bool {
         guard let prefixes = prefixes(of: entry(connection), for: permission) else { return false }
+        // A message's key says which databases hear it, so only PUBLISH may choose that key.
+        if permission == .write, RecordGroup(ofRecord: key)?.kind == .message { return false }
         if prefixes.contains(where: { key.begins(with: $0.bytes) }) { return true }
         guard let redisKey = RecordSpace.aclKey(ofRecord: key) else { return false }
         return prefixes.contains { redisKey.starts(with: $0.bytes) }

@@ -1,6 +1,6 @@
 import KVRedis
 
-/// The subscriptions at one node, grouped by what their subscribers may read.
+/// The subscriptions at one node, grouped by which messages their subscribers get.
 struct SubscriberCounts {
     /// The patterns that have the same text before their first wildcard.
     struct Patterns {
@@ -36,43 +36,43 @@ struct SubscriberCounts {
         var lookupCount = 0
     }
 
-    private var groups: [[[UInt8]]: Group] = [:]
+    private var groups: [Listener: Group] = [:]
 
     var isEmpty: Bool { groups.isEmpty }
     var channelCount: Int { groups.values.reduce(0) { $0 + $1.channels.count } }
     var patternCount: Int { groups.values.flatMap(\.allPatterns).reduce(0) { $0 + $1.counts.count } }
 
     var all: [Subscriber] {
-        groups.flatMap { prefixes, group in
+        groups.flatMap { listener, group in
             let patterns = group.allPatterns.flatMap(\.counts.keys).map(Subscriber.Topic.pattern)
-            return (Array(group.channels.keys) + patterns).map { Subscriber($0, readPrefixes: prefixes) }
+            return (Array(group.channels.keys) + patterns).map { Subscriber($0, for: listener) }
         }
     }
 
     /// The number of such subscriptions.
     subscript(subscriber: Subscriber) -> Int {
         get {
-            guard let group = groups[subscriber.readPrefixes] else { return 0 }
+            guard let group = groups[subscriber.listener] else { return 0 }
             guard case .pattern(let pattern) = subscriber.topic else { return group.channels[subscriber.topic] ?? 0 }
             let start = Self.start(of: pattern)
             return group.patterns[start.count]?[start]?.counts[pattern] ?? 0
         }
         set {
-            var group = groups.removeValue(forKey: subscriber.readPrefixes) ?? Group()
+            var group = groups.removeValue(forKey: subscriber.listener) ?? Group()
             switch subscriber.topic {
             case .channel: group.channels[subscriber.topic] = newValue > 0 ? newValue : nil
             case .pattern(let pattern): group.set(pattern, to: newValue)
             }
-            if !group.channels.isEmpty || !group.patterns.isEmpty { groups[subscriber.readPrefixes] = group }
+            if !group.channels.isEmpty || !group.patterns.isEmpty { groups[subscriber.listener] = group }
         }
     }
 
-    /// Adds the subscriptions whose subscribers may read a channel of a database.
-    func find(_ channel: Bytes, in database: Int, _ matches: inout Matches) {
+    /// Adds the subscriptions that get a message on a channel of a database.
+    func find(_ channel: Bytes, in database: Int, scope: MessageScope, _ matches: inout Matches) {
         if isEmpty { return }
-        let aclKey = RecordSpace.aclPrefix(of: database) + channel
         let topic = Subscriber.Topic(channel: channel)
-        for (prefixes, group) in groups where prefixes.contains(where: { aclKey.starts(with: $0) }) {
+        for (listener, group) in groups
+        where listener.mayRead(channel, in: database) && scope.includes(listener, on: channel) {
             matches.count += group.channels[topic] ?? 0
             matches.lookupCount += 1 + group.patterns.count
             for (length, patterns) in group.patterns where length <= channel.count {

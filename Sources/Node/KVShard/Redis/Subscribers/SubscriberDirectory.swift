@@ -60,11 +60,11 @@ package final class SubscriberDirectory: SubscriberRegistry {
     /// The number of subscriptions that get a message on a channel of a database.
     /// - Parameter spend: charges steps of the Run's work budget, and returns whether it may go on. Once it may not,
     ///   every pattern that begins like the channel counts.
-    func count(of channel: Bytes, in database: Int, spend: (Int) -> Bool) -> Int {
+    func count(of channel: Bytes, in database: Int, scope: MessageScope, spend: (Int) -> Bool) -> Int {
         let matches = state.withLock { state in
             var matches = SubscriberCounts.Matches()
-            state.own.find(channel, in: database, &matches)
-            for other in state.reported.values { other.counts.find(channel, in: database, &matches) }
+            state.own.find(channel, in: database, scope: scope, &matches)
+            for other in state.reported.values { other.counts.find(channel, in: database, scope: scope, &matches) }
             return matches
         }
         var count = matches.candidates.reduce(matches.count) { $0 + $1.total }

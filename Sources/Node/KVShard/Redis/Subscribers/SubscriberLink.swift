@@ -1,6 +1,7 @@
 import KVCluster
 import KVCore
 import KVRedis
+import KVWire
 
 /// What one other node has yet to learn of this node's subscribers. One report is under way to it at a time.
 ///
@@ -88,21 +89,34 @@ struct SubscriberLink {
 extension Subscriber {
     init(_ count: ReportSubscribersRequest.Count) {
         let topic: Topic = count.channel == 0 ? .pattern(count.pattern) : .channel(hash: count.channel)
-        self.init(topic, readPrefixes: count.readPrefixes)
+        self.init(topic, for: Listener(reported: count.readPrefixes))
     }
 
     fileprivate var reportBytes: Int {
         let patternBytes = if case .pattern(let pattern) = topic { pattern.count } else { 0 }
-        return readPrefixes.reduce(24 + patternBytes) { $0 + 4 + $1.count }
+        return listener.reported.reduce(24 + patternBytes) { $0 + 4 + $1.count }
     }
 }
 
 extension ReportSubscribersRequest.Count {
     fileprivate init(_ subscriber: Subscriber, count: Int) {
-        self.init(readPrefixes: subscriber.readPrefixes, subscribers: count)
+        self.init(readPrefixes: subscriber.listener.reported, subscribers: count)
         switch subscriber.topic {
         case .channel(let hash): channel = hash
         case .pattern(let text): pattern = text
         }
+    }
+}
+
+/// A report has the selected database as a last prefix that matches no channel. With a field of its own, a node of
+/// 0.3.0 would let the counts of two databases replace each other.
+extension Listener {
+    private static let databaseMarks = (0..<RedisPartition.databaseCount).map { Array("selected \($0)".utf8) }
+
+    fileprivate var reported: [[UInt8]] { readPrefixes + (database.map { [Self.databaseMarks[$0]] } ?? []) }
+
+    fileprivate init(reported prefixes: [[UInt8]]) {
+        let database = prefixes.last.flatMap(Self.databaseMarks.firstIndex)
+        self.init(readPrefixes: database == nil ? prefixes : prefixes.dropLast(), database: database)
     }
 }
