@@ -526,6 +526,12 @@ void   kv__get_top_response__slow_request__init
   static const Kv__GetTopResponse__SlowRequest init_value = KV__GET_TOP_RESPONSE__SLOW_REQUEST__INIT;
   *message = init_value;
 }
+void   kv__get_top_response__failed_script__init
+                     (Kv__GetTopResponse__FailedScript         *message)
+{
+  static const Kv__GetTopResponse__FailedScript init_value = KV__GET_TOP_RESPONSE__FAILED_SCRIPT__INIT;
+  *message = init_value;
+}
 void   kv__get_top_response__init
                      (Kv__GetTopResponse         *message)
 {
@@ -2919,7 +2925,71 @@ const ProtobufCMessageDescriptor kv__get_top_response__slow_request__descriptor 
   (ProtobufCMessageInit) kv__get_top_response__slow_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_top_response__field_descriptors[6] =
+static const ProtobufCFieldDescriptor kv__get_top_response__failed_script__field_descriptors[3] =
+{
+  {
+    "sha",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__FailedScript, sha),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "limit",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__FailedScript, limit),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "key",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__FailedScript, key),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__get_top_response__failed_script__field_indices_by_name[] = {
+  2,   /* field[2] = key */
+  1,   /* field[1] = limit */
+  0,   /* field[0] = sha */
+};
+static const ProtobufCIntRange kv__get_top_response__failed_script__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 3 }
+};
+const ProtobufCMessageDescriptor kv__get_top_response__failed_script__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.GetTopResponse.FailedScript",
+  "FailedScript",
+  "Kv__GetTopResponse__FailedScript",
+  "kv",
+  sizeof(Kv__GetTopResponse__FailedScript),
+  3,
+  kv__get_top_response__failed_script__field_descriptors,
+  kv__get_top_response__failed_script__field_indices_by_name,
+  1,  kv__get_top_response__failed_script__number_ranges,
+  (ProtobufCMessageInit) kv__get_top_response__failed_script__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__get_top_response__field_descriptors[7] =
 {
   {
     "requests_per_second",
@@ -2993,9 +3063,22 @@ static const ProtobufCFieldDescriptor kv__get_top_response__field_descriptors[6]
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "failed_scripts",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetTopResponse, n_failed_scripts),
+    offsetof(Kv__GetTopResponse, failed_scripts),
+    &kv__get_top_response__failed_script__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_top_response__field_indices_by_name[] = {
   2,   /* field[2] = clients */
+  6,   /* field[6] = failed_scripts */
   1,   /* field[1] = keys */
   4,   /* field[4] = prefixes */
   3,   /* field[3] = record_bytes */
@@ -3005,7 +3088,7 @@ static const unsigned kv__get_top_response__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__get_top_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor kv__get_top_response__descriptor =
 {
@@ -3015,7 +3098,7 @@ const ProtobufCMessageDescriptor kv__get_top_response__descriptor =
   "Kv__GetTopResponse",
   "kv",
   sizeof(Kv__GetTopResponse),
-  6,
+  7,
   kv__get_top_response__field_descriptors,
   kv__get_top_response__field_indices_by_name,
   1,  kv__get_top_response__number_ranges,

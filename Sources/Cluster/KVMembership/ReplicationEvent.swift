@@ -35,8 +35,8 @@ package enum ReplicationEvent: Sendable, Hashable {
     /// A file of this running node is damaged. The text says where.
     case diskDamaged(String)
     case memoryFull(limitBytes: Int)
-    /// A Lua script has exceeded a limit. The key is the one that has most likely caused it.
-    case scriptFailed(sha: String, database: Int, limit: String, key: String?)
+    /// A Lua script has exceeded a limit.
+    case scriptFailed(sha: String, database: Int, limit: String)
 }
 
 /// A possible loss of acknowledged writes in a recovery. Shards with equal losses are reported together.

@@ -706,7 +706,7 @@ extension Problem {
             about: .nodes,
             nodes: [node],
             "script \(sha) of database \(database) has recently exceeded the limit \(limit)",
-            remedy: "the node's log names its key; if the script always fails, trim that key by a command of its own, "
+            remedy: "shardkv top names its key; if the script always fails, trim that key by a command of its own, "
                 + "such as ZREMRANGEBYSCORE or LTRIM, or remove it with UNLINK"
         )
     }

@@ -61,12 +61,8 @@ extension Logger {
             warning(
                 "the memory limit of \(limitBytes) bytes is reached, so writes that need more are refused: delete keys, raise --max-memory or add a node"
             )
-        case .scriptFailed(let sha, let database, let limit, let key):
-            let wayOut = key.map {
-                " on the key \($0.debugDescription): if it always fails, trim that key by a command of its own, "
-                    + "such as ZREMRANGEBYSCORE or LTRIM, or remove it with UNLINK"
-            }
-            warning("script \(sha) of database \(database) has exceeded the limit \(limit)\(wayOut ?? "")")
+        case .scriptFailed(let sha, let database, let limit):
+            warning("script \(sha) of database \(database) has exceeded the limit \(limit): see shardkv top")
         case .diskDamaged(let fault): error("\(fault); rewriting the files from memory: check the disk")
         case .diskWell: notice("the disk has all records again")
         }

@@ -180,7 +180,9 @@ def test_an_operator_learns_the_key_of_a_script_that_is_always_killed(small: Clu
         assert hashlib.sha1(script.encode()).hexdigest() in problem["summary"] and "UNLINK" in problem["remedy"]
         assert "permits" not in str(problem), "every token may read the status"
         log = small.nodes[problem["nodes"][0]].process
-        eventually("the log names the key", lambda: 'on the key "{db6}:permits"' in log.errors)
+        eventually("the log names the script", lambda: "has exceeded the limit" in log.errors)
+        assert "permits" not in log.errors
+        assert "{db6}:permits" in small.run("top").split("Failed scripts")[1]
         client.zremrangebyscore("permits", "-inf", 5000)
         assert eventually("the limiter works again", acquire) == 1
 

@@ -73,3 +73,14 @@ def test_a_limited_token_cannot_write_the_record_of_a_message(cluster: Cluster) 
     token = add_tenant(cluster, "whole-tag", "{db2}")
     with native(cluster, token) as tenant, pytest.raises(ShardKVError, match="PERMISSION_DENIED"):
         tenant.set(b"{db2}!mlogouts" + bytes(13), "forged")
+
+
+def test_the_log_has_no_refused_key(cluster: Cluster) -> None:
+    def logs() -> str:
+        return "".join(node.process.errors for node in cluster.nodes.values())
+
+    token = add_tenant(cluster, "carts", "{db2}:cart:")
+    with Wire(cluster) as wire:
+        assert wire.ask(f"AUTH {token}", "SELECT 2", "SET planted-key planted-value")[-1] == "-NOPERM"
+    eventually("the refusal is logged", lambda: '"carts" may not use a key or a channel of database 2' in logs())
+    assert "planted" not in logs()

@@ -32,6 +32,7 @@ typedef struct Kv__GetTopResponse__Key Kv__GetTopResponse__Key;
 typedef struct Kv__GetTopResponse__Client Kv__GetTopResponse__Client;
 typedef struct Kv__GetTopResponse__Prefix Kv__GetTopResponse__Prefix;
 typedef struct Kv__GetTopResponse__SlowRequest Kv__GetTopResponse__SlowRequest;
+typedef struct Kv__GetTopResponse__FailedScript Kv__GetTopResponse__FailedScript;
 typedef struct Kv__Settings Kv__Settings;
 typedef struct Kv__DatabaseLimit Kv__DatabaseLimit;
 typedef struct Kv__ChangeSettingsRequest Kv__ChangeSettingsRequest;
@@ -559,6 +560,24 @@ struct  Kv__GetTopResponse__SlowRequest
     , (char *)protobuf_c_empty_string, {0,NULL}, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, (char *)protobuf_c_empty_string }
 
 
+struct  Kv__GetTopResponse__FailedScript
+{
+  ProtobufCMessage base;
+  char *sha;
+  /*
+   * The name of the limit that it has exceeded.
+   */
+  char *limit;
+  /*
+   * The largest collection that it has read, or else its largest key. Empty if it has none.
+   */
+  ProtobufCBinaryData key;
+};
+#define KV__GET_TOP_RESPONSE__FAILED_SCRIPT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__get_top_response__failed_script__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, {0,NULL} }
+
+
 /*
  * Estimates from samples. The sum over all nodes counts each request and each record once. Keys are cut off after 128
  * bytes. Each thread of the node has its own rows of keys and clients, so add up equal ones.
@@ -582,10 +601,15 @@ struct  Kv__GetTopResponse
   Kv__GetTopResponse__Prefix **prefixes;
   size_t n_slow_requests;
   Kv__GetTopResponse__SlowRequest **slow_requests;
+  /*
+   * The Lua scripts that have exceeded a limit in the last ten minutes.
+   */
+  size_t n_failed_scripts;
+  Kv__GetTopResponse__FailedScript **failed_scripts;
 };
 #define KV__GET_TOP_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_top_response__descriptor) \
-    , 0, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL }
+    , 0, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, 0,NULL }
 
 
 /*
@@ -1283,6 +1307,9 @@ void   kv__get_top_response__prefix__init
 /* Kv__GetTopResponse__SlowRequest methods */
 void   kv__get_top_response__slow_request__init
                      (Kv__GetTopResponse__SlowRequest         *message);
+/* Kv__GetTopResponse__FailedScript methods */
+void   kv__get_top_response__failed_script__init
+                     (Kv__GetTopResponse__FailedScript         *message);
 /* Kv__GetTopResponse methods */
 void   kv__get_top_response__init
                      (Kv__GetTopResponse         *message);
@@ -1653,6 +1680,9 @@ typedef void (*Kv__GetTopResponse__Prefix_Closure)
 typedef void (*Kv__GetTopResponse__SlowRequest_Closure)
                  (const Kv__GetTopResponse__SlowRequest *message,
                   void *closure_data);
+typedef void (*Kv__GetTopResponse__FailedScript_Closure)
+                 (const Kv__GetTopResponse__FailedScript *message,
+                  void *closure_data);
 typedef void (*Kv__GetTopResponse_Closure)
                  (const Kv__GetTopResponse *message,
                   void *closure_data);
@@ -1823,6 +1853,7 @@ extern const ProtobufCMessageDescriptor kv__get_top_response__key__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_top_response__client__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_top_response__prefix__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_top_response__slow_request__descriptor;
+extern const ProtobufCMessageDescriptor kv__get_top_response__failed_script__descriptor;
 extern const ProtobufCMessageDescriptor kv__settings__descriptor;
 extern const ProtobufCMessageDescriptor kv__database_limit__descriptor;
 extern const ProtobufCMessageDescriptor kv__change_settings_request__descriptor;

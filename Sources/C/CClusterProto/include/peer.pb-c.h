@@ -550,7 +550,7 @@ struct  Kv__ReportSubscribersRequest__Count
   uint64_t channel;
   ProtobufCBinaryData pattern;
   /*
-   * What the subscribers may read, as in CallerGrant.
+   * What the subscribers may read, as in CallerGrant. A last entry "selected N" names their Redis database.
    */
   size_t n_read_prefixes;
   ProtobufCBinaryData *read_prefixes;

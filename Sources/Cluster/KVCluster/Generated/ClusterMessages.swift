@@ -857,6 +857,8 @@ package struct GetTopResponse: GeneratedMessage, Hashable {
     package var recordBytes: UInt64
     package var prefixes: [GetTopResponse.Prefix]
     package var slowRequests: [GetTopResponse.SlowRequest]
+    /// The Lua scripts that have exceeded a limit in the last ten minutes.
+    package var failedScripts: [GetTopResponse.FailedScript]
 
     package init(
         requestsPerSecond: Double = 0,
@@ -864,7 +866,8 @@ package struct GetTopResponse: GeneratedMessage, Hashable {
         clients: [GetTopResponse.Client] = [],
         recordBytes: UInt64 = 0,
         prefixes: [GetTopResponse.Prefix] = [],
-        slowRequests: [GetTopResponse.SlowRequest] = []
+        slowRequests: [GetTopResponse.SlowRequest] = [],
+        failedScripts: [GetTopResponse.FailedScript] = []
     ) {
         self.requestsPerSecond = requestsPerSecond
         self.keys = keys
@@ -872,6 +875,7 @@ package struct GetTopResponse: GeneratedMessage, Hashable {
         self.recordBytes = recordBytes
         self.prefixes = prefixes
         self.slowRequests = slowRequests
+        self.failedScripts = failedScripts
     }
 
     package init(_ message: Kv__GetTopResponse) {
@@ -881,10 +885,11 @@ package struct GetTopResponse: GeneratedMessage, Hashable {
         self.recordBytes = message.record_bytes
         self.prefixes = UnsafeBufferPointer(start: message.prefixes, count: message.n_prefixes).map { GetTopResponse.Prefix($0!.pointee) }
         self.slowRequests = UnsafeBufferPointer(start: message.slow_requests, count: message.n_slow_requests).map { GetTopResponse.SlowRequest($0!.pointee) }
+        self.failedScripts = UnsafeBufferPointer(start: message.failed_scripts, count: message.n_failed_scripts).map { GetTopResponse.FailedScript($0!.pointee) }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 48
+        var count = 55
         count += 7 * self.keys.count
         for element in self.keys { count += element.maxEncodedBytes }
         count += 7 * self.clients.count
@@ -893,6 +898,8 @@ package struct GetTopResponse: GeneratedMessage, Hashable {
         for element in self.prefixes { count += element.maxEncodedBytes }
         count += 7 * self.slowRequests.count
         for element in self.slowRequests { count += element.maxEncodedBytes }
+        count += 7 * self.failedScripts.count
+        for element in self.failedScripts { count += element.maxEncodedBytes }
         return count
     }
 
@@ -918,6 +925,8 @@ package struct GetTopResponse: GeneratedMessage, Hashable {
         message.prefixes = arena.list(self.prefixes) { element, arena in element.stored(in: &arena) }
         message.n_slow_requests = self.slowRequests.count
         message.slow_requests = arena.list(self.slowRequests) { element, arena in element.stored(in: &arena) }
+        message.n_failed_scripts = self.failedScripts.count
+        message.failed_scripts = arena.list(self.failedScripts) { element, arena in element.stored(in: &arena) }
         return message
     }
 }
@@ -1141,6 +1150,58 @@ extension GetTopResponse {
             message.age_ms = self.ageMilliseconds
             message.duration_ms = self.durationMilliseconds
             message.waited_for = arena.text(self.waitedFor)
+            return message
+        }
+    }
+}
+
+extension GetTopResponse {
+    package struct FailedScript: GeneratedMessage, Hashable {
+        package var sha: String
+        /// The name of the limit that it has exceeded.
+        package var limit: String
+        /// The largest collection that it has read, or else its largest key. Empty if it has none.
+        package var key: [UInt8]
+
+        package init(
+            sha: String = "",
+            limit: String = "",
+            key: [UInt8] = []
+        ) {
+            self.sha = sha
+            self.limit = limit
+            self.key = key
+        }
+
+        package init(_ message: Kv__GetTopResponse__FailedScript) {
+            self.sha = String(cString: message.sha!)
+            self.limit = String(cString: message.limit!)
+            self.key = [UInt8](message.key.view)
+        }
+
+        package var maxEncodedBytes: Int {
+            var count = 21
+            count += self.sha.utf8.count
+            count += self.limit.utf8.count
+            count += self.key.count
+            return count
+        }
+
+        @inline(__always)
+        static var blank: Kv__GetTopResponse__FailedScript {
+            var message = Kv__GetTopResponse__FailedScript()
+            kv__get_top_response__failed_script__init(&message)
+            return message
+        }
+
+        package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+        @inline(__always)
+        package func cMessage(in arena: inout Arena) -> Kv__GetTopResponse__FailedScript {
+            var message = Self.blank
+            message.sha = arena.text(self.sha)
+            message.limit = arena.text(self.limit)
+            message.key = self.key.viewed
             return message
         }
     }
@@ -3473,7 +3534,7 @@ extension ReportSubscribersRequest {
         /// The hash of a channel, or 0 for a pattern.
         package var channel: UInt64
         package var pattern: [UInt8]
-        /// What the subscribers may read, as in CallerGrant.
+        /// What the subscribers may read, as in CallerGrant. A last entry "selected N" names their Redis database.
         package var readPrefixes: [[UInt8]]
         /// It replaces the last number, and is 0 when all have left.
         package var subscribers: Int

@@ -38,6 +38,12 @@ struct TopReport: Encodable {
         let key: String
     }
 
+    struct FailedScript: Encodable {
+        let sha: String
+        let limit: String
+        let key: String
+    }
+
     struct Failure: Encodable {
         let node: String
         let error: String
@@ -50,6 +56,7 @@ struct TopReport: Encodable {
     let prefixes: [Prefix]
     /// The recent slow requests, newest first.
     let slowRequests: [SlowRequest]
+    let failedScripts: [FailedScript]
     /// The nodes that returned no figures, and so are missing from the totals.
     let failures: [Failure]
 
@@ -87,6 +94,9 @@ struct TopReport: Encodable {
                 )
             }
         }.largest(rows) { -Double($0.ageMilliseconds) }
+        failedScripts = tops.flatMap(\.failedScripts).map {
+            FailedScript(sha: $0.sha, limit: $0.limit, key: Self.text($0.key))
+        }
         failures = answers.compactMap { node, result in
             guard case .failure(let error) = result else { return nil }
             return Failure(node: node, error: "\(error.code): \(error.replicaFailures.first?.message ?? error.message)")
@@ -122,6 +132,9 @@ struct TopReport: Encodable {
                 $0.address, $0.method, $0.key,
             ]
         }
+        let scriptRows = failedScripts.map { [$0.sha, $0.limit, $0.key] }
+        let scripts =
+            scriptRows.isEmpty ? "" : "\n" + section("Failed scripts", ["script", "limit", "key"], scriptRows)
         return [
             failures.map { "! \($0.node) is not counted: \($0.error)\n" }.joined()
                 + "\(whole(requestsPerSecond)) requests/s, \(ByteSize(bytes: recordBytes)) of records\n",
@@ -133,7 +146,7 @@ struct TopReport: Encodable {
                 ["ago", "took", "waited for", "node", "token", "address", "method", "key"],
                 slowRows
             ),
-        ].joined(separator: "\n")
+        ].joined(separator: "\n") + scripts
     }
 }
 

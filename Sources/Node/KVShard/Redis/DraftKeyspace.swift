@@ -40,7 +40,7 @@ final class DraftKeyspace: Keyspace {
     private let state = UnsafeMutablePointer<State>.allocate(capacity: 1)
     @exclusivity(unchecked) private var memory = RunMemory()
     @exclusivity(unchecked) private var index = ItemIndex()
-    @exclusivity(unchecked) private var deniedKey: [UInt8]?
+    @exclusivity(unchecked) private var isDenied = false
     /// The Run's key events that somebody waits for. The records' keys are valid until `end` is called.
     @exclusivity(unchecked) private(set) var events: [(event: KeyEvent, record: Bytes)] = []
     /// The keys of the scripts whose use in this Run the other replicas must learn of.
@@ -95,11 +95,11 @@ final class DraftKeyspace: Keyspace {
     var newestVersionRead: Version { state.pointee.newestVersionRead }
 
     /// Ends the Run, and frees its memory.
-    /// - Returns: a key that the caller's ACL refused, if there was one.
-    func end() -> [UInt8]? {
+    /// - Returns: whether the caller's ACL has refused a key.
+    func end() -> Bool {
         if !events.isEmpty { events = [] }
         memory.reset()
-        return deniedKey.take()
+        return exchange(&isDenied, with: false)
     }
 
     /// Whether a caller may read, or write, any key of the partition's database.
@@ -118,7 +118,7 @@ final class DraftKeyspace: Keyspace {
 
     func obstacle(to key: Bytes, writing: Bool) -> KeyObstacle? {
         if !caller.isUnlimited, !caller.mayUse(key, in: aclPrefix, writing: writing) {
-            deniedKey = aclPrefix + key.prefix(100)
+            isDenied = true
             return .denied
         }
         if writing, isReadOnly { return .readOnly }

@@ -1,3 +1,4 @@
+package import KVCluster
 import KVCore
 package import KVMembership
 package import KVRedis
@@ -24,6 +25,7 @@ package final class RedisSupport: Sendable {
 
     private struct Report {
         let script: FailedScript
+        var key: [UInt8]?
         var failedAt: MonotonicTime
         var loggedAt: MonotonicTime
     }
@@ -99,14 +101,14 @@ package final class RedisSupport: Sendable {
         return ExceededLimit.Kind.allCases.map { ($0.rawValue, exceeded[$0]?.count ?? 0) }
     }
 
-    /// Reports a failed script, and logs its key at most once a minute. The status has no key, because every token may
-    /// read it.
+    /// Reports a failed script, and logs it at most once a minute. Only `failedScripts` shows the key.
     /// - Parameter key: the record that has most likely caused the failure.
     func note(_ script: FailedScript, key: [UInt8]?) {
         let now = host.now
         let isLogged = reports.withLock { reports in
             if let index = reports.firstIndex(where: { $0.script == script }) {
                 reports[index].failedAt = now
+                reports[index].key = key
                 guard now >= reports[index].loggedAt + 60_000 else { return false }
                 reports[index].loggedAt = now
                 return true
@@ -117,18 +119,28 @@ package final class RedisSupport: Sendable {
                 guard now >= reports[oldest].loggedAt + 60_000 else { return false }
                 reports.remove(at: oldest)
             }
-            reports.append(Report(script: script, failedAt: now, loggedAt: now))
+            reports.append(Report(script: script, key: key, failedAt: now, loggedAt: now))
             return true
         }
         guard isLogged else { return }
-        let name = key.map { String(decoding: $0.prefix(256), as: UTF8.self) }
-        log(.scriptFailed(sha: script.sha, database: script.database, limit: script.limit.rawValue, key: name))
+        log(.scriptFailed(sha: script.sha, database: script.database, limit: script.limit.rawValue))
+    }
+
+    private var recentReports: [Report] {
+        reports.withLock { $0 }.filter { host.now < $0.failedAt + Self.reportMilliseconds }
+    }
+
+    /// The scripts that have recently exceeded a limit, with the first 256 bytes of their keys.
+    package var failedScripts: [GetTopResponse.FailedScript] {
+        recentReports.map {
+            .init(sha: $0.script.sha, limit: $0.script.limit.rawValue, key: Array($0.key?.prefix(256) ?? []))
+        }
     }
 
     package var problems: [Problem] {
         let now = host.now
         let recent = exceeded.withLock { $0 }.filter { now < $0.value.reportsUntil }.map(\.key.rawValue)
-        let scripts = reports.withLock { $0 }.filter { now < $0.failedAt + Self.reportMilliseconds }.map(\.script)
+        let scripts = recentReports.map(\.script)
         return (recent.isEmpty ? [] : [.redisLimit(at: node, limits: recent.sorted())])
             + scripts.map { .scriptFails(at: node, sha: $0.sha, database: $0.database, limit: $0.limit.rawValue) }
     }

@@ -82,7 +82,7 @@ package final class RunExecutor {
     // MARK: The current Run
 
     var request: RunRequest.Borrowed { current! }
-    var database: Int { location.partition.database }
+    package var database: Int { location.partition.database }
     var scriptsToRenew: [[UInt8]] { keyspace.scriptsToRenew }
     package var shard: Int { location.shard }
     /// The hash tag that all keys of the Run begin with.
@@ -164,8 +164,8 @@ package final class RunExecutor {
     }
 
     /// Releases the memory of a Run whose entry and response have been written.
-    /// - Returns: a key that the caller's ACL refused, if there was one.
-    package func end() -> [UInt8]? {
+    /// - Returns: whether the caller's ACL has refused a key.
+    package func end() -> Bool {
         replies.clear()
         support.count(exchange(&interpreter.lookups, with: RedisFigures.Lookups()))
         return keyspace.end()

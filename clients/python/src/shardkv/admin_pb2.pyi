@@ -225,7 +225,7 @@ class GetTopRequest(_message.Message):
     def __init__(self, node: _Optional[str] = ...) -> None: ...
 
 class GetTopResponse(_message.Message):
-    __slots__ = ["clients", "keys", "prefixes", "record_bytes", "requests_per_second", "slow_requests"]
+    __slots__ = ["clients", "failed_scripts", "keys", "prefixes", "record_bytes", "requests_per_second", "slow_requests"]
     class Client(_message.Message):
         __slots__ = ["address", "requests_per_second", "token"]
         ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -235,6 +235,15 @@ class GetTopResponse(_message.Message):
         requests_per_second: float
         token: str
         def __init__(self, token: _Optional[str] = ..., address: _Optional[str] = ..., requests_per_second: _Optional[float] = ...) -> None: ...
+    class FailedScript(_message.Message):
+        __slots__ = ["key", "limit", "sha"]
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        LIMIT_FIELD_NUMBER: _ClassVar[int]
+        SHA_FIELD_NUMBER: _ClassVar[int]
+        key: bytes
+        limit: str
+        sha: str
+        def __init__(self, sha: _Optional[str] = ..., limit: _Optional[str] = ..., key: _Optional[bytes] = ...) -> None: ...
     class Key(_message.Message):
         __slots__ = ["hash", "key", "requests_per_second", "writes_per_second"]
         HASH_FIELD_NUMBER: _ClassVar[int]
@@ -271,18 +280,20 @@ class GetTopResponse(_message.Message):
         waited_for: str
         def __init__(self, method: _Optional[str] = ..., key: _Optional[bytes] = ..., token: _Optional[str] = ..., address: _Optional[str] = ..., age_ms: _Optional[int] = ..., duration_ms: _Optional[int] = ..., waited_for: _Optional[str] = ...) -> None: ...
     CLIENTS_FIELD_NUMBER: _ClassVar[int]
+    FAILED_SCRIPTS_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     PREFIXES_FIELD_NUMBER: _ClassVar[int]
     RECORD_BYTES_FIELD_NUMBER: _ClassVar[int]
     REQUESTS_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
     SLOW_REQUESTS_FIELD_NUMBER: _ClassVar[int]
     clients: _containers.RepeatedCompositeFieldContainer[GetTopResponse.Client]
+    failed_scripts: _containers.RepeatedCompositeFieldContainer[GetTopResponse.FailedScript]
     keys: _containers.RepeatedCompositeFieldContainer[GetTopResponse.Key]
     prefixes: _containers.RepeatedCompositeFieldContainer[GetTopResponse.Prefix]
     record_bytes: int
     requests_per_second: float
     slow_requests: _containers.RepeatedCompositeFieldContainer[GetTopResponse.SlowRequest]
-    def __init__(self, requests_per_second: _Optional[float] = ..., keys: _Optional[_Iterable[_Union[GetTopResponse.Key, _Mapping]]] = ..., clients: _Optional[_Iterable[_Union[GetTopResponse.Client, _Mapping]]] = ..., record_bytes: _Optional[int] = ..., prefixes: _Optional[_Iterable[_Union[GetTopResponse.Prefix, _Mapping]]] = ..., slow_requests: _Optional[_Iterable[_Union[GetTopResponse.SlowRequest, _Mapping]]] = ...) -> None: ...
+    def __init__(self, requests_per_second: _Optional[float] = ..., keys: _Optional[_Iterable[_Union[GetTopResponse.Key, _Mapping]]] = ..., clients: _Optional[_Iterable[_Union[GetTopResponse.Client, _Mapping]]] = ..., record_bytes: _Optional[int] = ..., prefixes: _Optional[_Iterable[_Union[GetTopResponse.Prefix, _Mapping]]] = ..., slow_requests: _Optional[_Iterable[_Union[GetTopResponse.SlowRequest, _Mapping]]] = ..., failed_scripts: _Optional[_Iterable[_Union[GetTopResponse.FailedScript, _Mapping]]] = ...) -> None: ...
 
 class LoadSample(_message.Message):
     __slots__ = ["age_ms", "duration_ms", "median_microseconds", "memory_bytes", "p99_microseconds", "requests"]

@@ -25,7 +25,7 @@ final class RunService {
             try runs.decode(exchange.request.pointee.payload, from: exchange.request.pointee.caller)
             try mutation.options.checkID()
         } catch { return error }
-        defer { if let key = runs.end() { auditDenial(of: key, exchange) } }
+        defer { if runs.end() { auditDenial(exchange) } }
         guard loop.table.hasReplica(runs.shard) || exchange.request.pointee.isRouted else {
             return .notHosted(shard: runs.shard)
         }
@@ -42,10 +42,9 @@ final class RunService {
     }
 
     @inline(never)
-    private func auditDenial(of key: [UInt8], _ exchange: Exchange) {
+    private func auditDenial(_ exchange: Exchange) {
         let request = exchange.request.pointee
-        let key = String(decoding: key, as: UTF8.self)
-        let text = "\(request.caller.name.debugDescription) may not use the key \(key.debugDescription)"
+        let text = "\(request.caller.name.debugDescription) may not use a key or a channel of database \(runs.database)"
         loop.access.audit(.denied, request, text)
         loop.meter.fail(.run, .permissionDenied)
     }

@@ -52,6 +52,7 @@ final class TopAnswer: SteppedResponse {
         guard let shard = shards.last else {
             var top = GetTopResponse(recordBytes: UInt64(total.bytes), prefixes: sizes.largest)
             loop.node.info.reportRequests(in: &top, now: now)
+            top.failedScripts = loop.node.redis.failedScripts
             parts.append(top)
             return true
         }
