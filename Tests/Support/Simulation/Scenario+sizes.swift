@@ -39,6 +39,10 @@ extension Scenario {
 
         var batchCount: Int
         var valueBytes: Int
+        /// The length to which shorter keys are padded.
+        var keyBytes = 0
+        /// One shard has all batches.
+        var isInOneShard = false
         /// The mean time between two replacements of a batch.
         var pauseMilliseconds: Int
         /// How often all sessions are replaced before the faults begin.
@@ -47,7 +51,7 @@ extension Scenario {
         var limitBytes: Int?
 
         /// What a batch takes in memory, with its keys.
-        var batchBytes: Int { Self.batchSize * MemoryChecker.footprint(ofRecordBytes: 16 + valueBytes) }
+        var batchBytes: Int { Self.batchSize * MemoryChecker.footprint(ofRecordBytes: max(16, keyBytes) + valueBytes) }
         /// What all batches take at most.
         var estimatedBytes: Int { batchCount * batchBytes + MemoryChecker.partlyUsedSlabBytes }
     }
@@ -105,6 +109,12 @@ extension Scenario {
             let percent = number("fullMemory", 100...110)
             self.population?.limitBytes = population.estimatedBytes * 100 / percent
         }
+        // The last calls must all succeed, so they need some room.
+        if let population, let limit = population.limitBytes, population.estimatedBytes < limit * 9 / 10 {
+            keepsMemoryLimit = has("lastingLimit")
+            if hasDisks { endsWithPowerCut = has("lastPowerCut", chance: 0.5) }
+            if endsWithPowerCut { self.population?.limitBytes = population.estimatedBytes * 10 / 9 }
+        }
         guard var slices = thresholds.slices else { return }
         // A tombstone must outlive a request, which may take 30 leases.
         if has("shortTombstones", chance: 0.6) {
@@ -149,8 +159,18 @@ extension Scenario {
             pauseMilliseconds: random.number(200...1000),
             age: random.number(0...1)
         )
+        if has("recordSizes", chance: 0.5) { drawRecordSizes(of: &population) }
+        population.isInOneShard = has("oneLargeShard", chance: 0.5)
+        hasStutteringCopy = has("stutteringCopy", chance: 0.5)
         if isLimited { population.limitBytes = population.estimatedBytes * 100 / random.number(55...99) }
         thresholds.logFileBytes += 3 * population.batchBytes
         self.population = population
+    }
+
+    /// Keys and values are tiny, small or large, each by itself.
+    private func drawRecordSizes(of population: inout Population) {
+        var random = stream("recordSizes")
+        population.keyBytes = random.number([1...1, 20...200, 1000...3000, 1000...3000].randomElement(using: &random)!)
+        population.valueBytes = random.number([1...1, 1...1, 2...200, 1000...3000].randomElement(using: &random)!)
     }
 }

@@ -109,12 +109,18 @@ package struct Scenario: Sendable {
     var thresholds = Thresholds()
     var age = Age()
     var population: Population?
+    /// The population's limit of memory stays when the faults end, until all replicas serve again.
+    var keepsMemoryLimit = false
+    /// The faults end with a power cut of all machines, while one disk is many deletes ahead.
+    var endsWithPowerCut = false
+    /// In the end a node copies its shards through recurring stalls (`CopyChecker`).
+    var hasStutteringCopy = false
     package var ablations: Set<Ablation> = []
     /// The trace that the history replays, or nil if the seed decides all of it.
     let trace: Trace?
     let plannedNodes: Int?
     /// The optional parts that it has.
-    private(set) var features: Set<String> = []
+    package private(set) var features: Set<String> = []
 
     /// Two of three seeds give the reference cluster: planned, durable, with tokens and three replicas of each shard.
     /// - Parameter plannedNodes: makes the cluster a planned one of this size, at least 3.
@@ -298,6 +304,7 @@ package struct Scenario: Sendable {
     /// Replaces the faults with one that hits a single node until the end, in a cluster with little data.
     package mutating func keepOnly(_ fault: Fault) {
         population = nil
+        (keepsMemoryLimit, endsWithPowerCut, hasStutteringCopy) = (false, false, false)
         thresholds = Thresholds()
         (pauses, reach, hasLastingFaults, standstill, milliseconds) = ([fault: 200], .oneNode, true, nil, 5000)
     }

@@ -209,6 +209,11 @@ package final class SimulatedCluster: @unchecked Sendable {
         return condition()
     }
 
+    func liftMemoryLimits() {
+        memoryLimits = [:]
+        for process in processes.values { process.node.pool.limitBytes = 0 }
+    }
+
     /// The time without that for which all machines slept.
     var awake: UInt64 { now - slept }
 

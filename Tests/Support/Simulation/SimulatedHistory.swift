@@ -114,6 +114,7 @@ package struct SimulatedHistory: Sendable {
         steps.endFaults()
         checkers.progress.stop()
         population?.stop()
+        if scenario.endsWithPowerCut { faults.healAndCutPower() }
         if scenario.pauses[.lostHost] != nil { faults.injectOnce(.lostHost) }
         faults.heal()
 

@@ -230,8 +230,8 @@ package final class SimulatedProcess {
     }
 
     /// The node has memory for everything.
-    func liftLimits() {
-        node.pool.limitBytes = 0
+    func liftLimitOfWorkingMemory() {
+        node.budget.divide(recordBytes: node.pool.limitBytes, reserveBytes: 2 << 30)
         node.budget.unlimitedBytes.store(2 << 30, ordering: .relaxed)
     }
 

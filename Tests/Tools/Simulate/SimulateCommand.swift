@@ -37,8 +37,8 @@ struct SimulateCommand: AsyncParsableCommand {
     @Option(help: "For how long the first violation is shrunk. (default: 120, or 0 with --verbose or --replay)")
     var shrinkSeconds: Double?
 
-    @Option(help: "Skip the seeds that do not draw this fault.")
-    var with: [Fault] = []
+    @Option(help: "Skip the seeds that do not draw this fault or feature.")
+    var with: [String] = []
 
     @Flag(help: "Skip the seeds whose kind of history takes the most CPU time, and run the next ones instead.")
     var skipCostly = false
@@ -116,7 +116,9 @@ struct SimulateCommand: AsyncParsableCommand {
             }
             return true
         }
-        if lastTrace == nil { throw ValidationError("no seed has all faults of --with: raise --histories") }
+        if lastTrace == nil {
+            throw ValidationError("no seed has all of --with: check the names, or raise --histories")
+        }
         // The shrinker may leave out a feature before the steps that need it.
         if journal == nil, firstBad == nil, let wanted = try trace(), let lastTrace {
             try requireAllNames(of: wanted, in: lastTrace)
@@ -216,7 +218,7 @@ struct SimulateCommand: AsyncParsableCommand {
                 var scenario = replayed ?? Scenario(seed: nextSeed, plannedNodes: plannedNodes)
                 while skipCostly, replayed == nil, scenario.isCostly { scenario = Scenario(seed: scenario.seed &+ 1) }
                 nextSeed = scenario.seed &+ 1
-                guard with.allSatisfy(scenario.faults.contains) else { continue }
+                guard with.allSatisfy(scenario.features.contains) else { continue }
                 if started >= jobs, let report = await group.next(), !take(report) { return }
                 if let end, started > 0, .now >= end { break }
                 started += 1
@@ -250,5 +252,4 @@ extension Scenario {
     fileprivate var isCostly: Bool { shardCount > 20 || nodes.count > 7 || standstill?.milliseconds ?? 0 > 60_000 }
 }
 
-extension Fault: ExpressibleByArgument {}
 extension Ablation: ExpressibleByArgument {}

@@ -12,6 +12,8 @@ final class SimulatedPopulation {
         /// The keys that may have values.
         var keys: [[UInt8]] = []
         var isBusy = false
+        /// Whether they are known to have them.
+        var isStored = false
     }
 
     private let scenario: Scenario
@@ -36,9 +38,9 @@ final class SimulatedPopulation {
         )
         var random = SeededRandom.stream(14, of: scenario.seed)
         batches = (0..<sizes.batchCount).map { index in
-            scenario.usesRedis && index % 6 != 0
+            scenario.usesRedis && (index % 6 != 0 || sizes.isInOneShard)
                 ? Batch(prefix: "{db0}:k", shard: cluster.shard(of: scenario.key(0)))
-                : Batch(prefix: "k", shard: random.number(1...scenario.shardCount))
+                : Batch(prefix: "k", shard: sizes.isInOneShard ? 1 : random.number(1...scenario.shardCount))
         }
     }
 
@@ -68,6 +70,21 @@ final class SimulatedPopulation {
 
     func stop() { isStopped = true }
 
+    /// Lets time pass while it replaces the batches whose writes have failed. Call it after `stop`.
+    func refill() {
+        isStopped = false
+        defer { isStopped = true }
+        for index in batches.indices where !batches[index].isStored {
+            replace(index) {}
+            guard cluster.run(atMost: 500, until: { !batches[index].isBusy }) else { return }
+        }
+    }
+
+    /// Begins to delete this share of the batches. Call it after `stop`.
+    func logOut(share: Double) {
+        for index in batches.indices where cluster.random.chance(share) { replace(index) {} }
+    }
+
     /// Tries once to replace every batch.
     func turnOver(_ done: @escaping () -> Void) {
         var left = batches.count
@@ -87,23 +104,29 @@ final class SimulatedPopulation {
             done()
         }
         perform(batches[index].keys.map { .init(request: .delete(DeleteRequest(key: $0))) }) { [self] isDeleted in
+            batches[index].isStored = false
             guard isDeleted, !isStopped else { return finish() }
             let keys = (1...Scenario.Population.batchSize).map { _ in newKey(in: batches[index]) }
             batches[index].keys = keys
-            perform(keys.map { .init(request: .set(login($0))) }) { _ in finish() }
+            perform(keys.map { .init(request: .set(login($0))) }) { [self] isStored in
+                batches[index].isStored = isStored
+                finish()
+            }
         }
     }
 
     private func newKey(in batch: Batch) -> [UInt8] {
         while true {
             lastKey += 1
-            let key = Array("\(batch.prefix)\(lastKey)s".utf8)
+            let name = sizes.keyBytes == 1 && lastKey == 1 ? "" : "\(batch.prefix)\(lastKey)"
+            let key = Array((name + String(repeating: "s", count: max(1, sizes.keyBytes - name.utf8.count))).utf8)
             if cluster.shard(of: key) == batch.shard { return key }
         }
     }
 
     private func login(_ key: [UInt8]) -> SetRequest {
-        let value = key + [UInt8](repeating: 0, count: sizes.valueBytes - key.count)
+        let name = Array(key.prefix(min(32, sizes.valueBytes)))
+        let value = name + [UInt8](repeating: 0, count: sizes.valueBytes - name.count)
         return SetRequest(key: key, value: value, ttlMilliseconds: cluster.random.chance(0.8) ? 86_400_000 : 0)
     }
 

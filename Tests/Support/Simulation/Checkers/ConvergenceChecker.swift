@@ -49,6 +49,7 @@ struct ConvergenceChecker {
             return nil
         }
         let settledAfter = cluster.now - healedAt
+        cluster.liftMemoryLimits()
         checkWaits()
         BurstChecker(scenario: scenario, cluster: cluster, checkers: checkers).check()
         person.review()
@@ -57,6 +58,9 @@ struct ConvergenceChecker {
         // A replica may just have been dropped.
         if scenario.planning == nil { cluster.run(milliseconds: 2 * lease) }
         if settle(map) { failures += differences(map) }
+        if scenario.hasStutteringCopy, CopyChecker(probe: probe, checkers: checkers).check(map) {
+            failures += differences(map)
+        }
         StoreChecker(scenario: scenario, cluster: cluster, verdict: checkers.verdict).check()
         return settledAfter
     }

@@ -1,12 +1,14 @@
 internal import KVCluster
 internal import KVMembership
 internal import KVNode
+import KVShard
 internal import KVSharding
 internal import KVStorage
 internal import KVWire
 
-/// Checks that a write is refused for lack of memory only if the live data, by the shards' entries, fills the limit.
+/// Checks that a write is refused, or has to wait, for lack of memory only if the live data fills the limit.
 /// A primary learns from messages that a member has room again, so the data may have been deleted two leases ago.
+/// A tombstone keeps its key until the members know its commit, so long keys count for that time after their deletes.
 final class MemoryChecker {
     /// What the partly used and the spare slabs of all size classes take, if slabs are tiny.
     static let partlyUsedSlabBytes = 32 << 10
@@ -21,6 +23,9 @@ final class MemoryChecker {
     private let largestWriteBytes: Int
     /// When the live data last filled the limit, by the time that the machines were awake.
     private var fullAt: UInt64?
+    /// Whether the sessions have padded keys, and the recent deletes of those.
+    private let hasLongKeys: Bool
+    private var deletes: [(at: UInt64, bytes: Int)] = []
 
     /// Returns nil unless the scenario's population sets the nodes' limit.
     init?(_ scenario: Scenario, _ cluster: SimulatedCluster, _ verdict: Verdict, _ shards: [ShardChecker]) {
@@ -30,14 +35,23 @@ final class MemoryChecker {
         self.shards = shards
         self.limitBytes = limitBytes
         largestWriteBytes = population.batchBytes
+        hasLongKeys = population.keyBytes > 16
+    }
+
+    func didAppend(_ entry: ObservedEntry) {
+        guard hasLongKeys else { return }
+        for record in entry.records where record.value == nil && SimulatedPopulation.owns(record.key) {
+            deletes.append((cluster.awake, Self.footprint(ofRecordBytes: record.key.count)))
+        }
     }
 
     /// A process has answered a client's write.
     func noteAnswer(_ result: Result<some Any, RPCError>) {
         verdict.count(.memory)
         let liveBytes = shards.reduce(Self.partlyUsedSlabBytes) { $0 + $1.liveBytes }
-        if isFull(liveBytes) { fullAt = cluster.awake }
-        guard case .failure(let error) = result, error.reason == .memoryFull else { return }
+        deletes.removeAll { cluster.awake > $0.at + 2 * cluster.times.lease }
+        if isFull(deletes.reduce(liveBytes) { $0 + $1.bytes }) { fullAt = cluster.awake }
+        guard case .failure(let error) = result, isForMemory(error) else { return }
         if let fullAt, cluster.awake <= fullAt + 2 * cluster.times.lease { return }
         let used = cluster.processes.sorted { $0.key < $1.key }.map { name, process in
             "\(name) \(process.node.pool.allocatedBytes) with \(process.node.pool.tombstoneBytes) of tombstones"
@@ -45,6 +59,11 @@ final class MemoryChecker {
         let text =
             "the live data needs \(liveBytes) of \(limitBytes) bytes, the nodes use \(used), and: \(error.message)"
         verdict.report(.needlessRefusal, text)
+    }
+
+    /// The reason NOT_READY does not tell what a write waits for.
+    private func isForMemory(_ error: RPCError) -> Bool {
+        error.reason == .memoryFull || error.reason == .notReady && error.message.contains("out of memory")
     }
 
     /// A node calls itself full a sixty-fourth below its limit.

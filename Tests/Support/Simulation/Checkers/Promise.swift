@@ -13,7 +13,7 @@ package enum Promise: String, Sendable, CaseIterable {
     case lockHandoffs = "handoffs of locks"
     case subscriberCounts = "counts of PUBLISH"
     case stores = "lookups, counts and digests"
-    case drains
+    case drains, copies
     case loneWaits = "waits of lone members"
     case recoveryWaits = "waits of recoveries"
     case watchRestarts = "watchers that begin again"
@@ -35,7 +35,7 @@ package struct Finding: Sendable, CustomStringConvertible {
         case needlessDoubt, needlessRestart, lateExpiryReport
         case missedChange, overtakenWaiter, needlessRefusal
         case wrongChange, lateChange, lateHandoff, wrongSubscriberCount, wrongStore, unfinishedDrain
-        case wrongCommand
+        case wrongCommand, endlessCopy
 
         package var promise: Promise {
             switch self {
@@ -62,6 +62,7 @@ package struct Finding: Sendable, CustomStringConvertible {
             case .wrongStore: .stores
             case .unfinishedDrain: .drains
             case .wrongCommand: .commands
+            case .endlessCopy: .copies
             }
         }
     }

@@ -159,6 +159,17 @@ final class Faults {
         return machines.takeSnapshot(of: scenario.victim)
     }
 
+    /// Lets the cluster heal, so that it takes deletes, and cuts the power when only one disk has those.
+    func healAndCutPower() {
+        heal()
+        _ = cluster.run(atMost: 12 * scenario.leaseMilliseconds) { cluster.map.map(cluster.isSettled) == true }
+        cluster.run(milliseconds: scenario.leaseMilliseconds)
+        cluster.steps.prepare("last power cut") {
+            population?.refill()
+            machines.cutPower { population?.logOut(share: 0.6) }
+        }
+    }
+
     /// Ends all faults, except that wrong clocks stay wrong.
     func heal() {
         schedule.stop()
@@ -170,12 +181,12 @@ final class Faults {
         cluster.mendAll()
         cluster.registry.heal()
         cluster.repairRegistry()
-        cluster.memoryLimits = [:]
+        if !scenario.keepsMemoryLimit { cluster.liftMemoryLimits() }
         cluster.workingBytes = nil
         cluster.hasSlowUpkeep = false
         machines.heal()
         for name in scenario.nodes {
-            cluster.processes[name]?.liftLimits()
+            cluster.processes[name]?.liftLimitOfWorkingMemory()
             cluster.endTwin(name)
             cluster.resume(name)
             cluster.startIfDown(name)

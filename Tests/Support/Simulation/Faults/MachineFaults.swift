@@ -33,6 +33,17 @@ struct MachineFaults {
         }
     }
 
+    /// All machines lose their power, after only one disk has flushed the writes that `write` begins.
+    func cutPower(whileOneDiskTakes write: () -> Void) {
+        ledger.count(.powerCut)
+        ledger.begin([.cluster])
+        let ahead = schedule.target()
+        for name in scenario.nodes where name != ahead { cluster.setFlushes(of: name, isHung: true) }
+        write()
+        cluster.run(milliseconds: scenario.leaseMilliseconds / 2)
+        switchOff(scenario.nodes)
+    }
+
     /// The machine that is lost is the one whose disk has already lost data, if there is one.
     func loseHost() {
         ledger.begin([.cluster])
