@@ -2344,7 +2344,7 @@ const ProtobufCMessageDescriptor kv__connection_usage__descriptor =
   (ProtobufCMessageInit) kv__connection_usage__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__shard_status__field_descriptors[16] =
+static const ProtobufCFieldDescriptor kv__shard_status__field_descriptors[17] =
 {
   {
     "shard",
@@ -2538,6 +2538,18 @@ static const ProtobufCFieldDescriptor kv__shard_status__field_descriptors[16] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "copy_remaining_ms",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ShardStatus, copy_remaining_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__shard_status__field_indices_by_name[] = {
   8,   /* field[8] = awaited */
@@ -2545,6 +2557,7 @@ static const unsigned kv__shard_status__field_indices_by_name[] = {
   6,   /* field[6] = copied_bytes */
   5,   /* field[5] = copied_keys */
   11,   /* field[11] = copy_elapsed_ms */
+  16,   /* field[16] = copy_remaining_ms */
   12,   /* field[12] = digest */
   9,   /* field[9] = epoch */
   14,   /* field[14] = ids_refused_ms */
@@ -2562,7 +2575,7 @@ static const ProtobufCIntRange kv__shard_status__number_ranges[3 + 1] =
   { 1, 0 },
   { 14, 11 },
   { 17, 13 },
-  { 0, 16 }
+  { 0, 17 }
 };
 const ProtobufCMessageDescriptor kv__shard_status__descriptor =
 {
@@ -2572,7 +2585,7 @@ const ProtobufCMessageDescriptor kv__shard_status__descriptor =
   "Kv__ShardStatus",
   "kv",
   sizeof(Kv__ShardStatus),
-  16,
+  17,
   kv__shard_status__field_descriptors,
   kv__shard_status__field_indices_by_name,
   3,  kv__shard_status__number_ranges,

@@ -4127,7 +4127,7 @@ const ProtobufCEnumDescriptor kv__shard_copy__part__descriptor =
   kv__shard_copy__part__value_ranges,
   NULL,NULL,NULL,NULL   /* reserved[1234] */
 };
-static const ProtobufCFieldDescriptor kv__shard_copy__field_descriptors[4] =
+static const ProtobufCFieldDescriptor kv__shard_copy__field_descriptors[7] =
 {
   {
     "part",
@@ -4177,17 +4177,56 @@ static const ProtobufCFieldDescriptor kv__shard_copy__field_descriptors[4] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "hash_seed",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ShardCopy, hash_seed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "summarize",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ShardCopy, summarize),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "known",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_FIXED64,
+    offsetof(Kv__ShardCopy, n_known),
+    offsetof(Kv__ShardCopy, known),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__shard_copy__field_indices_by_name[] = {
   3,   /* field[3] = buckets */
+  4,   /* field[4] = hash_seed */
+  6,   /* field[6] = known */
   0,   /* field[0] = part */
   2,   /* field[2] = since */
+  5,   /* field[5] = summarize */
   1,   /* field[1] = view */
 };
 static const ProtobufCIntRange kv__shard_copy__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor kv__shard_copy__descriptor =
 {
@@ -4197,7 +4236,7 @@ const ProtobufCMessageDescriptor kv__shard_copy__descriptor =
   "Kv__ShardCopy",
   "kv",
   sizeof(Kv__ShardCopy),
-  4,
+  7,
   kv__shard_copy__field_descriptors,
   kv__shard_copy__field_indices_by_name,
   1,  kv__shard_copy__number_ranges,
@@ -4294,7 +4333,7 @@ const ProtobufCMessageDescriptor kv__get_shard_contents_response__get_shard_valu
   (ProtobufCMessageInit) kv__get_shard_contents_response__get_shard_value__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_shard_contents_response__field_descriptors[6] =
+static const ProtobufCFieldDescriptor kv__get_shard_contents_response__field_descriptors[7] =
 {
   {
     "values",
@@ -4368,19 +4407,32 @@ static const ProtobufCFieldDescriptor kv__get_shard_contents_response__field_des
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "summaries",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_FIXED64,
+    offsetof(Kv__GetShardContentsResponse, n_summaries),
+    offsetof(Kv__GetShardContentsResponse, summaries),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_shard_contents_response__field_indices_by_name[] = {
   4,   /* field[4] = calls */
   3,   /* field[3] = digests */
   2,   /* field[2] = horizon */
   1,   /* field[1] = next_page_token */
+  6,   /* field[6] = summaries */
   0,   /* field[0] = values */
   5,   /* field[5] = wall_ms */
 };
 static const ProtobufCIntRange kv__get_shard_contents_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor kv__get_shard_contents_response__descriptor =
 {
@@ -4390,7 +4442,7 @@ const ProtobufCMessageDescriptor kv__get_shard_contents_response__descriptor =
   "Kv__GetShardContentsResponse",
   "kv",
   sizeof(Kv__GetShardContentsResponse),
-  6,
+  7,
   kv__get_shard_contents_response__field_descriptors,
   kv__get_shard_contents_response__field_indices_by_name,
   1,  kv__get_shard_contents_response__number_ranges,

@@ -150,7 +150,7 @@ public enum Ablation: String, Sendable, CaseIterable {
     case gather
     /// S8: a joining replica does not skip ahead when its primary's committed version is beyond its own last entry.
     case skipAhead = "skip-ahead"
-    /// S8: a joining replica removes tombstones.
+    /// S8: a joining replica removes tombstones that are newer than a page in flight.
     case joinerTombstones = "joiner-tombstones"
     /// S8: a Touch sends a joining replica only the new deadline.
     case wholeRecords = "whole-records"

@@ -69,6 +69,8 @@ struct Replica: Sendable {
         var failedAttempts = 0
         /// The failed attempts, excluding those in which the source was merely not ready.
         var faults = 0
+        /// Whether the next attempt tries another member.
+        var changesSource = false
     }
 
     struct Member: Sendable {
@@ -122,6 +124,8 @@ struct Replica: Sendable {
     private var rejoinPause: UInt64 = 0
     private var leaseWait = LeaseWait()
 
+    /// The member from which an unfinished copy has got its pages. It outlasts a drop.
+    var lastSource: String?
     /// The recovery that this node runs while no member of the shard is reachable, or nil if there is none.
     var recovery: ShardRecovery?
     /// Whether this node has offered its copy for a recovery in this view, and so must not erase it.
@@ -205,6 +209,17 @@ struct Replica: Sendable {
         if let source { precondition(view?.member(source) != nil, "S8: a copy comes from a member") }
     }
 
+    /// The member from which to copy, or nil if the copy must wait. Only its last source can resume at its page (R9).
+    func nextSource(_ known: ClusterState) -> String? {
+        let members = view?.members.map(\.node) ?? []
+        let reached = members.filter(known.links.isInContact)
+        guard let lastSource, members.contains(lastSource) else {
+            return reached.isEmpty ? nil : reached[shard % reached.count]
+        }
+        guard let index = reached.firstIndex(of: lastSource) else { return nil }
+        return joiner?.changesSource == true ? reached[(index + 1) % reached.count] : lastSource
+    }
+
     // MARK: Changes of the role
 
     /// Adopts a newer view, and the role that it gives to this process.
@@ -235,6 +250,7 @@ struct Replica: Sendable {
         // The winner of a recovery needs no takeover, even if the first view that it learns of is a later one: no other
         // replica can have entries from after the recovery.
         let beginsLog = member == nil && next.hasEarlierLog && mine.joined == next.logStart
+        lastSource = nil
         if member == nil { role = .member(Member(since: known.now)) }
         let duty = duty(isFirst: next.primary == mine, beginsLog: beginsLog, in: next, known)
         member?.duty = duty

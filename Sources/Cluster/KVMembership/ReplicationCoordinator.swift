@@ -876,14 +876,15 @@ package struct ReplicationCoordinator: Sendable {
 
     private mutating func copyIfNeeded(_ shard: Int) {
         guard let joiner = self[shard].joiner, case .waiting(let time) = joiner.progress else { return }
-        let sources = self[shard].view?.members.map(\.node).filter(known.links.isInContact) ?? []
-        guard now >= time, copying.count < Self.maxCopies, !sources.isEmpty else { return queue.wait(shard) }
-        let source = sources[(shard + joiner.failedAttempts) % sources.count]
+        guard now >= time, copying.count < Self.maxCopies, let source = self[shard].nextSource(known) else {
+            return queue.wait(shard)
+        }
+        self[shard].lastSource = source
         let id = lastCopyID + 1
         lastCopyID = id
         copying.insert(shard)
         self[shard].joiner?.progress = .copying(source: source, id: id)
-        emit(.copy(shard: shard, joined: self[shard].joined, source: source, id: id))
+        emit(.copy(shard: shard, source: source, id: id))
     }
 
     private mutating func copyEnded(_ shard: Int, id: UInt64, _ result: Result<Void, RPCError>) {
@@ -897,6 +898,8 @@ package struct ReplicationCoordinator: Sendable {
             joiner.progress = error.reason == .memoryFull ? .outOfMemory : .waiting(until: retryAt)
             joiner.failedAttempts += 1
             if !isEarly { joiner.faults += 1 }
+            // One failure may be this node's own stall.
+            joiner.changesSource = isEarly ? joiner.failedAttempts.isMultiple(of: 8) : joiner.faults.isMultiple(of: 2)
             if joiner.failedAttempts.nonzeroBitCount == 1, !isEarly || joiner.failedAttempts > 8 {
                 emit(.report(.copyFailed(shard: shard, source: source, error)))
             }

@@ -87,8 +87,8 @@ package enum ReplicationAction: Sendable {
     case readRegistry
     /// Find out which of these processes have exited.
     case findEnded([UInt64])
-    /// Copy the shard from `source`, for the replica that joined in the view `joined`. It cancels any earlier attempt.
-    case copy(shard: Int, joined: UInt64, source: String, id: UInt64)
+    /// Copy the shard from `source`. It cancels any earlier attempt.
+    case copy(shard: Int, source: String, id: UInt64)
     /// As a new primary, fetch the unreplicated writes of the replica on `node`.
     case gather(shard: Int, view: UInt64, node: String)
     /// Save a kept copy as a backup in a separate directory, because it has records that the shard lacks in this view.
@@ -112,6 +112,8 @@ package struct CopyState: Sendable, Hashable {
     package var hasOldRecords = false
     /// Whether the copy is inconsistent, while the disk still has the consistent one from before.
     package var hasDiskCopy = false
+    /// Whether the disk has flushed the copy as it was when it was last consistent.
+    package var isOldCopyFlushed = false
 
     package init(position: CopyPosition = CopyPosition(), newest: Version = .none, commit: Version = .none) {
         self.commit = commit

@@ -27,6 +27,7 @@ extension Problem {
         case copyQuarantined = "copy_set_aside"
         case registryFails = "registry_fails"
         case failoverOverdue = "failover_overdue"
+        case copyStalled = "copy_stalled"
         case tooFewMembers = "too_few_members"
         case shardsWait = "shards_wait"
         case cannotServe = "cannot_serve"

@@ -237,6 +237,7 @@ private struct ReplicaDocument: Encodable {
     let copiedKeys: UInt64?
     let copiedBytes: UInt64?
     let copyElapsedMs: UInt64?
+    let copyRemainingMs: UInt64?
     let view: ExactInteger?
     let members: [String]?
     let joining: [String]?
@@ -255,6 +256,7 @@ private struct ReplicaDocument: Encodable {
         copiedKeys = copying?.copiedKeys
         copiedBytes = copying?.copiedBytes
         copyElapsedMs = copying?.copyElapsedMilliseconds
+        copyRemainingMs = replica.copyRemainingMilliseconds > 0 ? replica.copyRemainingMilliseconds : nil
         view = inView.map { ExactInteger($0.view) }
         members = inView?.members.map(\.node)
         joining = inView?.joining.map(\.node)

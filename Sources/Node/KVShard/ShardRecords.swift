@@ -48,8 +48,6 @@ package struct ShardRecords: Sendable, Equatable {
 
     package var allDigests: [UInt64] { store.allDigests }
 
-    package func differences(from digests: [UInt64]) -> BucketSet { store.differences(from: digests) }
-    package func addBucket(of key: Bytes, to buckets: inout BucketSet) { store.addBucket(of: key, to: &buckets) }
     package func isInBuckets(_ key: Bytes, _ buckets: BucketSet) -> Bool { store.isInBuckets(key, buckets) }
     package func add(to root: inout RootDigest, budget: inout Int) -> Bool { root.add(store, budget: &budget) }
 

@@ -1,5 +1,7 @@
 /// The seeded 64-bit hash of a key: multiply-and-fold rounds in the manner of wyhash. Every block is mixed with secrets
 /// derived from the seed, so that without the seed no keys can be built whose blocks cancel out.
+///
+/// Nodes exchange such hashes (`RecordSummary`). If two releases differed in it, their copies would send more records.
 @usableFromInline
 struct KeyHash: Sendable {
     @usableFromInline let first: UInt64

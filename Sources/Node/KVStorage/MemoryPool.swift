@@ -6,15 +6,18 @@ public final class MemoryPool: Sendable {
     nonisolated(unsafe) let allocator: Allocator
     nonisolated(unsafe) let groupBytes = GroupBytes()
     @usableFromInline let keyHash: KeyHash
+    /// The seed of `hash`. Only the cluster's nodes may learn it.
+    package let hashSeed: UInt64
 
     /// A pool that takes at most about `limitBytes` from the system (0 means no limit). `hashSeed` should be random, so
     /// that nobody can choose keys that collide.
     package convenience init(limitBytes: Int = 0, hashSeed: UInt64, shape: StorageShape = StorageShape()) {
-        self.init(limitBytes: limitBytes, keyHash: KeyHash(seed: hashSeed), shape: shape)
+        self.init(limitBytes: limitBytes, keyHash: KeyHash(seed: hashSeed), hashSeed: hashSeed, shape: shape)
     }
 
-    init(limitBytes: Int, keyHash: KeyHash, shape: StorageShape = StorageShape()) {
+    init(limitBytes: Int, keyHash: KeyHash, hashSeed: UInt64 = 0, shape: StorageShape = StorageShape()) {
         self.keyHash = keyHash
+        self.hashSeed = hashSeed
         allocator = Allocator(keyHash: keyHash, limitBytes: limitBytes, shape: shape)
     }
 

@@ -14,6 +14,11 @@ package struct ScanCursor: Hashable, Sendable {
         self.position = position
     }
 
+    /// About which share of a store's records lies before the cursor, from 0 to 1.
+    package func share(ofStripes count: Int) -> Double {
+        min(1, (Double(stripe) + Double(position) / 0x1p64) / Double(count))
+    }
+
     /// Advances past `hash`. After the greatest hash, it moves to the start of the next stripe.
     mutating func advance(past hash: UInt64) {
         let (next, overflow) = hash.addingReportingOverflow(1)

@@ -42,9 +42,60 @@ extension ShardStore {
     package func isInBuckets(_ key: UnsafeRawBufferPointer, _ buckets: BucketSet) -> Bool {
         buckets.contains(digests.layout.bucket(RoutingHash.fingerprint(key)))
     }
+
+    /// Sets or clears the mark of each record in one slice of a scan. The mark is a spare bit of the record, so any
+    /// number of suspects takes no memory. A new value or tombstone has none.
+    /// - Returns: where the next slice starts, or nil after the last.
+    package func markSuspects(from cursor: ScanCursor, budget: Int, where isSuspect: (RecordView) -> Bool)
+        -> ScanCursor?
+    {
+        scanStored(from: cursor, maxBytes: .max, budget: budget) { record in
+            record.header.pointee.isSuspect = isSuspect(record.view)
+            return false
+        }
+    }
+
+    /// Like `scan`, but it visits only the marked records.
+    package func scanSuspects(from cursor: ScanCursor, maxBytes: Int, budget: Int, _ visit: (RecordView) -> Void)
+        -> ScanCursor?
+    {
+        scanStored(from: cursor, maxBytes: maxBytes, budget: budget) { record in
+            guard record.header.pointee.isSuspect else { return false }
+            visit(record.view)
+            return true
+        }
+    }
+
+    /// Finds the record that a summary describes, and clears its mark if `accept` agrees.
+    /// - Returns: whether the store has the record, and it was accepted.
+    package func confirm(_ summary: RecordSummary, if accept: (RecordView, _ isSuspect: Bool) -> Bool) -> Bool {
+        let stripe = stripe(summary.hash)
+        stripe.lock()
+        defer { stripe.unlock() }
+        stripe.assertMayChange()
+        guard let record = stripe.record(summary), accept(record.view, record.header.pointee.isSuspect) else {
+            return false
+        }
+        record.header.pointee.isSuspect = false
+        return true
+    }
 }
 
 extension Stripe {
+    fileprivate func record(_ summary: RecordSummary) -> StoredRecord? {
+        let reference = reference(summary.hash)
+        guard let slots = reference.slots else { return nil }
+        var index = reference.home(summary.hash)
+        while !slots[index].isEmpty {
+            let slot = slots[index]
+            if slot.tag == Slot.tag(summary.hash), RecordSummary(slot.entry.view, keyHash) == summary {
+                return slot.entry
+            }
+            index = index + 1 == reference.capacity ? 0 : index + 1
+        }
+        return nil
+    }
+
     /// Removes a key's record without leaving a tombstone.
     /// - Returns: the record's version, or nil if the key had no record.
     @discardableResult

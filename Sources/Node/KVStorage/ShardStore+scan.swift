@@ -18,13 +18,24 @@ extension ShardStore {
         budget: Int,
         choosing visit: (RecordView) -> Bool
     ) -> ScanCursor? {
+        scanStored(from: cursor, since: since, maxBytes: maxBytes, budget: budget) { visit($0.view) }
+    }
+
+    @inline(__always)
+    func scanStored(
+        from cursor: ScanCursor,
+        since: Version = .none,
+        maxBytes: Int,
+        budget: Int,
+        choosing visit: (StoredRecord) -> Bool
+    ) -> ScanCursor? {
         var page = ScanPage(maxBytes: maxBytes, budget: budget)
         var cursor = cursor
         while cursor.stripe < stripeCount {
             if page.isFull { return cursor }
             let stripe = stripe(at: Int(cursor.stripe))
             stripe.lock()
-            let last = page.step(stripe, from: cursor.position, since: since) { visit($0.view) ? $0.bytes : 0 }
+            let last = page.step(stripe, from: cursor.position, since: since) { visit($0) ? $0.bytes : 0 }
             stripe.unlock()
             cursor.advance(past: last)
         }

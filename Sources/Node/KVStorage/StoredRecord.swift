@@ -8,7 +8,7 @@ struct StoredRecordHeader {
     /// A time in milliseconds: a live record's expiry (0 for never), or the moment at which this node stored a
     /// tombstone.
     @usableFromInline var deadline: UInt64
-    /// Bit 31 holds the record's kind, and bits 30…0 the key's length in bytes.
+    /// Bit 31 holds the record's kind, bit 30 `isSuspect`, and bits 29…0 the key's length in bytes.
     @usableFromInline var kindAndKeyCount: UInt32
     @usableFromInline var valueCount: UInt32
 
@@ -27,8 +27,15 @@ struct StoredRecordHeader {
     var isLive: Bool { kindAndKeyCount >> Self.kindShift == 0 }
 
     @inlinable
-    var keyCount: Int { Int(kindAndKeyCount & (1 << Self.kindShift - 1)) }
+    var keyCount: Int { Int(kindAndKeyCount & (Self.suspectBit - 1)) }
 
+    /// The mark of `ShardStore.markSuspects`.
+    var isSuspect: Bool {
+        get { kindAndKeyCount & Self.suspectBit != 0 }
+        set { kindAndKeyCount = kindAndKeyCount & ~Self.suspectBit | (newValue ? Self.suspectBit : 0) }
+    }
+
+    @inlinable static var suspectBit: UInt32 { 0x4000_0000 }
     @inlinable static var kindShift: UInt32 { 31 }
     @inlinable static var bytes: Int { 24 }
 }

@@ -91,7 +91,7 @@ import Testing
             try n3.position == inconsistent && (load(2, of: replicas).positions[1] == inconsistent) == (rule == nil)
         )
 
-        n3.node.membership.copy(1, joined: replicas.view, from: "n2", id: 1)
+        n3.node.membership.copy(1, from: "n2", id: 1)
         for _ in 0..<4 { replicas.settle() }
         #expect(n3.position == inconsistent && n3.record([1])?.value == nil)
         let found = try load(2, of: replicas)

@@ -286,7 +286,7 @@ import Testing
         let write = n1.submit(replicas.set([2], [2]))
         replicas.settle([n1, n2])
         #expect(write.isWaiting)
-        n3.node.membership.copy(1, joined: replicas.view, from: "n2", id: 1)
+        n3.node.membership.copy(1, from: "n2", id: 1)
         for _ in 0..<2 { replicas.settle() }
         #expect(write.response != nil && n3.node.replicas.withReplica(1) { $0.hasAllPages && $0.isCaughtUp })
         #expect(n3.node.replicas.withReplica(1) { $0.removableTombstones.isNone })
@@ -303,7 +303,7 @@ import Testing
         for key in keys { replicas.store(key, Array(repeating: 7, count: n3.node.context.slices.pageBytes)) }
         replicas.publish([replicas.n1, n2], joining: [n3])
         replicas.settleCommits()
-        n3.node.membership.copy(1, joined: replicas.view, from: "n2", id: 1)
+        n3.node.membership.copy(1, from: "n2", id: 1)
         while replicas.deliver(from: n3, to: [n2]) {}
         for merged in 1...keys.count {
             #expect(keys.count { n3.record($0) != nil } == merged)

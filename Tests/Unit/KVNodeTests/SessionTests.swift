@@ -72,7 +72,7 @@ import Testing
         let read = n1.submit(early)
         _ = n1.world.takeSent().map { $0.complete(.failure(.connectionLost)) }
         replicas.publish([n1, n2], joining: [n3])
-        n3.node.membership.copy(1, joined: replicas.view, from: "n2", id: 1)
+        n3.node.membership.copy(1, from: "n2", id: 1)
         replicas.deliver(from: n3, to: [n2])
         for _ in 0..<3 { replicas.settle() }
         let late = n1.submit(touch([2], in: replicas))

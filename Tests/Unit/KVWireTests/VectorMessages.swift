@@ -55,7 +55,8 @@ enum VectorMessages {
                 purgeVersion: Version(rawValue: fields.number("horizon")),
                 digests: fields.texts("digests").compactMap { UInt64($0) },
                 calls: fields.bytes("calls"),
-                wallMilliseconds: fields.number("wall_ms")
+                wallMilliseconds: fields.number("wall_ms"),
+                summaries: fields.texts("summaries").compactMap { UInt64($0) }
             )
         default: makeOther(name, fields)
         }
@@ -142,7 +143,10 @@ enum VectorMessages {
             part: ["PART_DIGESTS": .digests, "PART_CALLS": .calls][fields.text("part")] ?? .records,
             view: fields.number("view"),
             since: Version(rawValue: fields.number("since")),
-            buckets: fields.bytes("buckets")
+            buckets: fields.bytes("buckets"),
+            hashSeed: fields.number("hash_seed"),
+            summarize: fields.flag("summarize"),
+            known: fields.texts("known").compactMap { UInt64($0) }
         )
     }
 

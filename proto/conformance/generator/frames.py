@@ -192,6 +192,7 @@ def other_frames():
     yield request("contents: all at once", method, {"shard": 1})
     yield request("contents: a page", method, {"shard": 1048576, "page_token": "00ff61", "max_page_bytes": 2**32 - 1})
     copy = {"part": "PART_CALLS", "view": "7", "since": VERSION, "buckets": "00ff"}
+    copy |= {"hash_seed": MAX_U64, "summarize": True, "known": ["1", MAX_U64]}
     yield request("contents: for a server", method, {"shard": 1, "copy": copy})
     values = [
         {"key": "61", "value": b"red".hex(), "ttl_ms_remaining": "1", "version": VERSION},
@@ -200,6 +201,7 @@ def other_frames():
     yield response("contents: the last page, empty", method, {})
     yield response("contents: a page", method, {"values": values, "next_page_token": "00ff"})
     for_servers = {"horizon": VERSION, "digests": ["1", MAX_U64], "calls": "00ff", "wall_ms": NOW}
+    for_servers["summaries"] = [MAX_U64, VERSION]
     tombstone = {"key": "00", "version": VERSION, "deleted": True}
     yield response("contents: for a server", method, {"values": [tombstone], **for_servers})
     method = "kv.AdminService.GetStatus"

@@ -465,10 +465,14 @@ struct  Kv__ShardStatus
    * The version of the newest write that the replica has, or 0. Members that agree on it must agree on the digest.
    */
   uint64_t last_version;
+  /*
+   * JOINING: an estimate of the time that the copy still needs, or 0 if there is none yet.
+   */
+  uint64_t copy_remaining_ms;
 };
 #define KV__SHARD_STATUS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__shard_status__descriptor) \
-    , 0, KV__SHARD_STATE__SHARD_STATE_UNSPECIFIED, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0,NULL, 0, 0, 0,NULL, 0, 0 }
+    , 0, KV__SHARD_STATE__SHARD_STATE_UNSPECIFIED, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0,NULL, 0, 0, 0,NULL, 0, 0, 0 }
 
 
 /*

@@ -995,10 +995,23 @@ struct  Kv__ShardCopy
    * format 6, one zero byte selects all tombstones instead.
    */
   ProtobufCBinaryData buckets;
+  /*
+   * The seed of the caller's hash tables, for the next two fields. A node of 0.3.0 ignores all three.
+   */
+  uint64_t hash_seed;
+  /*
+   * The page has summaries instead of values.
+   */
+  protobuf_c_boolean summarize;
+  /*
+   * The records to leave out, because the caller has them. Each is the XOR of the two numbers of its summary.
+   */
+  size_t n_known;
+  uint64_t *known;
 };
 #define KV__SHARD_COPY__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__shard_copy__descriptor) \
-    , KV__SHARD_COPY__PART__PART_UNSPECIFIED, 0, 0, {0,NULL} }
+    , KV__SHARD_COPY__PART__PART_UNSPECIFIED, 0, 0, {0,NULL}, 0, 0, 0,NULL }
 
 
 struct  Kv__GetShardContentsResponse__GetShardValue
@@ -1048,10 +1061,16 @@ struct  Kv__GetShardContentsResponse
    * With stale_allowed: the time on which the nodes agree, in milliseconds since 1970, or 0 if there is none.
    */
   uint64_t wall_ms;
+  /*
+   * With ShardCopy.summarize, two numbers for each record: the hash of its key, and its version, which is complemented
+   * for a tombstone.
+   */
+  size_t n_summaries;
+  uint64_t *summaries;
 };
 #define KV__GET_SHARD_CONTENTS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_shard_contents_response__descriptor) \
-    , 0,NULL, {0,NULL}, 0, 0,NULL, {0,NULL}, 0 }
+    , 0,NULL, {0,NULL}, 0, 0,NULL, {0,NULL}, 0, 0,NULL }
 
 
 /*

@@ -705,6 +705,8 @@ package struct ShardStatus: GeneratedMessage, Hashable {
     package var idsRefusedMilliseconds: UInt64
     /// The version of the newest write that the replica has, or 0. Members that agree on it must agree on the digest.
     package var lastVersion: Version
+    /// JOINING: an estimate of the time that the copy still needs, or 0 if there is none yet.
+    package var copyRemainingMilliseconds: UInt64
 
     package init(
         shard: Int = 0,
@@ -722,7 +724,8 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         digest: UInt64 = 0,
         joining: [View.Member] = [],
         idsRefusedMilliseconds: UInt64 = 0,
-        lastVersion: Version = .none
+        lastVersion: Version = .none,
+        copyRemainingMilliseconds: UInt64 = 0
     ) {
         self.shard = shard
         self.state = state
@@ -740,6 +743,7 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         self.joining = joining
         self.idsRefusedMilliseconds = idsRefusedMilliseconds
         self.lastVersion = lastVersion
+        self.copyRemainingMilliseconds = copyRemainingMilliseconds
     }
 
     package init(_ message: Kv__ShardStatus) {
@@ -759,10 +763,11 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         self.joining = UnsafeBufferPointer(start: message.joining, count: message.n_joining).map { View.Member($0!.pointee) }
         self.idsRefusedMilliseconds = message.ids_refused_ms
         self.lastVersion = Version(rawValue: message.last_version)
+        self.copyRemainingMilliseconds = message.copy_remaining_ms
     }
 
     package var maxEncodedBytes: Int {
-        var count = 144
+        var count = 154
         count += self.source.utf8.count
         count += 7 * self.awaited.count
         for element in self.awaited { count += element.utf8.count }
@@ -804,6 +809,7 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         message.joining = arena.list(self.joining) { element, arena in element.stored(in: &arena) }
         message.ids_refused_ms = self.idsRefusedMilliseconds
         message.last_version = self.lastVersion.rawValue
+        message.copy_remaining_ms = self.copyRemainingMilliseconds
         return message
     }
 }
@@ -1197,11 +1203,11 @@ extension GetTopResponse {
         package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
 
         @inline(__always)
-        package func cMessage(in arena: inout Arena) -> Kv__GetTopResponse__FailedScript {
+        package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__GetTopResponse__FailedScript {
             var message = Self.blank
             message.sha = arena.text(self.sha)
             message.limit = arena.text(self.limit)
-            message.key = self.key.viewed
+            message.key = arena.bytes(self.key)
             return message
         }
     }

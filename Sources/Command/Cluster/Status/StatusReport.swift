@@ -167,7 +167,9 @@ struct StatusReport {
     private static func progress(_ shard: ShardStatus) -> String {
         let text = "\(shard.copiedKeys) keys, \(size(shard.copiedBytes))"
         guard shard.copyElapsedMilliseconds > 0, shard.copiedBytes > 0 else { return text }
-        return text + ", \(size(shard.copiedBytes * 1000 / shard.copyElapsedMilliseconds))/s"
+        let seconds = (shard.copyRemainingMilliseconds + 999) / 1000
+        let left = seconds == 0 ? "" : seconds < 120 ? ", about \(seconds) s left" : ", about \(seconds / 60) min left"
+        return text + ", \(size(shard.copiedBytes * 1000 / shard.copyElapsedMilliseconds))/s" + left
     }
 
     private static func size(_ bytes: UInt64) -> String { ByteSize(bytes: Int(clamping: bytes)).description }

@@ -158,7 +158,7 @@ package final class Node: Sendable {
     /// Work that waits refers to the parts that hold it, and would keep them all in memory.
     deinit {
         log?.forgetWaiting()
-        copies.forgetWaiting()
+        copies.cancelAll()
     }
 
     /// Creates the handler of one event loop. The loop must also call its `maintain`, for background work.

@@ -36,7 +36,7 @@ package struct CleanStop: Sendable {
     /// The incarnation that began the current unbroken series of clean shutdowns.
     package let intactSince: UInt64
     /// For each shard, an upper bound on the times at which clients began the writes that it has applied (see
-    /// `CatchUpPoint.callCeiling`).
+    /// `CatchUp.callCeiling`).
     package var callCeilings: [UInt64?]
 
     package init(intactSince: UInt64, callCeilings: [UInt64?] = []) {

@@ -52,12 +52,12 @@ package struct Housekeeping {
 }
 
 extension ShardReplica {
-    /// The version up to which tombstones may be removed (R11). A joining replica removes none until it is complete,
-    /// because it may still copy older values that they must override (S8).
+    /// The version up to which tombstones may be removed (R11). A joining replica keeps those that must still
+    /// override the older values of a page (S8).
     package var removableTombstones: Version {
-        guard isExact || !keeps(.joinerTombstones) else { return .none }
-        guard keeps(.committedTombstones) else { return last }
-        return settings.budget.hasCrowdedTombstones ? readable : housekeeping.unneededTombstones
+        let committed = settings.budget.hasCrowdedTombstones ? readable : housekeeping.unneededTombstones
+        let version = keeps(.committedTombstones) ? committed : last
+        return isExact || !keeps(.joinerTombstones) ? version : min(version, pagesReflect)
     }
 
     /// Keeps the id of a queued Lock valid until its wait ends (L1).
@@ -84,10 +84,11 @@ extension ShardReplica {
         let mayExpire = maySweep
         var keys = [[UInt8]]()
         var bytes = 0
+        let removable = removableTombstones
         var result = store?.sweep(
             now: now.milliseconds,
             tombstoneRetentionMilliseconds: isCrowded ? 0 : settings.slices.tombstoneMilliseconds,
-            removable: removableTombstones,
+            removable: removable,
             maxExpiryLagMilliseconds: isCrowded || settings.interests.wantsEvents ? 0 : lag,
             budget: budget
         ) { key in
@@ -100,6 +101,9 @@ extension ShardReplica {
             expire(keys, now: now)
             noteSweptEntry()
             result?.isSaturated = bytes >= settings.slices.expiredBytes || !maySweep
+        }
+        if let result, result.dropped > 0, let store {
+            catchUp?.notePurge(through: min(removable, store.purgeVersion))
         }
         if let result, result.moved > 0 { RareBranch.recordsCompacted.reach() }
         if let result, result.dropped > 0, !isCrowded { RareBranch.oldTombstonesRemoved.reach() }

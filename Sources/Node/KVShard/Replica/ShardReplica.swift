@@ -153,8 +153,12 @@ package struct ShardReplica: ~Copyable {
     /// The bytes that are currently charged to the node's memory budget for this replica.
     private var counted = (calls: 0, replica: 0)
     var snapshots: [ShardSnapshot] = []
-    /// How far the old data with which this replica started can be trusted, or nil if it started empty.
-    package private(set) var catchUpPoint: CatchUpPoint?
+    /// What a joining replica has left to copy. If it has started empty, this is nil until its copy begins.
+    package internal(set) var catchUp: CatchUp?
+    /// The only attempt that may copy pages into this replica.
+    package internal(set) var copyID: UInt64 = 0
+    /// A version that every page still to be merged reflects, so that none undoes a delete up to it (S8).
+    var pagesReflect = Version.none
     /// If the shard was recovered from this node's copy, an upper bound on the start times of the calls applied to that
     /// copy. It is nil if no bound is known, as for a copy that was inconsistent (see `Phase`) or has changed since.
     private(set) var inheritedCallCeiling: UInt64?
@@ -212,7 +216,7 @@ package struct ShardReplica: ~Copyable {
                 store: store,
                 position: state.position,
                 newest: state.newest,
-                catchUpPoint: catchUpPointAtEnd,
+                catchUp: catchUpAtEnd,
                 diskCopy: phase == .flushing && keptOnDisk != nil ? last : diskCopy
             )
         }
@@ -226,7 +230,7 @@ package struct ShardReplica: ~Copyable {
             position: copy?.position ?? CopyPosition()
         )
         next.lockHolder = lockHolder
-        next.catchUpPoint = copy?.catchUpPoint
+        next.catchUp = copy?.catchUp
         next.keptOnDisk = copy?.diskCopy
         // Wake the waiting event loops, so that they fail the answers that they hold for the old replica (S4).
         next.loops = loops
@@ -247,7 +251,7 @@ package struct ShardReplica: ~Copyable {
             logEviction(at: startPosition.version)
         }
         replicaID += 1
-        catchUpPoint = nil
+        catchUp = nil
         hasAllPages = false
         evictedAt = last
         defer { publishStore() }
@@ -385,7 +389,7 @@ package struct ShardReplica: ~Copyable {
         if isBlocked, hasEnoughMembers { RareBranch.viewLacksDisks.reach() }
         if next.role.isMember || next.isFirstMember {
             if last.view < next.logStart { begin(in: next.logStart) }
-            catchUpPoint = nil
+            catchUp = nil
             complete()
             completionIsFlushed()
         } else {
@@ -406,7 +410,7 @@ package struct ShardReplica: ~Copyable {
     /// Starts a new replication log on this member, when the shard is created or recovered.
     private mutating func begin(in view: UInt64) {
         calls = DeduplicationTable(seed: settings.seed)
-        inheritedCallCeiling = phase == .unchanged && !startPosition.isInconsistent ? catchUpPoint?.callCeiling : nil
+        inheritedCallCeiling = phase == .unchanged && !startPosition.isInconsistent ? catchUp?.callCeiling : nil
         if inheritedCallCeiling != nil { RareBranch.callCeilingInherited.reach() }
         snapshots = []
         noOp = .none
@@ -441,6 +445,8 @@ package struct ShardReplica: ~Copyable {
         // entries (S8). A complete replica never needs to skip: nothing is replicated without it.
         if !isExact, last.isNone || batch.watermarks.replicated > last && keeps(.skipAhead) {
             if !last.isNone { RareBranch.joinerSkipsAhead.reach() }
+            // A new primary may send entries again whose successors' tombstones are gone.
+            if let point = catchUp?.version { catchUp?.version = min(point, batch.watermarks.replicated) }
             tail.skip(to: batch.watermarks.replicated)
             publishWatermarks()
         }
@@ -726,7 +732,7 @@ package struct ShardReplica: ~Copyable {
         precondition(last.view <= view, "S2: no entry comes from a later view")
         precondition(!role.isPrimary || last.view == view, "S1: a primary has appended its no-op entry")
         precondition(!role.isMember || phase == .exact, "S8: a member has all records")
-        precondition(!role.isMember || catchUpPoint == nil, "R9: a member has no suspects")
+        precondition(!role.isMember || catchUp == nil, "R9: a member has no suspects")
         precondition(noOp <= last && evictedAt <= last && newestRecord <= last, "no entry is rolled back")
         for index in followers.indices { followers[index].checkInvariants(view: view, watermarks, tail: tail) }
     }

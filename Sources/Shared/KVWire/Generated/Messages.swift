@@ -1677,17 +1677,29 @@ package struct ShardCopy: GeneratedMessage, Hashable {
     /// A bitmap that selects the digest buckets whose records are wanted. An empty bitmap selects all buckets. At
     /// format 6, one zero byte selects all tombstones instead.
     package var buckets: [UInt8]
+    /// The seed of the caller's hash tables, for the next two fields. A node of 0.3.0 ignores all three.
+    package var hashSeed: UInt64
+    /// The page has summaries instead of values.
+    package var summarize: Bool
+    /// The records to leave out, because the caller has them. Each is the XOR of the two numbers of its summary.
+    package var known: [UInt64]
 
     package init(
         part: ShardCopy.Part = .records,
         view: UInt64 = 0,
         since: Version = .none,
-        buckets: [UInt8] = []
+        buckets: [UInt8] = [],
+        hashSeed: UInt64 = 0,
+        summarize: Bool = false,
+        known: [UInt64] = []
     ) {
         self.part = part
         self.view = view
         self.since = since
         self.buckets = buckets
+        self.hashSeed = hashSeed
+        self.summarize = summarize
+        self.known = known
     }
 
     package init(_ message: Kv__ShardCopy) {
@@ -1695,11 +1707,15 @@ package struct ShardCopy: GeneratedMessage, Hashable {
         self.view = message.view
         self.since = Version(rawValue: message.since)
         self.buckets = [UInt8](message.buckets.view)
+        self.hashSeed = message.hash_seed
+        self.summarize = message.summarize != 0
+        self.known = UnsafeBufferPointer(start: message.known, count: message.n_known).map { $0 }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 31
+        var count = 51
         count += self.buckets.count
+        count += 10 * self.known.count
         return count
     }
 
@@ -1719,6 +1735,10 @@ package struct ShardCopy: GeneratedMessage, Hashable {
         message.view = self.view
         message.since = self.since.rawValue
         message.buckets = arena.bytes(self.buckets)
+        message.hash_seed = self.hashSeed
+        message.summarize = self.summarize ? 1 : 0
+        message.n_known = self.known.count
+        message.known = arena.list(self.known) { element, arena in element }
         return message
     }
 }
@@ -1736,6 +1756,9 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
     package var calls: [UInt8]
     /// With stale_allowed: the time on which the nodes agree, in milliseconds since 1970, or 0 if there is none.
     package var wallMilliseconds: UInt64
+    /// With ShardCopy.summarize, two numbers for each record: the hash of its key, and its version, which is complemented
+    /// for a tombstone.
+    package var summaries: [UInt64]
 
     package init(
         values: [ShardValue] = [],
@@ -1743,7 +1766,8 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
         purgeVersion: Version = .none,
         digests: [UInt64] = [],
         calls: [UInt8] = [],
-        wallMilliseconds: UInt64 = 0
+        wallMilliseconds: UInt64 = 0,
+        summaries: [UInt64] = []
     ) {
         self.values = values
         self.nextPageToken = nextPageToken
@@ -1751,6 +1775,7 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
         self.digests = digests
         self.calls = calls
         self.wallMilliseconds = wallMilliseconds
+        self.summaries = summaries
     }
 
     package init(_ message: Kv__GetShardContentsResponse) {
@@ -1760,15 +1785,17 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
         self.digests = UnsafeBufferPointer(start: message.digests, count: message.n_digests).map { $0 }
         self.calls = [UInt8](message.calls.view)
         self.wallMilliseconds = message.wall_ms
+        self.summaries = UnsafeBufferPointer(start: message.summaries, count: message.n_summaries).map { $0 }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 48
+        var count = 55
         count += 7 * self.values.count
         for element in self.values { count += element.maxEncodedBytes }
         count += self.nextPageToken.count
         count += 10 * self.digests.count
         count += self.calls.count
+        count += 10 * self.summaries.count
         return count
     }
 
@@ -1793,6 +1820,8 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
         message.digests = arena.list(self.digests) { element, arena in element }
         message.calls = bulk
         message.wall_ms = self.wallMilliseconds
+        message.n_summaries = self.summaries.count
+        message.summaries = arena.list(self.summaries) { element, arena in element }
         return message
     }
 }

@@ -476,12 +476,13 @@ class Settings(_message.Message):
     def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ...) -> None: ...
 
 class ShardStatus(_message.Message):
-    __slots__ = ["awaited", "bytes", "copied_bytes", "copied_keys", "copy_elapsed_ms", "digest", "epoch", "ids_refused_ms", "joining", "keys", "last_version", "members", "shard", "source", "state", "tombstones"]
+    __slots__ = ["awaited", "bytes", "copied_bytes", "copied_keys", "copy_elapsed_ms", "copy_remaining_ms", "digest", "epoch", "ids_refused_ms", "joining", "keys", "last_version", "members", "shard", "source", "state", "tombstones"]
     AWAITED_FIELD_NUMBER: _ClassVar[int]
     BYTES_FIELD_NUMBER: _ClassVar[int]
     COPIED_BYTES_FIELD_NUMBER: _ClassVar[int]
     COPIED_KEYS_FIELD_NUMBER: _ClassVar[int]
     COPY_ELAPSED_MS_FIELD_NUMBER: _ClassVar[int]
+    COPY_REMAINING_MS_FIELD_NUMBER: _ClassVar[int]
     DIGEST_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     IDS_REFUSED_MS_FIELD_NUMBER: _ClassVar[int]
@@ -498,6 +499,7 @@ class ShardStatus(_message.Message):
     copied_bytes: int
     copied_keys: int
     copy_elapsed_ms: int
+    copy_remaining_ms: int
     digest: int
     epoch: int
     ids_refused_ms: int
@@ -509,7 +511,7 @@ class ShardStatus(_message.Message):
     source: str
     state: ShardState
     tombstones: int
-    def __init__(self, shard: _Optional[int] = ..., state: _Optional[_Union[ShardState, str]] = ..., keys: _Optional[int] = ..., bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., copied_keys: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., source: _Optional[str] = ..., awaited: _Optional[_Iterable[str]] = ..., epoch: _Optional[int] = ..., members: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., copy_elapsed_ms: _Optional[int] = ..., digest: _Optional[int] = ..., joining: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., ids_refused_ms: _Optional[int] = ..., last_version: _Optional[int] = ...) -> None: ...
+    def __init__(self, shard: _Optional[int] = ..., state: _Optional[_Union[ShardState, str]] = ..., keys: _Optional[int] = ..., bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., copied_keys: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., source: _Optional[str] = ..., awaited: _Optional[_Iterable[str]] = ..., epoch: _Optional[int] = ..., members: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., copy_elapsed_ms: _Optional[int] = ..., digest: _Optional[int] = ..., joining: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., ids_refused_ms: _Optional[int] = ..., last_version: _Optional[int] = ..., copy_remaining_ms: _Optional[int] = ...) -> None: ...
 
 class ShardState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []

@@ -127,7 +127,7 @@ class GetShardContentsRequest(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., page_token: _Optional[bytes] = ..., max_page_bytes: _Optional[int] = ..., copy: _Optional[_Union[ShardCopy, _Mapping]] = ..., snapshot: bool = ..., stale_allowed: bool = ...) -> None: ...
 
 class GetShardContentsResponse(_message.Message):
-    __slots__ = ["calls", "digests", "horizon", "next_page_token", "values", "wall_ms"]
+    __slots__ = ["calls", "digests", "horizon", "next_page_token", "summaries", "values", "wall_ms"]
     class GetShardValue(_message.Message):
         __slots__ = ["deleted", "key", "ttl_ms_remaining", "value", "version"]
         DELETED_FIELD_NUMBER: _ClassVar[int]
@@ -145,15 +145,17 @@ class GetShardContentsResponse(_message.Message):
     DIGESTS_FIELD_NUMBER: _ClassVar[int]
     HORIZON_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    SUMMARIES_FIELD_NUMBER: _ClassVar[int]
     VALUES_FIELD_NUMBER: _ClassVar[int]
     WALL_MS_FIELD_NUMBER: _ClassVar[int]
     calls: bytes
     digests: _containers.RepeatedScalarFieldContainer[int]
     horizon: int
     next_page_token: bytes
+    summaries: _containers.RepeatedScalarFieldContainer[int]
     values: _containers.RepeatedCompositeFieldContainer[GetShardContentsResponse.GetShardValue]
     wall_ms: int
-    def __init__(self, values: _Optional[_Iterable[_Union[GetShardContentsResponse.GetShardValue, _Mapping]]] = ..., next_page_token: _Optional[bytes] = ..., horizon: _Optional[int] = ..., digests: _Optional[_Iterable[int]] = ..., calls: _Optional[bytes] = ..., wall_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, values: _Optional[_Iterable[_Union[GetShardContentsResponse.GetShardValue, _Mapping]]] = ..., next_page_token: _Optional[bytes] = ..., horizon: _Optional[int] = ..., digests: _Optional[_Iterable[int]] = ..., calls: _Optional[bytes] = ..., wall_ms: _Optional[int] = ..., summaries: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class GetShardMapRequest(_message.Message):
     __slots__ = []
@@ -396,21 +398,27 @@ class SetResponse(_message.Message):
     def __init__(self, condition_failed: bool = ..., version: _Optional[int] = ..., was_found: bool = ..., value: _Optional[bytes] = ...) -> None: ...
 
 class ShardCopy(_message.Message):
-    __slots__ = ["buckets", "part", "since", "view"]
+    __slots__ = ["buckets", "hash_seed", "known", "part", "since", "summarize", "view"]
     class Part(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = []
     BUCKETS_FIELD_NUMBER: _ClassVar[int]
+    HASH_SEED_FIELD_NUMBER: _ClassVar[int]
+    KNOWN_FIELD_NUMBER: _ClassVar[int]
     PART_CALLS: ShardCopy.Part
     PART_DIGESTS: ShardCopy.Part
     PART_FIELD_NUMBER: _ClassVar[int]
     PART_UNSPECIFIED: ShardCopy.Part
     SINCE_FIELD_NUMBER: _ClassVar[int]
+    SUMMARIZE_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     buckets: bytes
+    hash_seed: int
+    known: _containers.RepeatedScalarFieldContainer[int]
     part: ShardCopy.Part
     since: int
+    summarize: bool
     view: int
-    def __init__(self, part: _Optional[_Union[ShardCopy.Part, str]] = ..., view: _Optional[int] = ..., since: _Optional[int] = ..., buckets: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, part: _Optional[_Union[ShardCopy.Part, str]] = ..., view: _Optional[int] = ..., since: _Optional[int] = ..., buckets: _Optional[bytes] = ..., hash_seed: _Optional[int] = ..., summarize: bool = ..., known: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class TouchRequest(_message.Message):
     __slots__ = ["call", "condition", "key", "persist", "request_id", "slack_ms", "ttl_ms", "view", "with_value"]

@@ -16,6 +16,8 @@ final class ContentsAnswer: ShardPage {
     private let loop: LoopContext
     private let request: GetShardContentsRequest
     private let store: ShardRecords
+    /// Nil if the page is for a client.
+    private let selection: CopySelection?
     /// Includes the records that the page has examined.
     private(set) var dependency: Dependency
     private let first: ScanCursor
@@ -41,6 +43,7 @@ final class ContentsAnswer: ShardPage {
         self.loop = loop
         self.request = request
         self.store = store
+        selection = request.copy.map(CopySelection.init)
         self.dependency = dependency
         if expiresValues { expiry = request.maxPageBytes == 0 ? PageExpiry(loop, maxKeyBytes: .max) : PageExpiry(loop) }
         first = cursor
@@ -64,7 +67,7 @@ final class ContentsAnswer: ShardPage {
         }
         let part = try scan(from: position, now: now)
         let bytes = part.values.reduce(parts.byteCount) { $0 + $1.key.count + $1.value.count + Self.recordBytes }
-        if bytes + 128 <= maxBytes {
+        if bytes + 8 * part.summaries.count + 128 <= maxBytes {
             parts.append(part)
         } else {
             try retry()
@@ -76,7 +79,6 @@ final class ContentsAnswer: ShardPage {
     /// Scans as many records as one step's budget allows.
     private func scan(from position: ScanCursor, now: MonotonicTime) throws(RPCError) -> GetShardContentsResponse {
         var part = GetShardContentsResponse()
-        let buckets = request.copy.flatMap { $0.buckets.isEmpty ? nil : BucketSet(bits: $0.buckets) }
         let since = request.copy?.since ?? .none
         let budget = request.copy == nil ? LoopContext.stepBudget : 16 * LoopContext.stepBudget
         var expired: [[UInt8]] = []
@@ -85,9 +87,11 @@ final class ContentsAnswer: ShardPage {
             cursor = store.scan(from: position, since: since, maxBytes: bytesLeft, budget: budget) { record in
                 // Count omitted records too: a key's absence must not be revealed before its deletion is committed.
                 dependency.include(record.version)
-                if let copy = request.copy {
-                    guard record.version > copy.since, isChosen(record, by: buckets) else { return false }
-                } else if !record.hasValue(at: now) {
+                if let bytes = selection?.add(record, of: store, to: &part, now: now) {
+                    bytesLeft -= bytes
+                    return bytes > 0
+                }
+                if !record.hasValue(at: now) {
                     if expiry != nil, record.kind == .live { expired.append(Array(record.key)) }
                     return false
                 }
@@ -106,11 +110,6 @@ final class ContentsAnswer: ShardPage {
         }
         stepsLeft -= 1
         return part
-    }
-
-    private func isChosen(_ record: RecordView, by buckets: BucketSet?) -> Bool {
-        guard let buckets else { return true }
-        return buckets == .tombstones ? record.kind != .live : store.isInBuckets(record.key, buckets)
     }
 
     private var isStillThere: Bool {

@@ -1,4 +1,7 @@
 import KVCore
+import KVShard
+import KVStatus
+import KVWire
 import Synchronization
 
 /// How a node copies shards.
@@ -10,17 +13,8 @@ package struct CopyOptions: Sendable {
     package init() {}
 }
 
-/// Tracks the progress of the shard transfers into this node, and limits their combined rate.
+/// Runs the copies into this node, tracks their progress, and limits their combined rate.
 final class Copies: Sendable {
-    struct Progress {
-        /// Distinguishes this copy from earlier copies of the same shard.
-        let id: UInt64
-        let source: String
-        let startedAt: MonotonicTime
-        var keys = 0
-        var bytes = 0
-    }
-
     /// The maximum number of concurrent multi-page copies. They share one rate limit, so running only a few at a time
     /// lets the first shards finish sooner.
     private static let longCopiesMax = 2
@@ -28,36 +22,72 @@ final class Copies: Sendable {
     private static let balancingSlowdown = 4
 
     let pageBytes: Int
-    /// The bytes of keys and values that all copies have received since the node started.
+    /// The bytes of keys, values and summaries that all copies have received since the node started.
     let receivedBytes = Atomic(0)
     private let turns = Mutex<(taken: Int, waiting: [(members: Int, body: @Sendable () -> Void)])>((0, []))
     private let pacer: Mutex<CopyPacer>
-    /// The running copies, by shard.
-    private let running = Mutex<[Int: Progress]>([:])
+    /// By shard.
+    private let statuses = Mutex<[Int: CopyStatus]>([:])
+    /// The running attempts, by their ids.
+    private let tasks = Mutex<[UInt64: NodeTask]>([:])
 
     init(_ options: CopyOptions) {
         pageBytes = options.pageBytes
         pacer = Mutex(CopyPacer(bytesPerSecond: options.bytesPerSecond))
     }
 
-    /// Registers a copy, superseding any earlier copy of the same shard.
-    func begin(_ shard: Int, id: UInt64, from source: String, now: MonotonicTime) {
-        running.withLock { if $0[shard]?.id ?? 0 < id { $0[shard] = Progress(id: id, source: source, startedAt: now) } }
-    }
-
-    /// Adds a page to the progress of the shard's copy, if one runs.
-    func count(keys: Int, bytes: Int, of shard: Int) {
-        receivedBytes.add(bytes, ordering: .relaxed)
-        running.withLock { running in
-            running[shard]?.keys += keys
-            running[shard]?.bytes += bytes
+    /// Runs an attempt to copy a shard, which supersedes the earlier ones.
+    func start(_ copier: ShardCopier, _ completion: @escaping @Sendable (Result<Void, RPCError>) -> Void) {
+        let shard = copier.handle.shard
+        statuses.withLock { statuses in
+            var status = statuses[shard] ?? CopyStatus(now: copier.handle.node.environment.now)
+            guard status.id < copier.id else { return }
+            status.id = copier.id
+            status.source = copier.source
+            statuses[shard] = status
+        }
+        tasks.withLock { $0[copier.id] = copier.task }
+        copier.task.start { [self] in
+            var failure: RPCError?
+            do throws(RPCError) { try await copier.fill() } catch { failure = error }
+            tasks.withLock { $0[copier.id] = nil }
+            update(shard, id: copier.id) { $0.noteEnd(of: failure) }
+            if !copier.task.isCancelled { completion(failure.map { .failure($0) } ?? .success(())) }
         }
     }
 
-    func end(_ shard: Int, id: UInt64) { running.withLock { if $0[shard]?.id == id { $0[shard] = nil } } }
+    /// Ends all attempts, without their completions.
+    func cancelAll() {
+        _ = turns.withLock { exchange(&$0.waiting, with: []) }
+        for task in tasks.withLock({ Array($0.values) }) { task.cancel() }
+    }
 
-    /// Returns the progress of the shard's copy, or nil if none is running.
-    func progress(of shard: Int) -> Progress? { running.withLock { $0[shard] } }
+    // MARK: Status
+
+    func status(of shard: Int) -> CopyStatus? { statuses.withLock { $0[shard] } }
+
+    /// Changes the status of a shard's copy, unless a later attempt has begun.
+    func update(_ shard: Int, id: UInt64, _ change: (inout CopyStatus) -> Void) {
+        statuses.withLock { if $0[shard]?.id == id { change(&$0[shard]!) } }
+    }
+
+    func count(keys: Int, bytes: Int, of shard: Int) {
+        receivedBytes.add(bytes, ordering: .relaxed)
+        statuses.withLock { statuses in
+            statuses[shard]?.keys += keys
+            statuses[shard]?.bytes += bytes
+        }
+    }
+
+    /// Call it when the node has become a member of the shard, or has given it up.
+    func forget(_ shard: Int) { statuses.withLock { $0[shard] = nil } }
+
+    /// The copies that do not come to an end, by shard.
+    func problems(at now: MonotonicTime) -> [Int: CopyObstacle] {
+        statuses.withLock { $0.compactMapValues { $0.problem(at: now) } }
+    }
+
+    // MARK: Pace
 
     /// How many milliseconds a copy must wait after a page of this size.
     /// - Parameter isRepair: whether the copy replaces a missing replica, and so runs at the full rate.
@@ -80,9 +110,6 @@ final class Copies: Sendable {
         }
         if isFree { body() }
     }
-
-    /// Drops the copies that wait for their turn.
-    func forgetWaiting() { _ = turns.withLock { exchange(&$0.waiting, with: []) } }
 
     func endTurn() {
         let next: (@Sendable () -> Void)? = turns.withLock { turns in

@@ -2,231 +2,260 @@ import KVCore
 import KVDiskLog
 import KVMembership
 import KVShard
+import KVStatus
 import KVStorage
 import KVWire
 
-/// Fills a joining replica from a member on another node, page by page, with GetShardContents. Rules such as S8 are
-/// those of docs/replication.md.
+/// One attempt to fill a joining replica from a member, page by page, with GetShardContents (rules S8, S9 and R9 of
+/// docs/replication.md). New writes arrive meanwhile as the primary's entries.
 ///
-/// A member is an in-sync replica, and a view is a numbered list of the shard's replicas. During the copy, new writes
-/// arrive separately, as entries of the primary's replication log.
+/// The replica's `CatchUp` says what to do next, and keeps the progress. So an attempt may fail at any point, and the
+/// next one goes on from there.
 struct ShardCopier: Sendable {
-    typealias Completion = ReplicaHandle.Completion
-    typealias Step = @Sendable (@escaping Completion) -> Void
-    /// Returns how many members the shard has now, and whether it is under-replicated. Both set the copy's priority.
-    typealias Urgency = @Sendable () -> (members: Int, lacksReplica: Bool)
-    typealias Admission = @Sendable () -> JoinMemory.Admission
-
     /// The estimated work of one slice of a scan over local records, in nanoseconds.
     static let sliceBudget = 300_000
-
-    /// How long to delay a page while the disk is behind. Otherwise a fast network would overflow the write-ahead log's
-    /// buffer.
-    private static let busyDiskMilliseconds: UInt64 = 5
-    /// How long to delay the rest of a page while memory is being freed.
-    private static let memoryMilliseconds: UInt64 = 20
     /// About what a record takes in memory besides its key and its value.
     private static let recordOverheadBytes = 48
+    /// How many records a request may name as known, by the size limit of its method.
+    private static let maxKnownRecords = 6000
 
     let handle: ReplicaHandle
-    private let source: String
-    /// The view in which the replica joined. The source must have adopted this view or a later one.
-    let view: UInt64
-    /// Distinguishes this copy from other attempts for the same shard.
-    private let id: UInt64
-    private let copies: Copies
-    private let urgency: Urgency
-    private let admission: Admission
+    let source: String
+    /// It is greater than those of the shard's earlier attempts.
+    let id: UInt64
+    let task: NodeTask
+    let copies: Copies
+    let membership: MembershipDriver
 
     private var node: NodeContext { handle.node }
     private var shard: Int { handle.shard }
 
-    init(
-        _ handle: ReplicaHandle,
-        from source: String,
-        view: UInt64,
-        id: UInt64,
-        copies: Copies,
-        urgency: @escaping Urgency,
-        admission: @escaping Admission
-    ) {
-        self.handle = handle
-        self.source = source
-        self.view = view
-        self.id = id
-        self.copies = copies
-        self.urgency = urgency
-        self.admission = admission
-    }
-
-    /// Whether this is still the shard's latest copy. Another may replace it, for example if the source is dropped.
-    private var isCurrent: Bool { copies.progress(of: shard)?.id == id }
-
-    /// Runs the whole copy (S8, S9). The replica first catches up with the primary's replication log, and only then
-    /// copies the records and the deduplication table. By then the source has every entry that the primary did not send
-    /// here.
-    func fill(_ completion: @escaping Completion) {
-        copies.begin(shard, id: id, from: source, now: node.environment.now)
-        let fetch: [Step] = [
-            { handle.wait(until: { $0.isCaughtUp }, $0) },
-            { copyRecords($0) },
-            { next in
-                if node.ablations.contains(.copyCalls) { return next(.success(())) }
-                copy(ShardCopy(part: .calls, view: view), next)
-            },
-            { next in next(handle.update { $0.noteAllPagesCopied() }) },
-        ]
-        let finish: [Step] = [
-            { next in next(handle.update { $0.complete() }) },
-            { handle.flush($0) },
-            { next in next(handle.update { $0.completionIsFlushed() }) },
-        ]
-        let steps = (handle.replicas.withReplica(shard) { $0.hasAllPages } ? [] : fetch) + finish
-        Self.run(steps[...]) { result in
-            copies.end(shard, id: id)
-            completion(result)
+    /// Returns when the replica has all records, also on its disk, and may become a member.
+    func fill() async throws(RPCError) {
+        if try !handle.update({ $0.hasAllPages }) {
+            try await waitForEntries()
+            try handle.update { $0.beginCopy(id: id) }
+            try await copyRecords()
+            if !node.ablations.contains(.copyCalls) { try await copyCalls() }
+            try change { $0.noteAllPagesCopied() }
         }
+        try handle.update { $0.complete() }
+        try await flush()
+        try handle.update { $0.completionIsFlushed() }
     }
 
-    /// Copies all records, or only the differences if the node still has an older copy of the shard.
-    private func copyRecords(_ completion: @escaping Completion) {
-        let (kept, replicated, logStart) = handle.replicas.withReplica(shard) {
-            ($0.catchUpPoint, $0.replicated, $0.replicaState?.logStart ?? 0)
-        }
-        let view = max(view, replicated.view)
-        guard var catchUpPoint = kept else { return copyAll(view: view, completion) }
-        // R9: if the shard has been recovered since the copy was kept, even the copy's committed records may be wrong.
-        // Mark it as inexact, so that the catch-up compares digests.
-        if catchUpPoint.version.view < logStart, !node.ablations.contains(.catchUpLog) { catchUpPoint.isExact = false }
-        CatchUp(self, catchUpPoint, view: view).run(completion)
-    }
-
-    /// Fetches all pages of one part of the shard, within the rate limit, and merges them.
-    /// - Parameter visit: called with each page after it is merged.
-    func copy(
-        _ part: ShardCopy,
-        from token: [UInt8] = [],
-        visit: @escaping @Sendable (GetShardContentsResponse) -> Void = { _ in },
-        _ completion: @escaping Completion
-    ) {
-        guard isCurrent else { return completion(.failure(.replicaEnded)) }
-        if let log = node.log, log.records.isBusy {
-            guard handle.exists else { return completion(.failure(.replicaEnded)) }
-            RareBranch.copyWaitsForDisk.reach()
-            log.flushSoon()
-            return node.environment.after(milliseconds: Self.busyDiskMilliseconds) {
-                copy(part, from: token, visit: visit, completion)
+    private func copyRecords() async throws(RPCError) {
+        let budget = node.slices.scanBudget(Self.sliceBudget)
+        while let step = try change({ $0.nextCopyStep() }) {
+            switch step {
+            case .fetch(let pass): try await copy(pass)
+            case .compareDigests: try await compareDigests()
+            case .markSuspects(let buckets, let cursor):
+                try await runSlice { $0.markSuspects(in: buckets, from: cursor, budget: budget) }
+            case .removeSuspects(let cursor): try await runSlice { $0.removeSuspects(from: cursor, budget: budget) }
             }
         }
+    }
+
+    /// Copies the remaining pages of a pass.
+    private func copy(_ pass: CopyPass) async throws(RPCError) {
+        var pass = pass
+        if pass.hasPages, pass.source != source { restart(&pass) }
+        do {
+            try await copyPage(of: &pass)
+        } catch {
+            guard error.reason == .stalePage, pass.hasPages else { throw error }
+            restart(&pass)
+        }
+        let needsTurn = pass.isOfWholeShard && !pass.isComplete
+        if needsTurn {
+            let members = membership.read { $0.urgency(of: shard).members }
+            try await task.wait { resume in copies.takeTurn(members: members) { resume(()) } }
+        }
+        defer { if needsTurn { copies.endTurn() } }
+        while !pass.isComplete { try await copyPage(of: &pass) }
+    }
+
+    private func restart(_ pass: inout CopyPass) {
+        RareBranch.passRestarted.reach()
+        report { $0.noteSetback(.changedSource) }
+        pass.restart()
+    }
+
+    private func copyPage(of pass: inout CopyPass) async throws(RPCError) {
+        var selection = pass.selection
+        if pass.comparesFirst {
+            selection.summarize = true
+            selection.hashSeed = node.pool.hashSeed
+        }
+        var page = try await fetch(selection, at: pass.pageToken)
+        let known = try await confirm(page.summaries)
+        if known.count < page.summaries.count / 2 {
+            selection.summarize = false
+            selection.known = Array(known.prefix(Self.maxKnownRecords))
+            page = try await fetch(selection, at: pass.pageToken)
+        }
+        try await merge(page.values)
+        pass.advance(past: page, from: source)
+        try change { $0.notePage(of: pass, purgeVersion: page.purgeVersion) }
+        try reportProgress(of: pass)
+        try await pace(after: page)
+    }
+
+    private func compareDigests() async throws(RPCError) {
+        RareBranch.digestsCompared.reach()
+        // Digests do not cover deadlines, so uncertain ones make all buckets suspect.
+        let digests = try hasUncertainDeadlines ? [] : try await fetch(ShardCopy(part: .digests)).digests
+        if digests.isEmpty { RareBranch.uncertainDeadlines.reach() }
+        try change { $0.compare(digests: digests) }
+        report { $0.noteSetback(.missedDeletes) }
+    }
+
+    /// Copies the deduplication table.
+    private func copyCalls() async throws(RPCError) {
+        var token: [UInt8] = []
+        repeat {
+            let page = try await fetch(ShardCopy(part: .calls), at: token)
+            guard try change({ $0.merge(callPage: page.calls) }) else {
+                throw RPCError(.internal, "\(source) has sent a malformed deduplication table")
+            }
+            token = page.nextPageToken
+        } while !token.isEmpty
+    }
+
+    // MARK: Pages
+
+    /// Calls GetShardContents at the source.
+    private func fetch(_ selection: ShardCopy, at token: [UInt8] = []) async throws(RPCError)
+        -> GetShardContentsResponse
+    {
+        try await waitForDisk()
+        var selection = selection
+        selection.view = try change { $0.willRequestPage() }
         let request = GetShardContentsRequest(
             shard: shard,
             pageToken: token,
             maxPageBytes: copies.pageBytes,
-            copy: part
+            copy: selection
         )
-        node.environment.send(request, to: source, timeoutMilliseconds: UInt32(node.times.bulk)) { result in
-            switch result {
-            case .failure(let error): completion(.failure(error))
-            case .success(let page):
-                merge(page, now: node.environment.now) { result in
-                    guard case .success = result else { return completion(result) }
-                    visit(page)
-                    goOn(with: part, after: page, isFirst: token.isEmpty, visit: visit, completion)
+        let result: Result<GetShardContentsResponse, RPCError> = try await task.wait { resume in
+            node.environment.send(request, to: source, timeoutMilliseconds: UInt32(node.times.bulk), resume)
+        }
+        let page = try result.get()
+        copies.count(keys: page.values.count, bytes: page.copiedBytes, of: shard)
+        return page
+    }
+
+    /// Returns the ids of the summarized records that the replica has.
+    private func confirm(_ summaries: [UInt64]) async throws(RPCError) -> [UInt64] {
+        let isLate = try lateDeadlines()
+        let sliceCount = 2 * max(1, node.slices.pageBytes / 32)
+        var known: [UInt64] = []
+        for start in stride(from: 0, to: summaries.count, by: sliceCount) {
+            if start > 0 { try await sleep(milliseconds: 0) }
+            try change { replica in
+                for index in stride(from: start, to: min(start + sliceCount, summaries.count - 1), by: 2) {
+                    let summary = RecordSummary(hash: summaries[index], stamp: summaries[index + 1])
+                    if replica.confirm(summary, unless: isLate) { known.append(summary.id) }
                 }
             }
         }
+        return known
     }
 
-    /// Fetches the pages that follow a merged one, when the rate limit allows it.
-    private func goOn(
-        with part: ShardCopy,
-        after page: GetShardContentsResponse,
-        isFirst: Bool,
-        visit: @escaping @Sendable (GetShardContentsResponse) -> Void,
-        _ completion: @escaping Completion
-    ) {
-        let bytes = page.values.reduce(0) { $0 + $1.key.count + $1.value.count }
-        copies.count(keys: page.values.count, bytes: bytes, of: shard)
-        let (members, isRepair) = urgency()
-        let token = page.nextPageToken
-        @Sendable func next() {
-            guard !token.isEmpty else { return completion(.success(())) }
-            // After its first page, a full copy waits for one of the few slots for long copies. Other transfers are
-            // small, so they skip that queue.
-            guard isFirst, part.part == .records, part.since.isNone, part.buckets.isEmpty else {
-                return copy(part, from: token, visit: visit, completion)
-            }
-            copies.takeTurn(members: members) {
-                copy(part, from: token, visit: visit) { result in
-                    copies.endTurn()
-                    completion(result)
-                }
-            }
-        }
-        let pause = copies.pause(after: bytes, isRepair: isRepair, now: node.environment.now)
-        if pause == 0 { next() } else { node.environment.after(milliseconds: pause, next) }
-    }
-
-    /// Copies all records. The source's tombstone purge version is adopted only with the
-    /// last page, because it implies that the replica is complete up to that version.
-    func copyAll(view: UInt64, _ completion: @escaping Completion) {
-        copy(
-            ShardCopy(part: .records, view: view),
-            visit: { if $0.nextPageToken.isEmpty { _ = raisePurgeVersion(to: $0.purgeVersion) } },
-            completion
-        )
-    }
-
-    /// Raises the replica's tombstone purge version (R11).
-    func raisePurgeVersion(to version: Version) -> Result<Void, RPCError> {
-        let isRaised: Void? = handle.change { replica, _ in replica.raisePurgeVersion(to: version) }
-        return isRaised == nil ? .failure(.replicaEnded) : .success(())
-    }
-
-    /// Merges a page into the replica, from the record at `first` on. For each key, the greater version wins.
+    /// Merges a page that has just arrived.
     ///
     /// Many pages may arrive together, on the event loop for whose answers all commits wait. So that loop merges only
     /// the first slice of each, and a timer's thread the others.
-    /// - Parameter now: the time of the page's arrival, from which its times to live count.
-    private func merge(
-        _ page: GetShardContentsResponse,
-        from first: Int = 0,
-        now: MonotonicTime,
-        _ completion: @escaping Completion
-    ) {
-        guard isCurrent, handle.exists else { return completion(.failure(.replicaEnded)) }
-        if first == 0, !page.calls.isEmpty {
-            let isMerged = handle.replicas.withReplica(shard) { replica in
-                replica.replicaID == handle.replicaID && replica.merge(callPage: page.calls)
+    private func merge(_ values: [ShardValue]) async throws(RPCError) {
+        let arrival = node.environment.now
+        let isLate = try lateDeadlines()
+        let limit = node.pool.limitBytes
+        let sliceBytes = min(node.slices.pageBytes, limit == 0 ? .max : max(1, limit / 512))
+        var rest = values[...]
+        while !rest.isEmpty {
+            var bytes = 0
+            let slice = rest.prefix { value in
+                defer { bytes += value.key.count + value.value.count + Self.recordOverheadBytes }
+                return bytes < sliceBytes
             }
-            guard isMerged else { return completion(.failure(.replicaEnded)) }
+            try await waitForMemory()
+            guard try change({ $0.merge(slice, isLate: isLate, now: arrival) }) else { throw lackOfMemory() }
+            rest = rest.dropFirst(slice.count)
+            if !rest.isEmpty { try await sleep(milliseconds: 0) }
         }
-        // The decision about memory is dear when that is short, so it covers several records.
-        var admittedBytes = 0
-        var mergedBytes = 0
-        for (index, value) in zip(first..., page.values[first...]) {
-            guard mergedBytes < node.slices.pageBytes else {
-                return node.environment.after(milliseconds: 0) { merge(page, from: index, now: now, completion) }
+    }
+
+    // MARK: The replica
+
+    /// Runs `body` under the shard's lock, unless the replica is dropped or complete, or a later attempt has begun.
+    private func change<Result>(_ body: (inout ShardReplica) -> Result) throws(RPCError) -> Result {
+        let result = try handle.update { $0.copyID == id && $0.markInconsistent() ? Result?.some(body(&$0)) : nil }
+        guard let result else { throw .replicaEnded }
+        return result
+    }
+
+    /// Runs one slice of a scan over the replica's own records, and lets requests have their turn.
+    private func runSlice(_ body: (inout ShardReplica) -> Void) async throws(RPCError) {
+        try await waitForDisk()
+        try change(body)
+        report { $0.noteAdvance(to: 0, now: node.environment.now) }
+        try await sleep(milliseconds: 1)
+    }
+
+    /// Whether the expiry times from the disk may be late, so that the member's must replace them.
+    private var hasUncertainDeadlines: Bool {
+        get throws(RPCError) {
+            try change { $0.catchUp?.hasDiskDeadlines == true } && handle.replicas.deadlines.areUncertain
+        }
+    }
+
+    /// Returns a test for the records that have such an expiry time.
+    private func lateDeadlines() throws(RPCError) -> (RecordView) -> Bool {
+        guard try hasUncertainDeadlines else { return { _ in false } }
+        // These will be exact once the time is agreed, which the member's may never be.
+        let provisional = handle.replicas.deadlines.provisional(in: shard)
+        return { $0.expiresAt != 0 && provisional?.contains($0) != true }
+    }
+
+    // MARK: Waiting
+
+    /// Waits until the replica's no-op entry is replicated. The source then has each entry that was not sent here.
+    private func waitForEntries() async throws(RPCError) {
+        let start = node.environment.now
+        while try !handle.update({ $0.isCaughtUp }) {
+            let waited = node.environment.now.milliseconds(since: start)
+            guard waited <= node.times.silence else {
+                throw RPCError(.unavailable, "the primary's entries do not arrive", reason: .notReady)
             }
-            switch admittedBytes > 0 ? .now : admission() {
-            case .now: if admittedBytes <= 0 { admittedBytes = node.pool.limitBytes / 512 }
+            try await sleep(milliseconds: 2 + waited / 2)
+        }
+    }
+
+    /// Waits while the disk is behind. Otherwise a fast network would overflow the write-ahead log's buffer.
+    private func waitForDisk() async throws(RPCError) {
+        while let log = node.log, log.records.isBusy {
+            try change { _ in }
+            RareBranch.copyWaitsForDisk.reach()
+            report { $0.obstacle = .disk }
+            log.flushSoon()
+            try await sleep(milliseconds: 5)
+        }
+    }
+
+    /// Waits while memory is being freed (R13).
+    private func waitForMemory() async throws(RPCError) {
+        while true {
+            try change { _ in }
+            switch membership.memory.admission(to: shard, membership) {
+            case .now: return
+            case .never: throw lackOfMemory()
             case .later:
                 RareBranch.copyWaitsForMemory.reach()
-                return node.environment.after(milliseconds: Self.memoryMilliseconds) {
-                    merge(page, from: index, now: now, completion)
-                }
-            case .never: return completion(.failure(lackOfMemory()))
+                report { $0.obstacle = .memory }
+                try await sleep(milliseconds: 20)
             }
-            let bytes = value.key.count + value.value.count + Self.recordOverheadBytes
-            admittedBytes -= bytes
-            mergedBytes += bytes
-            guard let isStored = handle.change({ replica, _ in replica.put(value, ignoresLimit: true, now: now) })
-            else {
-                return completion(.failure(.replicaEnded))
-            }
-            if !isStored { return completion(.failure(lackOfMemory())) }
         }
-        completion(.success(()))
     }
 
     private func lackOfMemory() -> RPCError {
@@ -235,11 +264,40 @@ struct ShardCopier: Sendable {
         return RPCError(.resourceExhausted, message, reason: .memoryFull)
     }
 
-    /// Runs asynchronous steps in order, until one fails.
-    static func run(_ steps: ArraySlice<Step>, _ completion: @escaping Completion) {
-        guard let step = steps.first else { return completion(.success(())) }
-        step { result in
-            if case .success = result { run(steps.dropFirst(), completion) } else { completion(result) }
+    /// Waits until all of the replica's records are on the disk (R14). It retries while the disk fails.
+    private func flush() async throws(RPCError) {
+        guard let log = node.log, !node.ablations.contains(.kept) else { return }
+        report { $0.obstacle = .disk }
+        while try await !task.wait({ log.whenFlushed($0) }) {
+            try await sleep(milliseconds: node.times.heartbeat)
+            try handle.update { _ in }
         }
     }
+
+    /// Keeps the rate limit.
+    private func pace(after page: GetShardContentsResponse) async throws(RPCError) {
+        let isRepair = membership.read { $0.urgency(of: shard).lacksReplica }
+        let pause = copies.pause(after: page.copiedBytes, isRepair: isRepair, now: node.environment.now)
+        if pause > 0 { try await sleep(milliseconds: pause) }
+    }
+
+    private func sleep(milliseconds: UInt64) async throws(RPCError) {
+        try await task.wait { resume in node.environment.after(milliseconds: milliseconds) { resume(()) } }
+    }
+
+    // MARK: Status
+
+    private func report(_ body: (inout CopyStatus) -> Void) { copies.update(shard, id: id, body) }
+
+    /// A pass that only makes up for an absence brings the copy no closer to its end.
+    private func reportProgress(of pass: CopyPass) throws(RPCError) {
+        let (stepCount, stripeCount) = try change { ($0.catchUp?.steps.count ?? 0, $0.records?.stripeCount ?? 1) }
+        guard stepCount == 1, let cursor = PageToken(pass.pageToken)?.cursor else { return }
+        report { $0.noteAdvance(to: cursor.share(ofStripes: stripeCount), now: node.environment.now) }
+    }
+}
+
+extension GetShardContentsResponse {
+    /// The bytes of the page's keys, values and summaries.
+    fileprivate var copiedBytes: Int { values.reduce(8 * summaries.count) { $0 + $1.key.count + $1.value.count } }
 }

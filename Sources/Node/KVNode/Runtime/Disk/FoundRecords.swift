@@ -61,23 +61,23 @@ package struct FoundRecords: Sendable {
         for (index, trace) in traces.enumerated() {
             let isDamaged = report.damagedShards.contains(index + 1)
             guard let position = isDamaged ? CopyPosition(isInconsistent: true) : trace.position else { continue }
-            var catchUpPoint = CatchUpPoint(
+            var catchUp = CatchUp(
                 version: position.isInconsistent ? trace.newest : position.version,
                 hasDiskDeadlines: trace.hasDeadlines
             )
-            catchUpPoint.mayLackTombstones = position.isInconsistent
+            catchUp.mayLackTombstones = position.isInconsistent
             copies[index + 1] = KeptCopy(
                 store: loader.stores[index],
                 position: position,
                 newest: trace.newest,
-                catchUpPoint: catchUpPoint,
+                catchUp: catchUp,
                 diskCopy: position.isInconsistent && !isDamaged ? trace.consistent?.position : nil
             )
         }
         let stop =
             report.wasClosed && report.damagedShards != .all ? CleanStop(logReplay.notes[NodeNote.cleanStop]) : nil
         for (shard, ceiling) in zip(1..., stop?.callCeilings ?? []) {
-            copies[shard]?.catchUpPoint?.callCeiling = ceiling
+            copies[shard]?.catchUp?.callCeiling = ceiling
         }
         self.copies = copies
         incarnation = DiskLabel(logReplay.notes[NodeNote.label])?.incarnation ?? 0

@@ -126,7 +126,7 @@ final class NodeDisk: Sendable {
         replicas.saveCommitMarks()
         let stop = membership.withCoordinator { coordinator in
             let ceilings = (1...node.shardCount).map {
-                replicas.keptCopy(of: $0)?.catchUpPoint?.callCeiling ?? replicas.withReplica($0) { $0.callCeiling }
+                replicas.keptCopy(of: $0)?.catchUp?.callCeiling ?? replicas.withReplica($0) { $0.callCeiling }
             }
             return coordinator.intactSince.map { CleanStop(intactSince: $0, callCeilings: ceilings) }
         }

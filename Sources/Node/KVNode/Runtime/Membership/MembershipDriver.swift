@@ -226,10 +226,14 @@ final class MembershipDriver: Sendable {
     private func perform(_ action: ReplicationAction, _ outcome: inout Outcome) -> Bool {
         switch action {
         case .host(let shard): replicas.host(shard)
-        case .eraseCopy(let shard): replicas.eraseCopy(shard)
+        case .eraseCopy(let shard):
+            replicas.eraseCopy(shard)
+            copies.forget(shard)
         case .evictCopy(let shard): replicas.evictCopy(shard)
         case .drop(let shard): replicas.drop(shard)
-        case .publish(let shard, let replicaState): replicas.publish(shard, replicaState)
+        case .publish(let shard, let replicaState):
+            replicas.publish(shard, replicaState)
+            if replicaState.role.isMember { copies.forget(shard) }
         case .lease(let shards, let until):
             for shard in shards { replicas.table.setLease(of: shard, until: until) }
         case .answerHeartbeat(var response):
@@ -282,7 +286,7 @@ final class MembershipDriver: Sendable {
             node.environment.findEnded(processes) { ended in
                 if !ended.isEmpty { self.step(.ended(ended)) }
             }
-        case .copy(let shard, let joined, let source, let id): copy(shard, joined: joined, from: source, id: id)
+        case .copy(let shard, let source, let id): copy(shard, from: source, id: id)
         case .gather(let shard, let view, let name): gather(shard, view: view, from: name)
         case .quarantine(let shard, let view, let incarnation, let after):
             let name = QuarantineName(shard: shard, view: view, incarnation: incarnation, after: after)
@@ -295,14 +299,17 @@ final class MembershipDriver: Sendable {
 
     private func handle(_ shard: Int) -> ReplicaHandle { ReplicaHandle(shard, in: replicas, of: node) }
 
-    /// Copies the shard from the in-sync replica on `source` into the local replica, which joined in view `joined`
-    /// (S8).
-    func copy(_ shard: Int, joined: UInt64, from source: String, id: UInt64) {
-        let urgency: ShardCopier.Urgency = { self.read { $0.urgency(of: shard) } }
-        let copier = ShardCopier(handle(shard), from: source, view: joined, id: id, copies: copies, urgency: urgency) {
-            self.memory.admission(to: shard, self)
-        }
-        copier.fill { self.step(.copied(shard: shard, id: id, $0)) }
+    /// Fills the shard's joining replica from the member on `source` (S8).
+    func copy(_ shard: Int, from source: String, id: UInt64) {
+        let copier = ShardCopier(
+            handle: handle(shard),
+            source: source,
+            id: id,
+            task: NodeTask(),
+            copies: copies,
+            membership: self
+        )
+        copies.start(copier) { self.step(.copied(shard: shard, id: id, $0)) }
     }
 
     /// As the new primary of `view`, fetches the entries that another replica has and this one lacks (S7).

@@ -52,7 +52,7 @@ final class LoadedDeadlines: Sendable {
 
     init(_ node: NodeContext, copies: [Int: KeptCopy]) {
         self.node = node
-        let timed = copies.filter { $0.value.catchUpPoint?.hasDiskDeadlines == true }.sorted { $0.key < $1.key }
+        let timed = copies.filter { $0.value.catchUp?.hasDiskDeadlines == true }.sorted { $0.key < $1.key }
         state = Mutex(State(stores: timed.map { ($0.key, $0.value.records, Provisional()) }))
     }
 

@@ -153,9 +153,9 @@ final class LocalReplicas: Sendable {
     /// Replaces an evicted copy with the disk's consistent one, whose records the write-ahead log has got again (R9).
     func keep(_ store: ShardStore, of shard: Int, at version: Version) {
         guard let evicted = kept[shard] else { return reclamation.retire(ShardRecords(store)) }
-        let catchUpPoint = CatchUpPoint(version: version, hasDiskDeadlines: true)
+        let catchUp = CatchUp(version: version, hasDiskDeadlines: true)
         let position = CopyPosition(version: version)
-        kept.set(KeptCopy(store: store, position: position, newest: version, catchUpPoint: catchUpPoint), of: shard)
+        kept.set(KeptCopy(store: store, position: position, newest: version, catchUp: catchUp), of: shard)
         reclamation.retire(evicted.records)
         withReplica(shard) { $0.logReloaded(.shard(shard, .isAt(version))) }
     }

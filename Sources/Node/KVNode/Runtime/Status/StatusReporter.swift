@@ -130,10 +130,11 @@ final class StatusReporter: Sendable {
         let (cutoff, last) = replicas.withReplica(shard) { (WallTime(milliseconds: $0.callCutoff), $0.last) }
         status.idsRefusedMilliseconds = cutoff.milliseconds(since: node.clock.wall)
         status.lastVersion = last
-        if let copy = copies.progress(of: shard) {
+        if let copy = copies.status(of: shard), let source = copy.source {
             status.copiedKeys = UInt64(copy.keys)
             status.copiedBytes = UInt64(copy.bytes)
-            status.source = copy.source
+            status.source = source
+            status.copyRemainingMilliseconds = copy.remainingMilliseconds(at: now)
             status.copyElapsedMilliseconds = now.milliseconds(since: copy.startedAt)
         }
         return status
@@ -176,10 +177,16 @@ final class StatusReporter: Sendable {
         {
             problems.append(.overloaded(at: node.name, largestPart: largest.name))
         }
-        problems += largeDatabases
+        problems += largeDatabases + stalledCopies
         if !inputs.mapError.isEmpty { problems.append(.mapRefused(at: node.name, inputs.mapError)) }
         problems += MembershipProblems(node: node).find(in: membership, plannerOutcome: inputs.plannerOutcome)
         return problems.merged
+    }
+
+    private var stalledCopies: [Problem] {
+        copies.problems(at: node.environment.now).sorted { $0.key < $1.key }.compactMap { shard, obstacle in
+            membership.read { $0.state(of: shard) } == .absent ? nil : .copyStalled(shard, at: node.name, by: obstacle)
+        }
     }
 
     /// Logs that the memory is full, at most once a minute.

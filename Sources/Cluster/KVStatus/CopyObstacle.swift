@@ -1,0 +1,23 @@
+/// Why the copy of a shard does not advance, or has to repeat its work.
+package enum CopyObstacle: Sendable, Equatable {
+    case memory, disk, dropped, changedSource, missedDeletes
+    case failure(source: String, String)
+}
+
+extension Problem {
+    package static func copyStalled(_ shard: Int, at node: String, by obstacle: CopyObstacle) -> Problem {
+        let stalls = "look for pauses of its host, and for lost packets"
+        let (reason, remedy) =
+            switch obstacle {
+            case .memory: ("it lacks the memory", "raise its --max-memory")
+            case .disk: ("it waits for its disk", "check that disk")
+            case .dropped: ("the members have dropped it", stalls)
+            case .changedSource: ("its source keeps changing", "find out why the members fail")
+            case .missedDeletes: ("it keeps missing deletes while it is dropped", stalls)
+            case .failure(let source, let message):
+                ("copying from \(source) fails (\(message))", "check \(source), and the network between the nodes")
+            }
+        let summary = "the copy to \(node) does not advance, because \(reason)"
+        return Problem(.copyStalled, .warning, about: .shards, nodes: [node], shards: [shard], summary, remedy: remedy)
+    }
+}
