@@ -706,15 +706,20 @@ package struct ReplicationCoordinator: Sendable {
         }
     }
 
-    /// Frees the old copies while the node joins shards, except those that a recovery may need (R13). If the members
+    /// Frees the old copies (R13). One that a recovery may need goes only if the disk has flushed it. If the members
     /// are nearly full too, an old copy may well be accurate, and it goes only when the limit is exceeded.
     private mutating func makeRoom(isOverLimit: Bool) {
-        guard status.isJoining, known.keeps(.makingRoom) else { return }
+        guard known.keeps(.makingRoom) else { return }
         for replica in replicas where replica.member == nil {
             let shard = replica.shard
             guard let view = replica.view, isOverLimit || !known.areMembersNearlyFull(in: view),
-                lookUpCopy(shard)?.hasOldRecords == true, !status.needsCopy(of: shard), !replica.isCandidate
+                !ShardRecovery.isNeeded(in: view, known), !replica.isCandidate,
+                let copy = lookUpCopy(shard), copy.hasOldRecords
             else { continue }
+            if view.needsCopy(of: known.node) {
+                guard copy.isOldCopyFlushed, known.disk != .failed, view.member(known.node) == nil else { continue }
+                RareBranch.holderEvicts.reach()
+            }
             if let joiner = replica.joiner, joiner.progress != .outOfMemory {
                 copying.remove(shard)
                 evictCopy(shard)

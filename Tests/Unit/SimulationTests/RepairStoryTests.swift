@@ -212,6 +212,28 @@ import Testing
         for shard in 1...2 { #expect(cluster.contents(of: shard, on: "n3") == cluster.contents(of: shard, on: "n1")) }
     }
 
+    /// Only n1's disk has the writes that replace all sessions. The old and the new ones do not fit together.
+    @Test(arguments: [false, true]) func holdersMakeRoomAfterAPowerCut(losesWinner: Bool) throws {
+        let story = try story { for name in all { $0.memoryLimits[name] = 3 << 20 } }
+        let cluster = story.cluster
+        let old = sessions(of: 1, in: cluster)
+        for key in old + ["key"] { #expect(cluster.set(key, Self.session, on: "n1") == "done") }
+        cluster.run(milliseconds: 500)
+        cluster.hungDisks = ["n2", "n3"]
+        for (client, key) in zip(UInt64(1)..., old) {
+            story.ask(DeleteRequest(key: Array(key.utf8)), "n1")
+            story.ask(story.request("new \(key)", Self.session, client: client), "n1")
+        }
+        let evictions = RareBranch.holderEvicts.count
+        cutPower(thenStart: all, story)
+        #expect(cluster.run(atMost: 10_000) { RareBranch.holderEvicts.count >= evictions + 2 }, story.log)
+        if losesWinner { cutPower(replacing: ["n1"], thenStart: all, story) }
+        let hasKey = outcome(on: all, story) == Self.session
+        #expect(hasKey, story.log)
+        #expect(cluster.contents(of: 1, on: "n3").count == old.count + 1)
+        #expect(cluster.view(of: 1)?.loss == nil)
+    }
+
     /// A checkpoint has written shard 1 when its sessions make way for those of shard 2.
     @Test func aCheckpointHoldsNoMoreThanARestartCan() throws {
         let (cluster, map) = try makeCluster([["n1"], ["n1"]], ["n1"]) { cluster in

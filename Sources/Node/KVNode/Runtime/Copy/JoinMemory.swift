@@ -48,10 +48,11 @@ final class JoinMemory: Sendable {
     /// - Returns: whether memory is being freed.
     @discardableResult
     func makeRoom(_ membership: MembershipDriver) -> Bool {
-        guard isShort, membership.read({ $0.isJoining }), !node.ablations.contains(.makingRoom) else { return false }
+        guard isShort, !node.ablations.contains(.makingRoom) else { return false }
         let now = node.environment.now
-        joinsUntil.store(now + Self.compactionMilliseconds, ordering: .relaxed)
         membership.step(.memoryIsShort(isOverLimit: node.pool.allocatedBytes > node.pool.limitBytes))
+        guard reclamation.hasWork || membership.read({ $0.isJoining }) else { return false }
+        joinsUntil.store(now + Self.compactionMilliseconds, ordering: .relaxed)
         if reclamation.hasWork {
             freesUntil.store(now + Self.compactionMilliseconds, ordering: .relaxed)
             return true

@@ -113,6 +113,7 @@ final class LocalReplicas: Sendable {
         // Wait for the reads that hold one of the store's locks. Later reads check under that lock whether the store is
         // still in the table.
         copy.records.fence()
+        kept.noteLogged(shard, in: node.log)
         kept.set(copy, of: shard)
     }
 
@@ -125,6 +126,8 @@ final class LocalReplicas: Sendable {
     func copyState(of shard: Int) -> CopyState? {
         guard var state = kept[shard]?.state ?? withReplica(shard, { $0.copyState }) else { return nil }
         state.commitMark = max(state.commit, commitMarks[shard])
+        let isOnDisk = state.hasDiskCopy || !state.position.isInconsistent && !state.position.version.isNone
+        state.isOldCopyFlushed = isOnDisk && kept.isFlushed(shard, in: node.log)
         return state
     }
 
@@ -158,6 +161,7 @@ final class LocalReplicas: Sendable {
         kept.set(KeptCopy(store: store, position: position, newest: version, catchUp: catchUp), of: shard)
         reclamation.retire(evicted.records)
         withReplica(shard) { $0.logReloaded(.shard(shard, .isAt(version))) }
+        kept.noteLogged(shard, in: node.log)
     }
 
     /// Records that the disk has no consistent copy behind the kept one after all.
