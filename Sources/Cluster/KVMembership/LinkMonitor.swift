@@ -43,7 +43,7 @@ struct LinkMonitor: Sendable {
         var late: [String] = []
         /// The partners that answer much more slowly than the other nodes.
         var slow: [String] = []
-        /// The partners that refuse connections, or are silent and have left a request unanswered for half a lease.
+        /// The partners that refuse connections, or are silent and have left a request unanswered for too long.
         var accused: [String] = []
     }
 
@@ -290,8 +290,9 @@ struct LinkMonitor: Sendable {
     private func isAccused(_ link: Link) -> Bool {
         guard link.isCalled, link.isPartner else { return false }
         if link.isRefused { return true }
-        guard let since = link.unansweredSince, isSilent(link), isDown(link) else { return false }
-        return clock.running(since: max(since, link.processSince)) >= times.silence || now < link.appendsFailUntil
+        guard var since = link.unansweredSince, isSilent(link), isDown(link) else { return false }
+        if now < link.appendsFailUntil, let appends = link.unansweredAppends { since = min(since, appends.lowerBound) }
+        return clock.running(since: max(since, link.processSince)) >= times.accusation
     }
 
     // MARK: This node's heartbeats

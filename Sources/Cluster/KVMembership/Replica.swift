@@ -120,6 +120,7 @@ struct Replica: Sendable {
     private(set) var role: Role
     /// The view in which this node's replica joined, or 0 if the node has no replica.
     private(set) var joined: UInt64 = 0
+    private var joinedAt = MonotonicTime.zero
     /// The last backoff before rejoining the shard, in milliseconds. It doubles if the replica is soon dropped again.
     private var rejoinPause: UInt64 = 0
     private var leaseWait = LeaseWait()
@@ -232,6 +233,7 @@ struct Replica: Sendable {
         if joined > 0, mine?.joined != joined { end(known, rejoins: mine == nil) }
         if let mine, joined == 0 {
             joined = mine.joined
+            joinedAt = known.now
             role = .joining(Joiner())
         }
         view = next
@@ -283,6 +285,8 @@ struct Replica: Sendable {
             let rejoin = known.times.rejoin
             let wasSteady = member.map { known.now > $0.since + rejoin.upperBound } ?? false
             let longest = isOutOfMemory ? known.times.longestRejoin : rejoin.upperBound
+            // A node that stalls now and then must get the time between its stalls.
+            if !isOutOfMemory, known.now > joinedAt + known.times.settling { rejoinPause = 0 }
             rejoinPause = wasSteady ? 0 : min(longest, max(rejoin.lowerBound, 2 * rejoinPause))
             next.joinAt = known.now + rejoinPause
         }

@@ -13,10 +13,14 @@ package struct ReplicationTimes: Sendable {
     package var rareHeartbeat: UInt64 { 2 * lease }
     /// How long a request may go unanswered before its link counts as down.
     package var silence: UInt64 { lease / 2 }
+    /// How long a request may go unanswered before its node is accused (P6). A drop costs the shard a replica for some
+    /// seconds, so the writes rather wait for a short stall.
+    package var accusation: UInt64 { 17 * lease / 20 }
     /// An answer that takes this long is late. A healthy node may stall for a quarter of a lease.
     package var lateness: UInt64 { 3 * lease / 10 }
-    /// When one fault breaks several links, all of them are usually detected within this time of the first.
-    package var spread: UInt64 { 2 * heartbeat }
+    /// When one fault breaks several links, all of them are usually detected within this time of the first. Together
+    /// with `silence`, it keeps R8 from dropping a node that P6 would not accuse yet.
+    package var spread: UInt64 { 3 * heartbeat }
     /// The same for nodes that stall, and for a fault that loses only some messages.
     package var longestSpread: UInt64 { 3 * lease / 2 }
     /// The time within which a partitioned node is dropped from its shards. It is also how long a link counts as
@@ -65,6 +69,7 @@ package struct ReplicationTimes: Sendable {
         self.lease = lease
         precondition(lease >= 100, "a lease is longer than what a busy machine takes to run a thread")
         precondition(silence >= 2 * heartbeat, "one lost heartbeat is no silence")
+        precondition(silence - heartbeat + spread >= accusation, "R8 also waits for a short stall")
         precondition(rareHeartbeat + silence < isolation, "every node's clock is heard while its last answer counts")
         precondition(registryLease < winnerPause, "an absent member stops reading before a winner serves")
         precondition(heartbeat < Self.held(of: freshness), "a grant is renewed while it is fresh")

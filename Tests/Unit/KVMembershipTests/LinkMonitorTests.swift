@@ -51,10 +51,10 @@ import Testing
     }
 
     /// P6: the link is down after 300 ms, which a stall of n3 and a long round trip could explain.
-    @Test mutating func anAccusationNeedsARequestThatHasWaitedForHalfALease() {
+    @Test mutating func anAccusationNeedsARequestThatHasWaitedLongerThanAStall() {
         known.pass(200, heard: ["n2": []])
         _ = sendHeartbeats()
-        known.pass(450, heard: ["n2": []])
+        known.pass(800, heard: ["n2": []])
         #expect(known.links.row == .init(down: ["n3"]) && !known.links.hasUrgentHeartbeat)
         known.pass(50, heard: ["n2": []])
         #expect(known.links.accusations == ["n3": []] && sendHeartbeats() == ["n2"])

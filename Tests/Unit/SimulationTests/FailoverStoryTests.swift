@@ -135,7 +135,7 @@ import Testing
         let write = story.ask(story.request("other", "value"), survivors[0])
         while write.response == nil {
             for name in survivors { try #require(story.peek("key", on: name) == "old", story.log) }
-            try #require(cluster.now < failedAt + (isSilent ? 850 : 500), story.log)
+            try #require(cluster.now < failedAt + (isSilent ? 1200 : 500), story.log)
         }
     }
 
