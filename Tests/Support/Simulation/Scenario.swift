@@ -70,6 +70,8 @@ package struct Scenario: Sendable {
     package var standstill: Standstill?
     /// Copies take many pages.
     package var hasSmallPages = false
+    /// The sources of copies answer as 0.3.0 does.
+    var hasOldSources = false
     /// The mean time between two faults of each kind that was drawn, in milliseconds.
     package var pauses: [Fault: Int] = [:]
     package var reach = Fault.Reach.everything
@@ -206,6 +208,7 @@ package struct Scenario: Sendable {
         network.reorders = has("reordering", chance: 0.4)
         isLocal = has("oneMachine", chance: isReference ? 0 : 0.4)
         hasSmallPages = has("smallPages", chance: 0.3)
+        hasOldSources = has("oldSources", chance: 0.15)
         if has("loops", chance: 0.5) { loopCount = number("loops", 2...3) }
         if has("rareFlushes", chance: 0.5) { flushMilliseconds = UInt64(number("rareFlushes", 100...500)) }
         guard has("clocks", chance: 0.7) else { return }

@@ -130,6 +130,10 @@ extension SimulatedCluster {
     private func limitingCopies<Request: RequestMessage>(_ request: Request, _ timeout: UInt64) -> (Request, UInt64) {
         guard var page = pageOfCopy(request) else { return (request, timeout) }
         page.maxPageBytes = maxCopyPageBytes ?? page.maxPageBytes
+        if !hasSummaries {
+            page.copy?.summarize = false
+            page.copy?.known = []
+        }
         return (page as! Request, copyTimeoutMilliseconds ?? timeout)
     }
 

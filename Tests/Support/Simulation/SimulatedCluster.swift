@@ -103,6 +103,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     var lateValues: [[UInt8]: UInt64] = [:]
     /// The size limit of a page of a shard copy, or nil to use the size that the node requests.
     package var maxCopyPageBytes: Int?
+    /// If it is false, the source of a copy always sends whole records, as 0.3.0 does.
+    package var hasSummaries = true
     /// How long a node waits for a page of a copy, or nil for the node's own timeout.
     package var copyTimeoutMilliseconds: UInt64?
     /// The greatest cutoff that each shard has told a caller.
@@ -207,6 +209,10 @@ package final class SimulatedCluster: @unchecked Sendable {
             run(milliseconds: 5)
         }
         return condition()
+    }
+
+    package func status(of name: String) -> GetStatusResponse? {
+        processes[name].map { $0.node.status(now: $0.now) }
     }
 
     func liftMemoryLimits() {

@@ -77,6 +77,7 @@ package struct SimulatedHistory: Sendable {
         (cluster.hasDisks, cluster.isLevelLowered) = (scenario.hasDisks, !scenario.isDurable)
         (cluster.hasTokens, cluster.loopCount) = (scenario.hasTokens, scenario.loopCount)
         cluster.flushMilliseconds = scenario.flushMilliseconds
+        cluster.hasSummaries = !scenario.hasOldSources
         cluster.maxCopyPageBytes = scenario.hasSmallPages ? scenario.thresholds.copyPageBytes : nil
         cluster.thresholds = scenario.thresholds
         for name in scenario.nodes { cluster.memoryLimits[name] = scenario.population?.limitBytes }

@@ -9,7 +9,7 @@
 export PATH=$PATH:/usr/sbin
 install_missing cc:gcc openssl:openssl ip:iproute2 nft:nftables
 provide_etcd
-provide_python
+provide_redis_py
 provide_server
 is_short=false
 if [ "${1:-}" = --short ]; then
