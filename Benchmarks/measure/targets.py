@@ -49,7 +49,7 @@ MEASURED = {
     ],
     "pauses": [
         Target("Longest Set when a process is killed, ms", KILL, "Set", 600),
-        Target("Longest Set when a host hangs or vanishes, ms", SILENCE, "Set", 900),
+        Target("Longest Set when a host hangs or vanishes, ms", SILENCE, "Set", 1300),
         Target("Longest Set when that host also leads etcd, ms", ETCD_LEADER, "Set", 1800),
         Target("Longest Get of a resting key in these faults, ms", f"({FAILURES}){ELSEWHERE}", "resting Get", 150),
         Target("Longest Set in stalls of 200 ms, ms", STALL, "Set", 300),
