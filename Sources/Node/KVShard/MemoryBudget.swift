@@ -139,8 +139,8 @@ package final class MemoryBudget: Sendable {
         pool.limitBytes > 0 && pool.tombstoneBytes > max(0, pool.limitBytes - pool.allocatedBytes)
     }
 
-    /// Whether records and tombstones take over three quarters of their limit.
-    package var isNearlyFull: Bool { pool.limitBytes > 0 && pool.allocatedBytes > pool.limitBytes / 4 * 3 }
+    /// Whether records and tombstones take over half of their limit.
+    package var isHalfFull: Bool { pool.limitBytes > 0 && pool.allocatedBytes > pool.limitBytes / 2 }
 
     // MARK: For the status
 

@@ -11,7 +11,7 @@ import KVWire
 final class LoopMaintenance {
     /// The estimated work of freeing erased shards in one slice, in nanoseconds.
     private static let releaseBudget = 100_000
-    /// How often a nearly full node looks whether tombstones have begun to crowd its memory, in milliseconds.
+    /// How often a half full node looks whether tombstones have begun to crowd its memory, in milliseconds.
     private static let crowdingCheckInterval = 250
 
     private let loop: LoopContext
@@ -38,7 +38,7 @@ final class LoopMaintenance {
             trimAt = now + Housekeeping.period
         }
         var pause = min(sweepIfDue(now: now), trees.slice(now: now) ?? .max)
-        if node.budget.isNearlyFull { pause = min(pause, Self.crowdingCheckInterval) }
+        if node.budget.isHalfFull { pause = min(pause, Self.crowdingCheckInterval) }
         // The sweep runs after the event loop has sent this iteration's writes. Wake the loop again to replicate the
         // tombstones of expired values.
         if loop.hasDueShards { loop.wake() }
