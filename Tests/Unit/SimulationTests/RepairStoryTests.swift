@@ -257,6 +257,23 @@ import Testing
         #expect(cluster.contents(of: 2, on: "n1").count == new.count)
     }
 
+    /// S8: the first two copies have the turns, and get no page.
+    @Test func aCopyThatWaitsForItsTurnCollectsNoTombstones() throws {
+        let (cluster, _) = try makeCluster(Array(repeating: ["n1"], count: 3), ["n1", "n2"]) {
+            $0.copyTimeoutMilliseconds = 200_000
+        }
+        cluster.network.holds = { $0.method == .getShardContents }
+        cluster.publish(try makeMap(Array(repeating: ["n2"], count: 3)))
+        cluster.run(milliseconds: 1000)
+        for shard in 1...3 {
+            let key = sessions(of: shard, in: cluster)[0]
+            #expect(cluster.set(key, "value", on: "n1") == "done")
+            #expect(cluster.delete(key, on: "n1") == "done")
+        }
+        cluster.run(milliseconds: 100_000)
+        #expect(cluster.status(of: "n2")?.shards.map(\.tombstones).sorted() == [0, 1, 1])
+    }
+
     @Test func aNodeThatIsTooSmallStopsNoWrite() throws {
         let story = try Story(["n1", "n2"], others: ["n3"]) { $0.memoryLimits["n3"] = 2 << 20 }
         let cluster = story.cluster

@@ -84,17 +84,26 @@ extension ShardReplica {
     /// Notes that all earlier pages are merged or given up, and returns the view that the next one's source must know.
     /// A member of that view has every entry that was replicated in it.
     package mutating func willRequestPage() -> UInt64 {
-        if replicated.view == view { pagesReflect = replicated }
+        isPageInFlight = false
+        advancePagesReflect()
+        isPageInFlight = true
         return max(replicaState?.joined ?? 0, replicated.view)
     }
 
+    /// Keeps `pagesReflect` up to date between two pages, so that a copy that waits collects no tombstones.
+    mutating func advancePagesReflect() {
+        if !isPageInFlight, isCaughtUp, replicated.view == view { pagesReflect = replicated }
+    }
+
     package mutating func notePage(of pass: CopyPass, purgeVersion: Version) {
+        isPageInFlight = false
         let detectsPurge = keeps(.catchUpPurge)
         catchUp?.notePage(of: pass, purgeVersion: purgeVersion, detectsPurge: detectsPurge)
     }
 
     /// - Parameter digests: those of a member. With none, all buckets differ.
     package mutating func compare(digests: [UInt64]) {
+        isPageInFlight = false
         if let store { catchUp?.noteDifferences(store.differences(from: digests), in: store) }
     }
 

@@ -84,6 +84,7 @@ extension ShardReplica {
         let mayExpire = maySweep
         var keys = [[UInt8]]()
         var bytes = 0
+        if !isExact { advancePagesReflect() }
         let removable = removableTombstones
         var result = store?.sweep(
             now: now.milliseconds,

@@ -159,6 +159,7 @@ package struct ShardReplica: ~Copyable {
     package internal(set) var copyID: UInt64 = 0
     /// A version that every page still to be merged reflects, so that none undoes a delete up to it (S8).
     var pagesReflect = Version.none
+    var isPageInFlight = false
     /// If the shard was recovered from this node's copy, an upper bound on the start times of the calls applied to that
     /// copy. It is nil if no bound is known, as for a copy that was inconsistent (see `Phase`) or has changed since.
     private(set) var inheritedCallCeiling: UInt64?

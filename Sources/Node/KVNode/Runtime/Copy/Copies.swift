@@ -15,7 +15,7 @@ package struct CopyOptions: Sendable {
 
 /// Runs the copies into this node, tracks their progress, and limits their combined rate.
 final class Copies: Sendable {
-    /// The maximum number of concurrent multi-page copies. They share one rate limit, so running only a few at a time
+    /// The maximum number of concurrent whole copies. They share one rate limit, so running only a few at a time
     /// lets the first shards finish sooner.
     private static let longCopiesMax = 2
     /// The factor by which copies for rebalancing are slower than copies that replace a missing replica.
@@ -95,7 +95,7 @@ final class Copies: Sendable {
         pacer.withLock { $0.pause(after: isRepair ? bytes : bytes * Self.balancingSlowdown, now: now) }
     }
 
-    /// Runs `body` once fewer than `longCopiesMax` multi-page copies are running. The copy must call `endTurn` when it
+    /// Runs `body` once fewer than `longCopiesMax` whole copies are running. The copy must call `endTurn` when it
     /// ends.
     /// - Parameter members: the shard's number of in-sync replicas. The shards with the fewest go first.
     func takeTurn(members: Int, _ body: @escaping @Sendable () -> Void) {

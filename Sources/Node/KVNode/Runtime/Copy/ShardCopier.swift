@@ -29,6 +29,8 @@ struct ShardCopier: Sendable {
 
     private var node: NodeContext { handle.node }
     private var shard: Int { handle.shard }
+    /// Whether the shard lacks a replica. Otherwise the copy only moves one.
+    private var isRepair: Bool { membership.read { $0.urgency(of: shard).lacksReplica } }
 
     /// Returns when the replica has all records, also on its disk, and may become a member.
     func fill() async throws(RPCError) {
@@ -61,19 +63,25 @@ struct ShardCopier: Sendable {
     private func copy(_ pass: CopyPass) async throws(RPCError) {
         var pass = pass
         if pass.hasPages, pass.source != source { restart(&pass) }
+        // A repair fetches its first page at once, so that a small shard does not wait for large ones.
+        if isRepair { try await advance(&pass) }
+        let needsTurn = pass.isOfWholeShard && !pass.isComplete
+        if needsTurn {
+            report { $0.obstacle = nil }
+            let members = membership.read { $0.urgency(of: shard).members }
+            try await task.wait { resume in copies.takeTurn(members: members) { resume(()) } }
+        }
+        defer { if needsTurn { copies.endTurn() } }
+        while !pass.isComplete { try await advance(&pass) }
+    }
+
+    private func advance(_ pass: inout CopyPass) async throws(RPCError) {
         do {
             try await copyPage(of: &pass)
         } catch {
             guard error.reason == .stalePage, pass.hasPages else { throw error }
             restart(&pass)
         }
-        let needsTurn = pass.isOfWholeShard && !pass.isComplete
-        if needsTurn {
-            let members = membership.read { $0.urgency(of: shard).members }
-            try await task.wait { resume in copies.takeTurn(members: members) { resume(()) } }
-        }
-        defer { if needsTurn { copies.endTurn() } }
-        while !pass.isComplete { try await copyPage(of: &pass) }
     }
 
     private func restart(_ pass: inout CopyPass) {
@@ -83,6 +91,7 @@ struct ShardCopier: Sendable {
     }
 
     private func copyPage(of pass: inout CopyPass) async throws(RPCError) {
+        let start = node.environment.now
         var selection = pass.selection
         if pass.comparesFirst {
             selection.summarize = true
@@ -99,7 +108,7 @@ struct ShardCopier: Sendable {
         pass.advance(past: page, from: source)
         try change { $0.notePage(of: pass, purgeVersion: page.purgeVersion) }
         try reportProgress(of: pass)
-        try await pace(after: page)
+        try await pace(after: page, since: start)
     }
 
     private func compareDigests() async throws(RPCError) {
@@ -274,10 +283,13 @@ struct ShardCopier: Sendable {
         }
     }
 
-    /// Keeps the rate limit.
-    private func pace(after page: GetShardContentsResponse) async throws(RPCError) {
-        let isRepair = membership.read { $0.urgency(of: shard).lacksReplica }
-        let pause = copies.pause(after: page.copiedBytes, isRepair: isRepair, now: node.environment.now)
+    /// Keeps the rate limit. That may be more than a slow or busy host can spare, so a copy that only moves a replica
+    /// also rests for as long as its page has taken, up to a heartbeat.
+    private func pace(after page: GetShardContentsResponse, since start: MonotonicTime) async throws(RPCError) {
+        let now = node.environment.now
+        let isRepair = isRepair
+        let rest = isRepair || page.values.isEmpty ? 0 : min(now.milliseconds(since: start), node.times.heartbeat)
+        let pause = max(rest, copies.pause(after: page.copiedBytes, isRepair: isRepair, now: now))
         if pause > 0 { try await sleep(milliseconds: pause) }
     }
 
