@@ -160,11 +160,16 @@ def test_a_power_cut_needs_no_spare_memory(mebibytes: int, departures: dict[str,
 
 
 @pytest.mark.parametrize(
-    ("mebibytes", "rate", "departures"),
-    [(12, "1MiB", SMALL), pytest.param(1024, "32MiB", {}, marks=pytest.mark.long)],
+    ("mebibytes", "options", "departures"),
+    [
+        (12, {"copy_rate": "1MiB", "max_value_bytes": "64KiB"}, SMALL),
+        pytest.param(1024, {"copy_rate": "32MiB"}, {}, marks=pytest.mark.long),
+    ],
     ids=["small", "large"],
 )
-def test_a_copy_outlasts_stalls_and_its_source(mebibytes: int, rate: str, departures: dict[str, Any]) -> None:
+def test_a_copy_outlasts_stalls_and_its_source(
+    mebibytes: int, options: dict[str, str], departures: dict[str, Any]
+) -> None:
     """The node stalls for 2 s after each quarter of the data. After the second stall its source is killed."""
     value = bytes(1024 - len(b"{db0}:" + key(0)))
     count = mebibytes << 10
@@ -175,7 +180,7 @@ def test_a_copy_outlasts_stalls_and_its_source(mebibytes: int, rate: str, depart
     def is_member() -> bool:
         return shard_at(cluster, "n3", shard).state == admin.SHARD_STATE_SERVING
 
-    with Cluster(redis=True, options={"copy_rate": rate}, **departures) as cluster:
+    with Cluster(redis=True, options=options, **departures) as cluster:
         shard, client = shard_of_database(cluster), connect(cluster, "n1")
         for first in range(0, count, 1024):
             store(client, range(first, first + 1024), value)

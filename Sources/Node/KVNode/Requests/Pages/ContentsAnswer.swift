@@ -29,8 +29,8 @@ final class ContentsAnswer: ShardPage {
     /// The steps left before the page is sent, even if it is empty. The limit keeps other requests from waiting too
     /// long.
     private var stepsLeft: Int
-    /// Whether the page was too large, and is being written again with one record.
-    private var isRetry = false
+    /// The size at which the page ends. It shrinks if the page turns out too large for a response.
+    private var pageBytes: Int
 
     init(
         _ loop: LoopContext,
@@ -49,7 +49,10 @@ final class ContentsAnswer: ShardPage {
         first = cursor
         self.cursor = cursor
         let pageSteps = request.copy == nil ? 4 : 8
-        bytesLeft = request.maxPageBytes == 0 ? .max : min(request.maxPageBytes, Self.maxPageBytes)
+        // A copy's page should fit at once, so that it ends where its summaries do.
+        let largest = min(Self.maxPageBytes, request.copy == nil ? .max : loop.settings.maxResponseBytes / 4)
+        pageBytes = request.maxPageBytes == 0 ? .max : min(request.maxPageBytes, largest)
+        bytesLeft = pageBytes
         stepsLeft = request.maxPageBytes == 0 ? .max : pageSteps
     }
 
@@ -117,13 +120,15 @@ final class ContentsAnswer: ShardPage {
         loop.withReplica(request.shard) { $0.replicaID == dependency.replicaID }
     }
 
-    /// Restarts a page that has outgrown the response limit, this time with a single record.
+    /// Restarts a page that has outgrown the response limit, with a quarter of its size.
     private func retry() throws(RPCError) {
         if request.maxPageBytes == 0 { throw .shardTooLarge(request.shard, limit: maxBytes) }
-        if isRetry { throw RPCError(.internal, "a record of shard \(request.shard) is larger than a response can be") }
-        isRetry = true
+        if pageBytes == 1 {
+            throw RPCError(.internal, "a record of shard \(request.shard) is larger than a response can be")
+        }
+        pageBytes = max(1, min(pageBytes, maxBytes) / 4)
         cursor = first
-        bytesLeft = 1
+        bytesLeft = pageBytes
         stepsLeft = 4
     }
 
