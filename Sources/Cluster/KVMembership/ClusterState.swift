@@ -62,8 +62,9 @@ struct ClusterState: Sendable {
     func capacity(of name: String) -> LinkMonitor.Capacity { name == node ? capacity : links.capacity(of: name) }
 
     /// Whether one of the view's members is close to its memory limit, so that a new replica may be too.
-    func areMembersNearlyFull(in view: ShardView) -> Bool {
-        view.members.contains { $0.node != node && links.capacity(of: $0.node).memoryPercent >= 95 }
+    /// - Parameter percent: a lower share of that limit that counts too.
+    func areMembersNearlyFull(in view: ShardView, orAbove percent: Int = 100) -> Bool {
+        view.members.contains { $0.node != node && links.capacity(of: $0.node).memoryPercent >= min(95, percent) }
     }
 
     /// Whether the shard map assigns the shard to this node, and this process is not shutting down.

@@ -239,7 +239,7 @@ package struct ReplicationCoordinator: Sendable {
             markAll()
         case .quarantine(let shard, let isEmpty): quarantineEnded(shard, isEmpty: isEmpty)
         case .reloaded(let shard): reloadEnded(shard)
-        case .memoryIsShort(let isOverLimit): makeRoom(isOverLimit: isOverLimit)
+        case .memoryIsShort(let isOverLimit, let percent): makeRoom(isOverLimit: isOverLimit, livePercent: percent)
         case .raiseView(let shard, let above):
             let highest = max(self[shard].primary?.raiseAbove ?? 0, above)
             update(shard) { $0.primary?.raiseAbove = highest }
@@ -707,12 +707,13 @@ package struct ReplicationCoordinator: Sendable {
     }
 
     /// Frees the old copies (R13). One that a recovery may need goes only if the disk has flushed it. If the members
-    /// are nearly full too, an old copy may well be accurate, and it goes only when the limit is exceeded.
-    private mutating func makeRoom(isOverLimit: Bool) {
+    /// are about as full, an old copy may well be accurate, and it goes only when the limit is exceeded.
+    private mutating func makeRoom(isOverLimit: Bool, livePercent: Int) {
         guard known.keeps(.makingRoom) else { return }
         for replica in replicas where replica.member == nil {
             let shard = replica.shard
-            guard let view = replica.view, isOverLimit || !known.areMembersNearlyFull(in: view),
+            guard let view = replica.view,
+                isOverLimit || !known.areMembersNearlyFull(in: view, orAbove: livePercent - 3),
                 !ShardRecovery.isNeeded(in: view, known), !replica.isCandidate,
                 let copy = lookUpCopy(shard), copy.hasOldRecords
             else { continue }

@@ -48,7 +48,8 @@ package enum ReplicationInput: Sendable {
     /// The action `reload` has ended, successfully or not.
     case reloaded(shard: Int)
     /// The node's records are close to their limit, or beyond it, so old copies must make room (R13).
-    case memoryIsShort(isOverLimit: Bool)
+    /// `livePercent` is the share of the limit that the records take without the tombstones.
+    case memoryIsShort(isOverLimit: Bool, livePercent: Int)
     /// The shard needs a view whose number is above this one. Only the primary acts on it.
     case raiseView(shard: Int, above: UInt64)
     /// The process is shutting down, and will exit by this time.

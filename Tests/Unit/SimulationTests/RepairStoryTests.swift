@@ -274,6 +274,20 @@ import Testing
         #expect(cluster.status(of: "n2")?.shards.map(\.tombstones).sorted() == [0, 1, 1])
     }
 
+    @Test func aStallCostsANearlyFullNodeNoCopy() throws {
+        let story = try Story(all)
+        let cluster = story.cluster
+        for key in sessions(of: 1, in: cluster) { #expect(cluster.set(key, Self.session, on: "n1") == "done") }
+        for pool in cluster.processes.values.map(\.node.pool) { pool.limitBytes = pool.allocatedBytes * 100 / 93 }
+        cluster.run(milliseconds: 500)
+        let before = cluster.copiedRecords
+        cluster.hang("n3")
+        story.waitForMembers(["n1", "n2"])
+        cluster.resume("n3")
+        story.waitForMembers(all)
+        #expect(cluster.copiedRecords == before)
+    }
+
     @Test func aNodeThatIsTooSmallStopsNoWrite() throws {
         let story = try Story(["n1", "n2"], others: ["n3"]) { $0.memoryLimits["n3"] = 2 << 20 }
         let cluster = story.cluster

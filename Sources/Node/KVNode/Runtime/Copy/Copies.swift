@@ -79,6 +79,10 @@ final class Copies: Sendable {
         }
     }
 
+    func noteEviction(of shard: Int, now: MonotonicTime) {
+        statuses.withLock { $0[shard]?.noteSetback(.memory, now: now) }
+    }
+
     /// Call it when the node has become a member of the shard, or has given it up.
     func forget(_ shard: Int) { statuses.withLock { $0[shard] = nil } }
 

@@ -4,7 +4,7 @@ import KVWire
 
 /// What `shardkv status` tells of one shard's copy, over all of its attempts.
 struct CopyStatus {
-    /// A copy is a problem after so long without an advance, or after so many setbacks.
+    /// A copy is a problem after so long without an advance, or for a minute after so many setbacks.
     private static let stallMilliseconds: UInt64 = 10_000
     private static let maxSetbacks = 3
 
@@ -18,8 +18,8 @@ struct CopyStatus {
     var obstacle: CopyObstacle?
 
     private var advancedAt: MonotonicTime
-    /// How often work had to be repeated, and why the last time.
-    private var setbacks: (count: Int, last: CopyObstacle?) = (0, nil)
+    /// How often work had to be repeated, and why and when the last time.
+    private var setbacks: (count: Int, last: CopyObstacle?, at: MonotonicTime) = (0, nil, .zero)
     /// The share of the present pass that is done, and the first such measurement.
     private var share = 0.0
     private var firstShare: (share: Double, at: MonotonicTime)?
@@ -37,13 +37,12 @@ struct CopyStatus {
         obstacle = nil
     }
 
-    mutating func noteSetback(_ cause: CopyObstacle) { setbacks = (setbacks.count + 1, cause) }
+    mutating func noteSetback(_ cause: CopyObstacle, now: MonotonicTime) { setbacks = (setbacks.count + 1, cause, now) }
 
     mutating func noteEnd(of error: RPCError?) {
         defer { source = nil }
         guard let error else { return obstacle = nil }
         if error.reason == .memoryFull {
-            noteSetback(.memory)
             obstacle = .memory
         } else {
             obstacle = error.code == .cancelled ? .dropped : .failure(source: source ?? "", error.message)
@@ -53,7 +52,7 @@ struct CopyStatus {
     /// Why the copy does not come to an end, or nil if it does.
     func problem(at now: MonotonicTime) -> CopyObstacle? {
         if let obstacle, now >= advancedAt + Self.stallMilliseconds { return obstacle }
-        return setbacks.count >= Self.maxSetbacks ? setbacks.last : nil
+        return setbacks.count >= Self.maxSetbacks && now < setbacks.at + 60_000 ? setbacks.last : nil
     }
 
     /// The time that the present pass still needs at its pace so far, or 0 in its first second.

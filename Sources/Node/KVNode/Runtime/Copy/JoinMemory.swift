@@ -35,6 +35,12 @@ final class JoinMemory: Sendable {
         return limit > 0 && node.pool.allocatedBytes >= limit - min(limit / 8, max(limit / 32, 2 << 20))
     }
 
+    private var isOverLimit: Bool { node.pool.allocatedBytes > node.pool.limitBytes }
+
+    private var livePercent: Int {
+        100 * (node.pool.allocatedBytes - node.pool.tombstoneBytes) / max(1, node.pool.limitBytes)
+    }
+
     /// Whether the node tells the primaries that it can store more. The records of a join do not count against that,
     /// because they either fit or are freed again.
     var hasRoom: Bool {
@@ -50,7 +56,7 @@ final class JoinMemory: Sendable {
     func makeRoom(_ membership: MembershipDriver) -> Bool {
         guard isShort, !node.ablations.contains(.makingRoom) else { return false }
         let now = node.environment.now
-        membership.step(.memoryIsShort(isOverLimit: node.pool.allocatedBytes > node.pool.limitBytes))
+        membership.step(.memoryIsShort(isOverLimit: isOverLimit, livePercent: livePercent))
         guard reclamation.hasWork || membership.read({ $0.isJoining }) else { return false }
         joinsUntil.store(now + Self.compactionMilliseconds, ordering: .relaxed)
         if reclamation.hasWork {
@@ -68,7 +74,8 @@ final class JoinMemory: Sendable {
     func admission(to shard: Int, _ membership: MembershipDriver) -> Admission {
         guard isShort else { return .now }
         if makeRoom(membership) { return .later }
-        if node.hasRoom { return .now }
+        // The sweep is about to remove crowded tombstones.
+        if node.hasRoom || !isOverLimit && livePercent < 97 { return .now }
         let mayFill = membership.read { $0.mayFillMemory(with: shard) } || node.ablations.contains(.makingRoom)
         let limit = node.pool.limitBytes
         return mayFill && node.pool.allocatedBytes < limit + limit / 8 ? .now : .never

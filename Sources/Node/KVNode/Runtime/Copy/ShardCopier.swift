@@ -86,7 +86,7 @@ struct ShardCopier: Sendable {
 
     private func restart(_ pass: inout CopyPass) {
         RareBranch.passRestarted.reach()
-        report { $0.noteSetback(.changedSource) }
+        report { $0.noteSetback(.changedSource, now: node.environment.now) }
         pass.restart()
     }
 
@@ -117,7 +117,7 @@ struct ShardCopier: Sendable {
         let digests = try hasUncertainDeadlines ? [] : try await fetch(ShardCopy(part: .digests)).digests
         if digests.isEmpty { RareBranch.uncertainDeadlines.reach() }
         try change { $0.compare(digests: digests) }
-        report { $0.noteSetback(.missedDeletes) }
+        report { $0.noteSetback(.missedDeletes, now: node.environment.now) }
     }
 
     /// Copies the deduplication table.

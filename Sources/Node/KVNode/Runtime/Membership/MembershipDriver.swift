@@ -229,7 +229,9 @@ final class MembershipDriver: Sendable {
         case .eraseCopy(let shard):
             replicas.eraseCopy(shard)
             copies.forget(shard)
-        case .evictCopy(let shard): replicas.evictCopy(shard)
+        case .evictCopy(let shard):
+            replicas.evictCopy(shard)
+            copies.noteEviction(of: shard, now: node.environment.now)
         case .drop(let shard): replicas.drop(shard)
         case .publish(let shard, let replicaState):
             replicas.publish(shard, replicaState)
