@@ -47,10 +47,6 @@ extension Duration: @retroactive ExpressibleByArgument {
         return "\(nanoseconds)ns"
     }
 
-    var inSeconds: Double {
-        Double(components.seconds) + Double(components.attoseconds) / 1e18
-    }
-
     private static func unitNanoseconds(_ unit: Substring) -> Int64? {
         switch unit {
         case "ns": 1
