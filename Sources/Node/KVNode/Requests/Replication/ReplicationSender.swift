@@ -59,8 +59,8 @@ final class ReplicationSender: @unchecked Sendable {
         /// period.
         var failureCount = 0
         var failedAt = MonotonicTime.zero
-        /// Whether an AppendEntries request has timed out, and none with entries has succeeded since.
-        var isOverdue = false
+        /// A batch whose request has timed out, until the node has taken that or other entries.
+        var overdue: EntryBatch?
     }
 
     private let loop: LoopContext
@@ -244,6 +244,10 @@ final class ReplicationSender: @unchecked Sendable {
             guard loop.withReplica(Int(batch.shard), { $0.take(position, for: batch, from: link) }) else { continue }
             isCurrent = true
             if batch.entryBytes > 0 { hasStored = true }
+            // A node that has only stalled takes the overdue entries when it wakes, and no others may follow.
+            if let overdue = links[link].overdue, overdue.shard == batch.shard, position.last >= overdue.sent {
+                hasStored = true
+            }
             if position.view != batch.view || position.last < batch.sent { hasFailed = true }
         }
         dueAt = .zero
@@ -252,8 +256,7 @@ final class ReplicationSender: @unchecked Sendable {
                 links[link].pause = 0
                 links[link].failureCount = 0
             }
-            if links[link].isOverdue, hasStored {
-                links[link].isOverdue = false
+            if hasStored, links[link].overdue.take() != nil {
                 node.membership.step(.answered(node: links[link].node))
             }
             if !links[link].blocked.isEmpty { unblock(link) }
@@ -280,7 +283,8 @@ final class ReplicationSender: @unchecked Sendable {
         var isStuck = links[link].failureCount >= Self.maxFailures
         if case .failure(let error) = result, [.deadlineExceeded, .invalidArgument].contains(error.code) {
             isStuck = true
-            links[link].isOverdue = error.code == .deadlineExceeded
+            let overdue = batches.last { $0.entryBytes > 0 } ?? links[link].overdue ?? batches.last
+            links[link].overdue = error.code == .deadlineExceeded ? overdue : nil
         }
         if isCurrent, isStuck {
             node.membership.step(.unanswered(node: links[link].node))
