@@ -16,7 +16,7 @@ def add_tenant(cluster: Cluster, name: str, *prefixes: str) -> str:
     token = cluster.credentials.add_token(name, "read,write", *prefixes)
     for node in cluster.nodes:
         with Wire(cluster, node) as wire:
-            eventually("the token is known", lambda: wire.ask(f"AUTH {token}") == ["+OK"])  # noqa: B023
+            eventually("the token is known", lambda: wire.ask(f"AUTH {token}") == ["+OK"])
     return token
 
 
