@@ -2707,7 +2707,7 @@ const ProtobufCMessageDescriptor kv__get_top_response__key__descriptor =
   (ProtobufCMessageInit) kv__get_top_response__key__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_top_response__client__field_descriptors[3] =
+static const ProtobufCFieldDescriptor kv__get_top_response__client__field_descriptors[4] =
 {
   {
     "token",
@@ -2745,16 +2745,29 @@ static const ProtobufCFieldDescriptor kv__get_top_response__client__field_descri
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "loop_share",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_DOUBLE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse__Client, loop_share),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_top_response__client__field_indices_by_name[] = {
   1,   /* field[1] = address */
+  3,   /* field[3] = loop_share */
   2,   /* field[2] = requests_per_second */
   0,   /* field[0] = token */
 };
 static const ProtobufCIntRange kv__get_top_response__client__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor kv__get_top_response__client__descriptor =
 {
@@ -2764,7 +2777,7 @@ const ProtobufCMessageDescriptor kv__get_top_response__client__descriptor =
   "Kv__GetTopResponse__Client",
   "kv",
   sizeof(Kv__GetTopResponse__Client),
-  3,
+  4,
   kv__get_top_response__client__field_descriptors,
   kv__get_top_response__client__field_indices_by_name,
   1,  kv__get_top_response__client__number_ranges,

@@ -3310,7 +3310,7 @@ const ProtobufCMessageDescriptor kv__run_request__watched_key__descriptor =
   (ProtobufCMessageInit) kv__run_request__watched_key__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[12] =
+static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[13] =
 {
   {
     "database",
@@ -3456,10 +3456,23 @@ static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[12] =
     0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "client_host",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest, client_host),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__run_request__field_indices_by_name[] = {
   7,   /* field[7] = atomic */
   4,   /* field[4] = call */
+  12,   /* field[12] = client_host */
   1,   /* field[1] = commands */
   0,   /* field[0] = database */
   2,   /* field[2] = partition */
@@ -3471,12 +3484,13 @@ static const unsigned kv__run_request__field_indices_by_name[] = {
   10,   /* field[10] = watched */
   9,   /* field[9] = with_version */
 };
-static const ProtobufCIntRange kv__run_request__number_ranges[3 + 1] =
+static const ProtobufCIntRange kv__run_request__number_ranges[4 + 1] =
 {
   { 1, 0 },
   { 7, 5 },
   { 14, 11 },
-  { 0, 12 }
+  { 20, 12 },
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor kv__run_request__descriptor =
 {
@@ -3486,10 +3500,10 @@ const ProtobufCMessageDescriptor kv__run_request__descriptor =
   "Kv__RunRequest",
   "kv",
   sizeof(Kv__RunRequest),
-  12,
+  13,
   kv__run_request__field_descriptors,
   kv__run_request__field_indices_by_name,
-  3,  kv__run_request__number_ranges,
+  4,  kv__run_request__number_ranges,
   (ProtobufCMessageInit) kv__run_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

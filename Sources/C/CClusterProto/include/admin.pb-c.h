@@ -519,10 +519,14 @@ struct  Kv__GetTopResponse__Client
   char *token;
   char *address;
   double requests_per_second;
+  /*
+   * The seconds that an event loop spends on this client in each second, also for what other nodes forward.
+   */
+  double loop_share;
 };
 #define KV__GET_TOP_RESPONSE__CLIENT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_top_response__client__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0 }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 struct  Kv__GetTopResponse__Prefix
@@ -555,7 +559,7 @@ struct  Kv__GetTopResponse__SlowRequest
   uint64_t age_ms;
   uint64_t duration_ms;
   /*
-   * "loop", "replica" or "disk".
+   * "loop", "replica" or "disk"; or "itself" if the request has kept the loop busy for that long.
    */
   char *waited_for;
 };

@@ -787,10 +787,17 @@ struct  Kv__RunRequest
    */
   size_t n_transaction_sizes;
   uint32_t *transaction_sizes;
+  /*
+   * Only between nodes: the address of the client whose Run is forwarded, for the slow log.
+   */
+  /*
+   * per_attempt
+   */
+  char *client_host;
 };
 #define KV__RUN_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__run_request__descriptor) \
-    , 0, {0,NULL}, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL, 0,NULL }
+    , 0, {0,NULL}, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string }
 
 
 /*

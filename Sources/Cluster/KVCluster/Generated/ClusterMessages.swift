@@ -998,25 +998,30 @@ extension GetTopResponse {
         package var token: String
         package var address: String
         package var requestsPerSecond: Double
+        /// The seconds that an event loop spends on this client in each second, also for what other nodes forward.
+        package var loopShare: Double
 
         package init(
             token: String = "",
             address: String = "",
-            requestsPerSecond: Double = 0
+            requestsPerSecond: Double = 0,
+            loopShare: Double = 0
         ) {
             self.token = token
             self.address = address
             self.requestsPerSecond = requestsPerSecond
+            self.loopShare = loopShare
         }
 
         package init(_ message: Kv__GetTopResponse__Client) {
             self.token = String(cString: message.token!)
             self.address = String(cString: message.address!)
             self.requestsPerSecond = message.requests_per_second
+            self.loopShare = message.loop_share
         }
 
         package var maxEncodedBytes: Int {
-            var count = 24
+            var count = 34
             count += self.token.utf8.count
             count += self.address.utf8.count
             return count
@@ -1037,6 +1042,7 @@ extension GetTopResponse {
             message.token = arena.text(self.token)
             message.address = arena.text(self.address)
             message.requests_per_second = self.requestsPerSecond
+            message.loop_share = self.loopShare
             return message
         }
     }
@@ -1096,7 +1102,7 @@ extension GetTopResponse {
         /// How long ago the request finished, and how long it took.
         package var ageMilliseconds: UInt64
         package var durationMilliseconds: UInt64
-        /// "loop", "replica" or "disk".
+        /// "loop", "replica" or "disk"; or "itself" if the request has kept the loop busy for that long.
         package var waitedFor: String
 
         package init(

@@ -1103,6 +1103,8 @@ package struct RunRequest: GeneratedMessage, Hashable {
     /// Divides an atomic Run into transactions, by their numbers of commands. A Run that has grown large may then end
     /// between two of them. A refusal still undoes them all. Version 0.2.0 ignores this, and runs them all.
     package var transactionSizes: [Int]
+    /// Only between nodes: the address of the client whose Run is forwarded, for the slow log.
+    package var clientHost: String
 
     package init(
         database: Int = 0,
@@ -1116,7 +1118,8 @@ package struct RunRequest: GeneratedMessage, Hashable {
         readOnly: Bool = false,
         withVersion: Bool = false,
         watched: [RunRequest.WatchedKey] = [],
-        transactionSizes: [Int] = []
+        transactionSizes: [Int] = [],
+        clientHost: String = ""
     ) {
         self.database = database
         self.commands = commands
@@ -1130,6 +1133,7 @@ package struct RunRequest: GeneratedMessage, Hashable {
         self.withVersion = withVersion
         self.watched = watched
         self.transactionSizes = transactionSizes
+        self.clientHost = clientHost
     }
 
     package init(_ message: Kv__RunRequest) {
@@ -1145,16 +1149,18 @@ package struct RunRequest: GeneratedMessage, Hashable {
         self.withVersion = message.with_version != 0
         self.watched = UnsafeBufferPointer(start: message.watched, count: message.n_watched).map { RunRequest.WatchedKey($0!.pointee) }
         self.transactionSizes = UnsafeBufferPointer(start: message.transaction_sizes, count: message.n_transaction_sizes).map { Int(clamping: $0) }
+        self.clientHost = String(cString: message.client_host!)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 71
+        var count = 78
         count += self.commands.count
         count += self.call.maxEncodedBytes
         count += self.requestID.utf8.count
         count += 7 * self.watched.count
         for element in self.watched { count += element.maxEncodedBytes }
         count += 7 * self.transactionSizes.count
+        count += self.clientHost.utf8.count
         return count
     }
 
@@ -1185,6 +1191,7 @@ package struct RunRequest: GeneratedMessage, Hashable {
         message.watched = arena.list(self.watched) { element, arena in element.stored(in: &arena) }
         message.n_transaction_sizes = self.transactionSizes.count
         message.transaction_sizes = arena.list(self.transactionSizes) { element, arena in UInt32(clamping: element) }
+        message.client_host = arena.text(self.clientHost)
         return message
     }
 }

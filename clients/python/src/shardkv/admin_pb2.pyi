@@ -227,14 +227,16 @@ class GetTopRequest(_message.Message):
 class GetTopResponse(_message.Message):
     __slots__ = ["clients", "failed_scripts", "keys", "prefixes", "record_bytes", "requests_per_second", "slow_requests"]
     class Client(_message.Message):
-        __slots__ = ["address", "requests_per_second", "token"]
+        __slots__ = ["address", "loop_share", "requests_per_second", "token"]
         ADDRESS_FIELD_NUMBER: _ClassVar[int]
+        LOOP_SHARE_FIELD_NUMBER: _ClassVar[int]
         REQUESTS_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
         TOKEN_FIELD_NUMBER: _ClassVar[int]
         address: str
+        loop_share: float
         requests_per_second: float
         token: str
-        def __init__(self, token: _Optional[str] = ..., address: _Optional[str] = ..., requests_per_second: _Optional[float] = ...) -> None: ...
+        def __init__(self, token: _Optional[str] = ..., address: _Optional[str] = ..., requests_per_second: _Optional[float] = ..., loop_share: _Optional[float] = ...) -> None: ...
     class FailedScript(_message.Message):
         __slots__ = ["key", "limit", "sha"]
         KEY_FIELD_NUMBER: _ClassVar[int]

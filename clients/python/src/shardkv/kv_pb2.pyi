@@ -292,7 +292,7 @@ class ReplicateRequest(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., write_method: _Optional[int] = ..., write: _Optional[bytes] = ...) -> None: ...
 
 class RunRequest(_message.Message):
-    __slots__ = ["atomic", "call", "commands", "database", "partition", "read_only", "request_id", "resp3", "transaction_sizes", "view", "watched", "with_version"]
+    __slots__ = ["atomic", "call", "client_host", "commands", "database", "partition", "read_only", "request_id", "resp3", "transaction_sizes", "view", "watched", "with_version"]
     class WatchedKey(_message.Message):
         __slots__ = ["key", "version"]
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -302,6 +302,7 @@ class RunRequest(_message.Message):
         def __init__(self, key: _Optional[bytes] = ..., version: _Optional[int] = ...) -> None: ...
     ATOMIC_FIELD_NUMBER: _ClassVar[int]
     CALL_FIELD_NUMBER: _ClassVar[int]
+    CLIENT_HOST_FIELD_NUMBER: _ClassVar[int]
     COMMANDS_FIELD_NUMBER: _ClassVar[int]
     DATABASE_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
@@ -314,6 +315,7 @@ class RunRequest(_message.Message):
     WITH_VERSION_FIELD_NUMBER: _ClassVar[int]
     atomic: bool
     call: CallId
+    client_host: str
     commands: bytes
     database: int
     partition: int
@@ -324,7 +326,7 @@ class RunRequest(_message.Message):
     view: int
     watched: _containers.RepeatedCompositeFieldContainer[RunRequest.WatchedKey]
     with_version: bool
-    def __init__(self, database: _Optional[int] = ..., commands: _Optional[bytes] = ..., partition: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ..., resp3: bool = ..., atomic: bool = ..., read_only: bool = ..., with_version: bool = ..., watched: _Optional[_Iterable[_Union[RunRequest.WatchedKey, _Mapping]]] = ..., transaction_sizes: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, database: _Optional[int] = ..., commands: _Optional[bytes] = ..., partition: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ..., resp3: bool = ..., atomic: bool = ..., read_only: bool = ..., with_version: bool = ..., watched: _Optional[_Iterable[_Union[RunRequest.WatchedKey, _Mapping]]] = ..., transaction_sizes: _Optional[_Iterable[int]] = ..., client_host: _Optional[str] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
     __slots__ = ["keys_only", "max_page_bytes", "page_token", "prefix"]
