@@ -187,6 +187,10 @@ public enum Ablation: String, Sendable, CaseIterable {
     case lockRetry = "lock-retry"
     /// L3: a node does not release a lock that it acquired for a caller that has disconnected.
     case abandonedLock = "abandoned-lock"
+    /// S11: a write is executed although its timeout has passed.
+    case writeAge = "write-age"
+    /// S11: bytes that arrive after a node was cut off count as newly sent.
+    case absences
 }
 
 /// The rules that are disabled on a node. Only a test build, which defines `ABLATIONS`, can disable any.

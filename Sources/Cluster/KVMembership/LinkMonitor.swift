@@ -524,6 +524,12 @@ struct LinkMonitor: Sendable {
         self[node].map { $0.process != 0 && clock.running(since: $0.processSince) <= times.silence } ?? false
     }
 
+    /// The nodes that get heartbeats but are not in contact, each with the time of its last answer.
+    var silentNodes: [(node: String, since: MonotonicTime, isRefused: Bool)] {
+        links.filter { $0.isCalled && (!isAnswering($0) || isDown($0)) }
+            .map { ($0.node, max($0.contactAt, $0.knownSince), $0.isRefused) }
+    }
+
     /// For each peer, whether it is in contact or starting.
     var contacts: [Bool] { links.map { isAnswering($0) && !isDown($0) || isStarting($0) } }
 

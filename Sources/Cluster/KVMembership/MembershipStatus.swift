@@ -240,6 +240,15 @@ package struct MembershipStatus: Sendable {
         return 2 * all.usable >= all.count || own.count > 0 && 2 * own.usable >= own.count
     }
 
+    /// The other nodes that are out of contact, each with the time of its last answer.
+    package var silentNodes: [String: MonotonicTime] {
+        Dictionary(uniqueKeysWithValues: links.silentNodes.map { ($0.node, $0.since) })
+    }
+
+    /// Whether this node's own network may be at fault: it hears no majority, and cannot serve. A host that refuses a
+    /// connection is heard.
+    package var isCutOff: Bool { 2 * links.silentNodes.count { !$0.isRefused } > links.calledNodes.count && !canServe }
+
     /// The assigned shards that this node does not serve yet, and can copy from a running member.
     package var shardsToCopy: [Int] {
         replicas.filter { replica in
