@@ -6,6 +6,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdint.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -32,6 +33,17 @@ bool linux_is_retransmitting(int socket) {
     if (getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &length) != 0) return false;
     // Segments sent again, timeouts, and probes. TCP counts probes when this machine's firewall or routes stop it.
     return info.tcpi_retrans > 0 || info.tcpi_retransmits > 0 || info.tcpi_probes > 0;
+}
+
+int linux_unread_bytes(int socket) {
+    int count = 0;
+    return ioctl(socket, FIONREAD, &count) == 0 ? count : 0;
+}
+
+unsigned linux_connection_age_milliseconds(int socket) {
+    struct tcp_info info;
+    socklen_t length = sizeof info;
+    return getsockopt(socket, IPPROTO_TCP, TCP_INFO, &info, &length) == 0 ? info.tcpi_last_data_sent : 0;
 }
 
 bool linux_is_removed(int file) {

@@ -22,6 +22,9 @@ package final class Interpreter {
     /// The keys that reading commands have looked up, until the owner takes the counts.
     @exclusivity(unchecked) package var lookups = RedisFigures.Lookups()
 
+    /// The command that has taken the most time in the last Run, until the owner resets it.
+    @exclusivity(unchecked) package var costliest: CommandSubject?
+
     let scripts: (any ScriptRunner)?
     package let budget: WorkBudget
     let clocks: RunClocks
@@ -66,6 +69,8 @@ package final class Interpreter {
         var transactionCount = 0
         // The Run cannot end before this many commands have run.
         var nextEnd = 0
+        var scriptNanoseconds: UInt64 = 0
+        var greatestCost = -1
         while !rest.isEmpty {
             if executed >= nextEnd {
                 if executed > 0,
@@ -83,6 +88,16 @@ package final class Interpreter {
             let arguments = try takeCommand(from: &rest)
             let info = CommandTable.find(name: arguments[0])
             do throws(RunFailure) {
+                let before = budget.steps + Int(scriptNanoseconds / 10)
+                defer {
+                    if info?.needsScriptWorker == true { scriptNanoseconds = scripts?.nanosecondsInRun ?? 0 }
+                    if let info, case let cost = budget.steps + Int(scriptNanoseconds / 10) - before,
+                        cost > greatestCost
+                    {
+                        greatestCost = cost
+                        costliest = CommandSubject(info, arguments)
+                    }
+                }
                 try execute(info, arguments, in: keyspace, reply: reply, replyLimit: replyLimit)
             } catch {
                 guard !atomic, case .limit(let limit) = error, pages?.hasChanges != true,
@@ -93,9 +108,7 @@ package final class Interpreter {
                 reply.error("ERR \(limit.message)")
             }
             executed += 1
-            if info?.needsScriptWorker == true {
-                haveScriptsTakenLong = scripts?.nanosecondsInRun ?? 0 > WorkBudget.usualNanoseconds
-            }
+            haveScriptsTakenLong = scriptNanoseconds > WorkBudget.usualNanoseconds
             if reply.output.count > replyLimit { throw .limit(ExceededLimit(.reply)) }
         }
         if pages != nil {

@@ -23,6 +23,12 @@ ssize_t linux_send(int socket, const void *bytes, size_t count);
 // Whether TCP has sent bytes again that the other machine still has not acknowledged.
 bool linux_is_retransmitting(int socket);
 
+// The number of bytes that have arrived at a socket, and have not been read.
+int linux_unread_bytes(int socket);
+
+// How long ago the kernel has established a connection on which nothing was sent yet, or 0 if it does not tell.
+unsigned linux_connection_age_milliseconds(int socket);
+
 // Whether an open file has lost its last name. Unlike fstat, it does not ask for the file's times: since Linux 6.13,
 // that makes the next write change the inode, which the next flush may then have to write too.
 bool linux_is_removed(int file);
