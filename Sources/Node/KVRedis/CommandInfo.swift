@@ -1,7 +1,7 @@
 /// The commands that the port's session executes, because they concern the connection, the cluster or all keys.
 package enum SessionCommand: Sendable {
     case auth, hello, quit, reset, select, client, command, info, role, config, wait, readonly, readwrite
-    case sentinel, cluster
+    case sentinel, cluster, slowlog
     case scan, keys, dbsize, flushdb, flushall
     case multi, exec, discard, unwatch, subscribe, unsubscribe, psubscribe, punsubscribe
     /// The interpreter executes these commands, but the session also does some work before or after.
@@ -46,6 +46,7 @@ package struct CommandInfo: Sendable {
         let session: SessionCommand?
         let body: Body?
         var group = Group.connection
+        var number: UInt16 = 0
     }
 
     /// Rows are immutable and never freed, so threads share them without counting references.
@@ -53,6 +54,8 @@ package struct CommandInfo: Sendable {
 
     /// The command's name, in lowercase.
     package var name: String { row.pointee.name.description }
+    /// The command's index in `CommandTable.all`.
+    package var number: UInt16 { row.pointee.number }
     package var group: Group { row.pointee.group }
     /// The number of arguments, including the name. A negative number is a minimum.
     package var arity: Int { row.pointee.arity }

@@ -2,14 +2,19 @@
 package enum CommandTable {
     private typealias Row = CommandInfo.Row
 
-    package static let all: [CommandInfo] = CommandInfo.Group.allCases.flatMap { group in
-        rows(of: group).map {
-            let row = UnsafeMutablePointer<Row>.allocate(capacity: 1)
-            row.initialize(to: $0)
-            row.pointee.group = group
-            return CommandInfo(row: row)
+    package static let all: [CommandInfo] = {
+        var commands: [CommandInfo] = []
+        for group in CommandInfo.Group.allCases {
+            for fields in rows(of: group) {
+                let row = UnsafeMutablePointer<Row>.allocate(capacity: 1)
+                row.initialize(to: fields)
+                row.pointee.group = group
+                row.pointee.number = UInt16(commands.count)
+                commands.append(CommandInfo(row: row))
+            }
         }
-    }
+        return commands
+    }()
 
     /// Looks a command up by name, ignoring case and without allocating.
     package static func find(name: Bytes) -> CommandInfo? { name.count > 32 ? nil : index[slot(of: name, in: index)] }
@@ -72,6 +77,7 @@ package enum CommandTable {
                 session("info", -1, .info),
                 session("role", 1, .role),
                 session("config", -2, .config),
+                session("slowlog", -2, .slowlog),
                 session("wait", 3, .wait),
                 session("readonly", 1, .readonly),
                 session("readwrite", 1, .readwrite),

@@ -15,7 +15,10 @@ package protocol Authenticator: AnyObject {
     /// The name and the permissions of the connection's caller, or nil if it is not known.
     func grant(of connection: UInt64) -> CallerGrant?
 
-    /// Counts and logs a call that the port refuses without reading it, because its caller is not authenticated.
+    /// Counts calls that have ended, for the metric of the connection's token.
+    func count(calls: Int, on connection: UInt64)
+
+    /// Logs a call that the port refuses without reading it, because its caller is not authenticated.
     /// Returns the error to send.
     func refuse(_ method: Method, on connection: UInt64) -> RPCError
 }

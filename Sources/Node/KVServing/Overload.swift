@@ -1,4 +1,6 @@
+import Glibc
 import KVCluster
+package import KVCore
 package import KVWire
 package import Synchronization
 
@@ -23,6 +25,12 @@ package enum Overload {
         }
     }()
 
+    /// Whether a response is such a refusal.
+    package static func isRefusal(_ header: FrameHeader, _ bytes: UnsafeRawBufferPointer) -> Bool {
+        header.code == error.headerCode && bytes.count == payload.count
+            && memcmp(bytes.baseAddress!, payload, bytes.count) == 0
+    }
+
     package static func refuse(_ requestID: UInt32, to output: OutputBuffer) {
         count.add(1, ordering: .relaxed)
         payload.withUnsafeBytes { payload in
@@ -45,6 +53,9 @@ package enum Overload {
 package struct Shedding: Equatable {
     private let timeouts: UInt32
     private let timeoutsOfSimple: UInt32
+    /// The present time during an overload, and otherwise `.zero`. Calls that have used up their timeouts by then are
+    /// refused too, even if they have spent that time in the socket.
+    package var overloadedAt = StopwatchTime.zero
 
     /// - Parameter timeouts: requests with a timeout of up to this many milliseconds are refused.
     /// - Parameter allSimple: so are the requests of simple methods with any timeout. The others are more patient:
@@ -57,13 +68,16 @@ package struct Shedding: Equatable {
     package static var none: Shedding { Shedding(timeouts: 0) }
 
     /// AppendEntries requests and authentication are never refused, because later requests on their connection depend
-    /// on them.
+    /// on them. Nor is a command deep in a Redis pipeline: its connection is slowed down instead.
     @inline(__always)
     package func refuses(_ request: RequestFrame) -> Bool {
         // A timeout of 0 means no timeout. The subtraction wraps it around, so that such a request is never shed.
         let timeout = request.timeoutMilliseconds &- 1
         let method = request.method
-        guard timeout < timeoutsOfSimple, timeout < timeouts || method.isSimple else { return false }
-        return method != .appendEntries && method != .authenticate && method != .introduce
+        let isLate = timeout < timeoutsOfSimple && (timeout < timeouts || method.isSimple)
+        guard isLate || overloadedAt != .zero && timeout < request.call.waitedMilliseconds(now: overloadedAt) else {
+            return false
+        }
+        return !request.call.isPipelined && method != .appendEntries && method != .authenticate && method != .introduce
     }
 }

@@ -1,24 +1,20 @@
-package import KVCore
+import KVCore
 package import KVWire
-
-/// Observes the status of each deferred response, for metrics.
-package protocol ReplyObserver: Sendable {
-    /// - Parameter start: the time at which the request began, from `ReplyAddress.observer`.
-    func replied(to method: Method, code: StatusCode, since start: StopwatchTime)
-}
 
 /// The destination of a deferred response: one that is sent after the request's batch has been handled.
 package struct ReplyAddress: Sendable {
     private let answers: any LateAnswers
-    private let connection: UInt64
+    private let call: ClientCall
     private let requestID: UInt32
-    /// The observer of the answer, the request's method, and its start time.
-    package var observer: (observer: any ReplyObserver, method: Method, start: StopwatchTime)?
+    private let meter: CallMeter
+    private var connection: UInt64 { call.connection }
 
-    package init(answers: any LateAnswers, connection: UInt64, requestID: UInt32) {
+    /// - Parameter meter: must be a shared one.
+    package init(answers: any LateAnswers, call: ClientCall, requestID: UInt32, meter: CallMeter) {
         self.answers = answers
-        self.connection = connection
+        self.call = call
         self.requestID = requestID
+        self.meter = meter
     }
 
     /// Sends the response. Call it at most once for a request.
@@ -56,10 +52,7 @@ package struct ReplyAddress: Sendable {
             ).write(to: start)
             count = FrameHeader.byteCount + packed
         }
-        if let observer {
-            let status = StatusCode(rawValue: UInt8(truncatingIfNeeded: code)) ?? .unknown
-            observer.observer.replied(to: observer.method, code: status, since: observer.start)
-        }
+        if call.port == .native { meter.endIfNative(call, frame: frame, now: meter.now) }
         return frame
     }
 }

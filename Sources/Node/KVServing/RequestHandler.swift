@@ -7,44 +7,24 @@ public struct RequestFrame {
     package var method: Method
     /// Whether the caller leaves routing to the node, which then finds the shard's replicas and retries through
     /// failovers.
-    package var isRouted = false
+    package var isRouted: Bool
     package var requestID: UInt32
-    /// How long the caller will wait, in milliseconds, or 0 if it set no timeout.
-    package var timeoutMilliseconds: UInt32
-    // Storing the payload as a 32-bit count and a pointer keeps this struct at 32 bytes, so a batch fits on the stack.
-    @usableFromInline let payloadCount: UInt32
-    @usableFromInline let payloadStart: UnsafeRawPointer?
-    /// The connection's number, by which a deferred response is addressed.
-    package var connection: UInt64
-
     /// The encoded request.
-    @inlinable @inline(__always)
-    public var payload: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: payloadStart, count: Int(payloadCount)) }
+    package let payload: UnsafeRawBufferPointer
+    /// The call that the request is made for.
+    package var call: ClientCall
 
-    package init(
-        method: Method,
-        requestID: UInt32,
-        timeoutMilliseconds: UInt32,
-        payload: UnsafeRawBufferPointer,
-        connection: UInt64 = 0
-    ) {
+    /// How long the caller will wait, in milliseconds, or 0 if it set no timeout.
+    package var timeoutMilliseconds: UInt32 { call.timeoutMilliseconds }
+    /// The connection's number, by which a deferred response is addressed.
+    package var connection: UInt64 { call.connection }
+
+    package init(method: Method, requestID: UInt32, payload: UnsafeRawBufferPointer, call: ClientCall, isRouted: Bool) {
         self.method = method
         self.requestID = requestID
-        self.timeoutMilliseconds = timeoutMilliseconds
-        payloadCount = UInt32(payload.count)
-        payloadStart = payload.baseAddress
-        self.connection = connection
-    }
-
-    init(_ header: FrameHeader, payload: UnsafeRawBufferPointer, connection: UInt64) {
-        self.init(
-            method: Method(rawValue: header.code),
-            requestID: header.requestID,
-            timeoutMilliseconds: header.auxiliary,
-            payload: payload,
-            connection: connection
-        )
-        isRouted = header.flags & FrameFlags.routed != 0
+        self.payload = payload
+        self.call = call
+        self.isRouted = isRouted
     }
 }
 
@@ -92,9 +72,11 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// same time.
     func beginPass(now: MonotonicTime)
 
-    /// Called when requests have waited unusually long, for their turn or for the loop's previous pass. Those that
-    /// follow in this pass may have waited for up to `milliseconds`.
-    func loopWasBusy(milliseconds: UInt64)
+    /// Counts the calls that end in this handler's loop.
+    var meter: CallMeter { get }
+
+    /// Called with samples of the loop's time, just after the turn of the connection that has used it.
+    func charge(nanoseconds: UInt64, to connection: UInt64)
 
     /// When the replicas of a shard last changed. Requests that waited before then may have waited for a failover,
     /// which is no overload.
@@ -185,7 +167,7 @@ extension RequestHandler {
     package func beginPass(now: MonotonicTime) {}
     package func endPass(now: MonotonicTime) -> Int { .max }
     package func accepted(connection: UInt64, from host: String) {}
-    package func loopWasBusy(milliseconds: UInt64) {}
+    package func charge(nanoseconds: UInt64, to connection: UInt64) {}
     package var lastViewChange: StopwatchTime { .zero }
     package func identified(connection: UInt64, names: [String]) {}
     package func isMember(connection: UInt64) -> Bool { false }

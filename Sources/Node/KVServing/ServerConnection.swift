@@ -46,6 +46,8 @@ package struct ServerConnection: ~Copyable {
     package var batchSize = batchLimit
     /// Which requests are refused because they have waited too long. The event loop sets it.
     package var shedding = Shedding.none
+    /// The earliest time at which the last bytes of the input can have arrived. The event loop sets it.
+    package var arrivedAt = ClientCall.undated
     /// The number of deferred responses that are still due. The event loop decrements it as they arrive.
     package var owedCount = 0
     /// The sum of `RequestHandler.lateBytes` over this connection's batches that the event loop has not yet accounted
@@ -54,6 +56,8 @@ package struct ServerConnection: ~Copyable {
     /// Identifies this connection among all connections of the server.
     package let number: UInt64
     private var phase = Phase.preface
+    /// It is `.peer` once the client has introduced itself as another node.
+    private var port = ClientCall.Port.native
     private let limit: RequestLimit
     /// The current payload limit. It starts small, and rises to the full limit when an authenticated client first sends
     /// a larger request.
@@ -83,7 +87,7 @@ package struct ServerConnection: ~Copyable {
             header.type == FrameType.request.rawValue, Method(rawValue: header.code).isSimple,
             FrameHeader.byteCount + payload.count == input.count
         else { return nil }
-        let request = RequestFrame(header, payload: payload, connection: number)
+        let request = request(header, payload)
         return shedding.refuses(request) ? nil : request
     }
 
@@ -164,12 +168,14 @@ package struct ServerConnection: ~Copyable {
         guard case .frame(let header, let payload) = FrameParser.next(input, maxPayloadBytes: maxPayloadBytes) else {
             preconditionFailure("a request that waits is whole")
         }
-        let request = RequestFrame(header, payload: payload, connection: number)
+        let request = request(header, payload)
         var begun = Begun(consumed: FrameHeader.byteCount + payload.count, method: request.method)
         if shedding.refuses(request) {
-            Overload.refuse(header.requestID, to: output)
+            shed(request, handler, output)
         } else if !isCancelled(header.requestID, in: input.rest(behind: begun.consumed)) {
             begun.rest = handler.begin(request, now: now, output: output)
+        } else {
+            Self.end(request.call, with: .cancelled, handler.meter)
         }
         return begun
     }
@@ -217,7 +223,7 @@ package struct ServerConnection: ~Copyable {
                 let other: FrameHeader
                 switch FrameParser.next(rest, maxPayloadBytes: maxPayloadBytes) {
                 case .frame(let header, let payload) where header.type == FrameType.request.rawValue:
-                    let request = RequestFrame(header, payload: payload, connection: number)
+                    let request = request(header, payload)
                     let isSimple = request.method.isSimple
                     if !isSimple {
                         if count > 0 { break scan }
@@ -228,7 +234,7 @@ package struct ServerConnection: ~Copyable {
                     }
                     if shedding.refuses(request) {
                         if count > 0 { break scan }
-                        Overload.refuse(header.requestID, to: output)
+                        shed(request, handler, output)
                         parsed += FrameHeader.byteCount + payload.count
                         continue scan
                     }
@@ -238,7 +244,7 @@ package struct ServerConnection: ~Copyable {
                     if isSimple { continue scan }
                     break scan
                 case .frame(let header, let payload) where header.type == FrameType.cancel.rawValue && count > 0:
-                    count = Self.leaveOut(header.requestID, of: requests, count: count)
+                    count = Self.leaveOut(header.requestID, of: requests, count: count, handler.meter)
                     handler.cancel(header.requestID, of: number)
                     parsed += FrameHeader.byteCount + payload.count
                     continue scan
@@ -260,7 +266,7 @@ package struct ServerConnection: ~Copyable {
                 if mayGrow(for: other, to: limitBytes, handler) { continue scan }
                 if other.type == FrameType.cancel.rawValue { handler.cancel(other.requestID, of: number) }
                 progress.consumed = parsed + FrameHeader.byteCount
-                progress.closes = !handleHeader(other, limitBytes: limitBytes, now: now, output: output)
+                progress.closes = !handleHeader(other, limitBytes: limitBytes, handler.meter, now: now, output: output)
                 return progress
             }
             progress.consumed = parsed
@@ -273,6 +279,7 @@ package struct ServerConnection: ~Copyable {
                 output: output
             )
             precondition(answered > 0 && answered <= count, "a handler answers at least one request of a batch")
+            if requests[0].method == .introduce, handler.isMember(connection: number) { port = .peer }
             if handler.lateCount > lateCount {
                 owedCount += handler.lateCount - lateCount
                 lateBytes += handler.lateBytes
@@ -284,6 +291,41 @@ package struct ServerConnection: ~Copyable {
             }
             return progress
         }
+    }
+
+    @inline(__always)
+    private func call(_ header: FrameHeader) -> ClientCall {
+        ClientCall(
+            port: header.code == Method.introduce.rawValue ? .peer : port,
+            command: header.code,
+            connection: number,
+            arrivedAt: arrivedAt,
+            timeoutMilliseconds: header.auxiliary
+        )
+    }
+
+    @inline(__always)
+    private func request(_ header: FrameHeader, _ payload: UnsafeRawBufferPointer) -> RequestFrame {
+        RequestFrame(
+            method: Method(rawValue: header.code),
+            requestID: header.requestID,
+            payload: payload,
+            call: call(header),
+            isRouted: header.flags & FrameFlags.routed != 0
+        )
+    }
+
+    private func shed(_ request: RequestFrame, _ handler: some RequestHandler, _ output: OutputBuffer) {
+        Overload.refuse(request.requestID, to: output)
+        Self.end(request.call, with: .resourceExhausted, handler.meter)
+    }
+
+    /// Counts a call that the handler never gets.
+    @inline(never)
+    private static func end(_ call: ClientCall, with code: StatusCode, _ meter: CallMeter) {
+        var call = call
+        call.outcome = CallOutcome(code)
+        meter.end(call, now: meter.now)
     }
 
     /// Returns the connection's payload limit. Other nodes get the maximum, because they may learn of a raised limit
@@ -309,16 +351,24 @@ package struct ServerConnection: ~Copyable {
     private static func leaveOut(
         _ requestID: UInt32,
         of requests: UnsafeMutableBufferPointer<RequestFrame>,
-        count: Int
+        count: Int,
+        _ meter: CallMeter
     ) -> Int {
         guard let index = requests[..<count].firstIndex(where: { $0.requestID == requestID }) else { return count }
+        end(requests[index].call, with: .cancelled, meter)
         for later in index + 1..<count { requests[later - 1] = requests[later] }
         return count - 1
     }
 
     /// Handles a frame that is not a request, or is too large, by its header alone. Returns false if the connection
     /// ends.
-    private mutating func handleHeader(_ header: FrameHeader, limitBytes: Int, now: MonotonicTime, output: OutputBuffer)
+    private mutating func handleHeader(
+        _ header: FrameHeader,
+        limitBytes: Int,
+        _ meter: CallMeter,
+        now: MonotonicTime,
+        output: OutputBuffer
+    )
         -> Bool
     {
         if header.payloadLength > Self.longestSkip {
@@ -336,6 +386,7 @@ package struct ServerConnection: ~Copyable {
                 : RPCError(.unauthenticated, "\(name) of \(size) needs a token, and the client has sent no valid one")
             error.serverTimeMilliseconds = now.milliseconds
             ResponseFrames().error(header.requestID, error, to: output)
+            Self.end(call(header), with: error.code, meter)
         case .ping where header.flags & FrameFlags.acknowledgement == 0:
             let bytes = output.reserve(FrameHeader.byteCount)
             FrameHeader(type: .ping, flags: FrameFlags.acknowledgement, requestID: header.requestID).write(to: bytes)

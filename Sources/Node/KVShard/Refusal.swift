@@ -53,6 +53,8 @@ package enum Refusal: Error {
     case notHosted(shard: Int)
     case notReady(shard: Int)
     case wrongView(shard: Int)
+    /// The caller of a write may have given up, and gone on elsewhere (rule S11 of docs/replication.md).
+    case expired(shard: Int)
     case memoryFull
     /// Another replica of the shard has no memory left.
     case replicaFull(shard: Int)
@@ -75,7 +77,7 @@ package enum Refusal: Error {
     /// (S4). Only those that concern the call's id or the state of the node are known not to.
     package var dependsOnRecords: Bool {
         switch self {
-        case .tooOld, .forgotten, .clockAhead, .idReused: false
+        case .tooOld, .forgotten, .clockAhead, .idReused, .expired: false
         case .notHosted, .notReady, .wrongView, .memoryFull, .replicaFull, .diskFails, .overloaded: false
         case .awaitsMemory, .disksNearlyFull, .databaseFull, .tooManyMessages: false
         // The first reaches no caller, and the second rests on a committed record.

@@ -78,8 +78,11 @@ struct ClientSockets: ~Copyable {
     /// Waits for new events, and begins a pass of the loop.
     @inline(__always)
     mutating func poll(timeoutMilliseconds: Int) {
-        events.wait(on: epoll, connectionCount: table.all.count, timeoutMilliseconds: timeoutMilliseconds)
-        clock.beginPass()
+        let connectionCount = table.all.count
+        clock.beginPass(timeoutMilliseconds: timeoutMilliseconds) { [epoll] in
+            events.wait(on: epoll, connectionCount: connectionCount, timeoutMilliseconds: $0)
+            return events.count
+        }
     }
 
     mutating func endEvents() { events.removeAll() }
@@ -88,6 +91,7 @@ struct ClientSockets: ~Copyable {
     @inline(__always)
     mutating func queue(_ connection: Connection.Pointer, events: UInt32) {
         connection.pointee.events |= events
+        if events & Epoll.readable != 0 { connection.pointee.unread.noteEvent(since: clock.eventsSince) }
         if connection.pointee.schedule.isQueued { return parkIfLate(connection) }
         if connection.pointee.hasNodeMark == nil { checkNodeMark(connection) }
         scheduler.request(turnFor: connection, now: clock.passStart)
@@ -105,7 +109,10 @@ struct ClientSockets: ~Copyable {
     /// Returns the events that have waited for the connection's turn.
     @inline(__always)
     func takeEvents(of connection: Connection.Pointer) -> UInt32 {
-        if connection.pointee.isParked { register(connection) }
+        if connection.pointee.isParked {
+            connection.pointee.unread.check(connection.pointee.socket)
+            register(connection)
+        }
         return exchange(&connection.pointee.events, with: 0)
     }
 
@@ -177,13 +184,15 @@ struct ClientSockets: ~Copyable {
         let isPaused = isIdle && connection.pointee.isPaused
         let hasWork = isIdle && (connection.pointee.awaitsTurn || connection.pointee.hasWaitingFrames && !isPaused)
         if hasWork { scheduler.request(turnFor: connection, now: clock.passStart) }
-        connection.pointee.schedule.wasHeldBack =
-            isPaused && connection.pointee.session == nil && connection.pointee.hasWaitingFrames
+        connection.pointee.schedule.wasHeldBack = isPaused && connection.pointee.hasWaitingFrames
         if isPaused { scheduleDeadlineCheck(at: clock.passStart) }
         var wanted = hasWork || isPaused ? Epoll.none : hasUnsent ? Epoll.writable : Epoll.readable
         if let session = connection.pointee.session, wanted != Epoll.none {
             let wantsInput = session.wantsInput(hasUnsentOutput: hasUnsent)
             wanted = wanted & Epoll.writable | (wantsInput ? Epoll.readable : 0)
+        }
+        if wanted & ~connection.pointee.interest & Epoll.readable != 0 {
+            connection.pointee.unread.check(connection.pointee.socket)
         }
         if exchange(&connection.pointee.interest, with: wanted) != wanted { register(connection) }
         if connection.pointee.phase == .lingering || !connection.pointee.protocolState.isEstablished { return }
@@ -203,6 +212,7 @@ struct ClientSockets: ~Copyable {
 
     /// Takes ownership of an accepted connection.
     mutating func insert(_ connection: Connection.Pointer) {
+        connection.pointee.unread.noteAcceptance(of: connection.pointee.socket)
         table.insert(connection)
         slots.insert(connection)
         scheduler.assign(connection, to: nil)
@@ -335,11 +345,23 @@ struct ClientSockets: ~Copyable {
         into room: UnsafeMutableRawBufferPointer,
         handler: some RequestHandler
     ) -> Int? {
+        let date = connection.pointee.unread.beginRead(clock)
         let count =
             connection.pointee.tls == nil
             ? linux_receive(connection.pointee.socket, room.baseAddress, room.count)
             : receiveSecurely(connection, into: room, handler: handler)
-        if count > 0 { return count }
+        if count > 0 {
+            let mayHaveMore = connection.pointee.tls?.mayHaveMore ?? (count >= min(room.count, Self.anonymousBytes))
+            let socket = connection.pointee.socket
+            connection.pointee.hasUnread = connection.pointee.unread.endRead(
+                of: count,
+                dated: date,
+                mayHaveMore: mayHaveMore,
+                socket
+            )
+            connection.pointee.protocolState.arrivedAt = date
+            return count
+        }
         if count == 0, let session = connection.pointee.session,
             session.finishAfterEndOfInput() || !connection.pointee.output.isEmpty
         {

@@ -53,6 +53,9 @@ struct Connection: ~Copyable {
     var phase = Phase.open
     /// Unhandled input: an incomplete frame, or complete frames that wait for `output` to drain.
     var input = ByteQueue()
+    var unread = UnreadInput()
+    /// Whether the last read has left bytes in the socket.
+    var hasUnread = false
     /// The total size of the incomplete frame at the start of `input`, or 0 if complete frames are waiting.
     var bytesNeeded = 0
     var output = ByteQueue()

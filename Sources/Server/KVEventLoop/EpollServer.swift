@@ -137,6 +137,9 @@ package final class EpollServer: Sendable {
     /// Whether responses are still pending. It is kept up to date only while the server drains.
     package var owesAnswers: Bool { loops.contains { $0.owesAnswers.load(ordering: .relaxed) } }
 
+    /// The time that each loop has spent on anything but waiting for events.
+    package var busySeconds: [Double] { loops.map { Double($0.busyNanoseconds.load(ordering: .relaxed)) / 1e9 } }
+
     /// A function that counts the iterations of each loop without taking a lock. It returns nil after the shutdown.
     package var passCounter: @Sendable () -> [Int]? {
         { [loops, gauges] in

@@ -25,6 +25,8 @@ final class LoopMailbox: Sendable, LateAnswers {
     let owesAnswers = Atomic(false)
     /// Grows with each iteration of the loop, and so about once a second even if the loop is idle.
     let passCount = Atomic(0)
+    /// The time that the loop has spent on anything but waiting for events.
+    let busyNanoseconds = Atomic<UInt64>(0)
     /// The responses that the loop's own thread has queued. Only that thread uses this property and `wantsPass`.
     nonisolated(unsafe) let lateFrames = LateFrames()
     /// Whether the loop's own thread has asked for another iteration without sleeping.

@@ -9,10 +9,39 @@ package protocol Port: Sendable {
     var isHTTP2: Bool { get }
 
     /// Creates the session of a new connection, on the thread of its loop.
-    /// - Parameter connection: the connection's number.
-    /// - Parameter authenticator: nil if the server requires no tokens.
-    func makeSession(connection: UInt64, authenticator: (any Authenticator)?, configuration: ServerConfiguration)
-        -> any PortSession
+    func makeSession(_ context: SessionContext, configuration: ServerConfiguration) -> any PortSession
+}
+
+/// What a session gets from its event loop.
+package struct SessionContext {
+    /// The connection's number.
+    package let connection: UInt64
+    /// The client's host and port.
+    package let address: String
+    /// Nil if the server requires no tokens.
+    package let authenticator: (any Authenticator)?
+    /// The session ends each of its calls here.
+    package let meter: CallMeter
+
+    package init(connection: UInt64, address: String, authenticator: (any Authenticator)?, meter: CallMeter) {
+        self.connection = connection
+        self.address = address
+        self.authenticator = authenticator
+        self.meter = meter
+    }
+}
+
+/// What the loop knows of the bytes of one read.
+package struct Arrival {
+    /// The earliest time at which they can have reached this machine.
+    package let time: StopwatchTime
+    /// Whether more bytes were waiting behind them.
+    package let hasMore: Bool
+
+    package init(time: StopwatchTime, hasMore: Bool = false) {
+        self.time = time
+        self.hasMore = hasMore
+    }
 }
 
 /// The protocol state of one connection of a `Port`. It does no I/O: it turns the client's bytes into ShardKV requests,
@@ -21,7 +50,7 @@ package protocol Port: Sendable {
 /// A client's *call* is one operation in its own protocol, such as a gRPC call. Times come from `SteadyClock`.
 package protocol PortSession: AnyObject {
     /// Consumes bytes that have arrived from the client.
-    func receive(_ bytes: UnsafeRawBufferPointer, now: MonotonicTime)
+    func receive(_ bytes: UnsafeRawBufferPointer, _ arrival: Arrival, now: MonotonicTime)
     /// Whether the loop should read from the client. By default, it reads only while there is no unsent output.
     func wantsInput(hasUnsentOutput: Bool) -> Bool
     /// Handles the client's half-close of the connection.

@@ -20,6 +20,8 @@ struct RequestDispatcher: ~Copyable {
     /// The length of a long response's turns. They are short, because they go on for as long as the loop has no other
     /// work, and a request that arrives meanwhile must wait.
     private static let stepsNanoseconds: UInt64 = 50_000
+    /// The connection whose turn completes another such span of the loop's time is charged with it.
+    private static let sampleNanoseconds: UInt64 = 5_000_000
 
     var sockets: ClientSockets
 
@@ -28,6 +30,9 @@ struct RequestDispatcher: ~Copyable {
     private let mailbox: LoopMailbox
     /// The turn of the connection that is being served.
     private var turn = Turn.endless
+    private var unchargedNanoseconds: UInt64 = 0
+    /// Takes the requests of a session.
+    private let requests = UnsafeMutableBufferPointer<RequestFrame>.allocate(capacity: ServerConnection.batchLimit)
 
     init(_ sockets: consuming ClientSockets, configuration: ServerConfiguration, mailbox: LoopMailbox) {
         self.sockets = sockets
@@ -35,6 +40,8 @@ struct RequestDispatcher: ~Copyable {
         outputLimitBytes = configuration.outputLimitBytes
         frameTimeoutMilliseconds = configuration.frameTimeoutMilliseconds
     }
+
+    deinit { requests.deallocate() }
 
     // MARK: Turns
 
@@ -63,10 +70,12 @@ struct RequestDispatcher: ~Copyable {
             ) {
                 let refusals = Overload.count.load(ordering: .relaxed)
                 connection.pointee.protocolState.shedding = shedding
-                serve(connection, now: now, handler: handler)
+                let number = connection.pointee.protocolState.number
+                serve(connection, handler: handler)
                 // The turn's last request need not wait for others.
                 if !sockets.scheduler.mayGoOn { answerBatch(handler: handler) }
-                now = SteadyClock.stopwatch
+                let start = exchange(&now, with: SteadyClock.stopwatch)
+                charge(now.nanoseconds(since: start), to: number, handler)
                 let hasRefused = Overload.count.load(ordering: .relaxed) != refusals
                 sockets.scheduler.endConnection(now: now, hasRefused: hasRefused)
             }
@@ -83,9 +92,15 @@ struct RequestDispatcher: ~Copyable {
     }
 
     @inline(__always)
-    private mutating func serve(_ connection: Connection.Pointer, now: StopwatchTime, handler: some RequestHandler) {
-        let waited = LoopTime(now).milliseconds(since: connection.pointee.schedule.waitingSince)
-        if waited >= Scheduler.longWaitMilliseconds { handler.loopWasBusy(milliseconds: waited) }
+    private mutating func charge(_ nanoseconds: UInt64, to connection: UInt64, _ handler: some RequestHandler) {
+        unchargedNanoseconds += min(nanoseconds, Scheduler.maxChargeNanoseconds)
+        guard unchargedNanoseconds >= Self.sampleNanoseconds else { return }
+        let rest = unchargedNanoseconds % Self.sampleNanoseconds
+        handler.charge(nanoseconds: exchange(&unchargedNanoseconds, with: rest) - rest, to: connection)
+    }
+
+    @inline(__always)
+    private mutating func serve(_ connection: Connection.Pointer, handler: some RequestHandler) {
         turn = sockets.scheduler.turn
         let batchCount = sockets.batch.count
         let wasAnonymous = connection.pointee.isAnonymous
@@ -265,7 +280,11 @@ struct RequestDispatcher: ~Copyable {
         if interest == Epoll.readable || interest & events == Epoll.readable {
             let room = connection.pointee.isAnonymous ? sockets.anonymousReadBuffer(of: connection) : sockets.readBuffer
             guard let arrived = sockets.receive(connection, into: room, handler: handler) else { return }
-            session.receive(UnsafeRawBufferPointer(rebasing: room[..<arrived]), now: sockets.clock.now)
+            let arrival = Arrival(
+                time: connection.pointee.protocolState.arrivedAt,
+                hasMore: connection.pointee.hasUnread
+            )
+            session.receive(UnsafeRawBufferPointer(rebasing: room[..<arrived]), arrival, now: sockets.clock.now)
             if connection.pointee.isAnonymous { _ = sockets.staysAnonymous(connection, handler) }
         }
         if connection.pointee.trial != .none && !connection.pointee.isAnonymous {
@@ -286,36 +305,39 @@ struct RequestDispatcher: ~Copyable {
         let now = sockets.clock.now
         let shedding = connection.pointee.protocolState.shedding
         let turn = turn
-        withUnsafeTemporaryAllocation(of: RequestFrame.self, capacity: ServerConnection.batchLimit) { requests in
-            while !connection.pointee.isPaused && !connection.pointee.awaitsTurn {
-                let ready = requests[..<session.peekRequests(into: requests, now: now, turn: turn)]
-                guard let first = ready.first, sockets.isTurnOfCaller(of: connection, handler) else { return }
-                let count =
-                    first.method.isSimple
-                    ? ready.firstIndex { !$0.method.isSimple || shedding.refuses($0) } ?? ready.count
-                    : first.method.isShort && !shedding.refuses(first) ? 1 : 0
-                var taken = 1
-                if count > 0 {
-                    let batch = UnsafeBufferPointer(rebasing: requests[..<count])
-                    let lateCount = handler.lateCount
-                    taken = handler.handle(batch, now: now, outputLimit: outputLimitBytes, output: sockets.output)
-                    let answers = handler.lateCount - lateCount
-                    if answers > 0 {
-                        let waitingCount = batch[..<taken].count { $0.method.mayWait }
-                        let bytes = batch[..<taken].reduce(0) { $0 + ($1.method.mayWait ? 0 : $1.payload.count) }
-                        connection.pointee.protocolState.owedCount += answers
-                        connection.pointee.owe(answers: answers - waitingCount, bytes: bytes + handler.lateBytes)
-                    }
-                } else if shedding.refuses(first) {
-                    Overload.refuse(first.requestID, to: sockets.output)
-                } else {
-                    connection.pointee.awaitsTurn = true
-                    return
+        let requests = requests
+        while !connection.pointee.isPaused && !connection.pointee.awaitsTurn {
+            let ready = requests[..<session.peekRequests(into: requests, now: now, turn: turn)]
+            guard let first = ready.first, sockets.isTurnOfCaller(of: connection, handler) else { return }
+            let count =
+                first.method.isSimple
+                ? ready.firstIndex { !$0.method.isSimple || shedding.refuses($0) } ?? ready.count
+                : first.method.isShort && !shedding.refuses(first) ? 1 : 0
+            let taken: Int
+            if count > 0 {
+                let batch = UnsafeBufferPointer(rebasing: requests[..<count])
+                let lateCount = handler.lateCount
+                taken = handler.handle(batch, now: now, outputLimit: outputLimitBytes, output: sockets.output)
+                let answers = handler.lateCount - lateCount
+                if answers > 0 {
+                    let waitingCount = batch[..<taken].count { $0.method.mayWait }
+                    let bytes = batch[..<taken].reduce(0) { $0 + ($1.method.mayWait ? 0 : $1.payload.count) }
+                    connection.pointee.protocolState.owedCount += answers
+                    connection.pointee.owe(answers: answers - waitingCount, bytes: bytes + handler.lateBytes)
                 }
-                session.removeRequests(taken)
-                sockets.deliverOutput(to: session)
-                if turn.isOver { return }
+            } else if shedding.refuses(first) {
+                taken = ready.firstIndex { !shedding.refuses($0) } ?? ready.count
+                for request in ready[..<taken] { Overload.refuse(request.requestID, to: sockets.output) }
+            } else {
+                connection.pointee.awaitsTurn = true
+                return
             }
+            session.removeRequests(taken)
+            sockets.deliverOutput(to: session)
+            // Refusals go on beyond the turn, as at the native port, so that newer calls need not wait for them.
+            guard count > 0, turn.isOver else { continue }
+            // What the client sends after a slow reply must not seem to have waited for it.
+            return connection.pointee.unread.check(connection.pointee.socket)
         }
     }
 

@@ -34,7 +34,6 @@ struct ServerLoop: ~Copyable {
     /// Whether this is the first loop, and has yet to start the server's timer.
     private var awaitsTimer: Bool
     private var timerDueAt = LoopTime.max
-    private var passEndedAt = MonotonicTime.zero
     /// The answer to health checks that was last passed to the connections of other protocols (`PortSession`).
     private var isServing = true
 
@@ -82,15 +81,8 @@ struct ServerLoop: ~Copyable {
         var accessRevision = handler.accessRevision
 
         while true {
-            let lastPassStart = clock.passStart
             dispatcher.sockets.poll(timeoutMilliseconds: min(pause, waitMilliseconds(nextMaintenance)))
             handler.beginPass(now: clock.now)
-            if case let gap = clock.passStart.milliseconds(since: lastPassStart), gap >= Scheduler.longWaitMilliseconds
-            {
-                // Report the gap as busy time, unless the loop slept between the two passes.
-                let hasSlept = extraPolls == 0 && clock.now > passEndedAt + 1
-                if !hasSlept { handler.loopWasBusy(milliseconds: gap) }
-            }
             if mailbox.hasHandovers { takeHandovers(handler) }
             if gauges.isStopping.load(ordering: .acquiring) { return closeAll() }
             if extraPolls == 0 { roundEnd = clock.polledAt.later(byNanoseconds: Scheduler.roundNanoseconds) }
@@ -163,8 +155,8 @@ struct ServerLoop: ~Copyable {
         dialer.completeFailed(now: clock.passStart)
         mailbox.wantsPass = false
         mailbox.passCount.wrappingAdd(1, ordering: .relaxed)
-        passEndedAt = clock.now
-        let pause = handler.endPass(now: passEndedAt)
+        mailbox.busyNanoseconds.store(clock.busyNanoseconds, ordering: .relaxed)
+        let pause = handler.endPass(now: clock.now)
         dialer.flush()
         if mailbox.hasLateAnswers || !mailbox.lateFrames.runs.isEmpty { dispatcher.sendLateAnswers() }
         return max(0, pause)
@@ -202,13 +194,16 @@ struct ServerLoop: ~Copyable {
             dispatcher.sockets.insert(connection)
             drain.noteNewConnection()
             let number = connection.pointee.protocolState.number
-            handler.accepted(connection: number, from: BoundAddress(ofPeer: connection.pointee.socket)?.host ?? "")
+            let peer = BoundAddress(ofPeer: connection.pointee.socket)
+            handler.accepted(connection: number, from: peer?.host ?? "")
             guard let port = connection.pointee.port.take() else { continue }
-            let session = port.makeSession(
+            let context = SessionContext(
                 connection: number,
+                address: peer?.description ?? "",
                 authenticator: handler.authenticator,
-                configuration: configuration
+                meter: handler.meter
             )
+            let session = port.makeSession(context, configuration: configuration)
             session.setServing(isServing)
             connection.pointee.session = session
             dispatcher.sockets.scheduleDeadlineCheck(at: clock.passStart)

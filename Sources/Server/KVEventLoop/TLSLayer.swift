@@ -27,6 +27,9 @@ final class TLSLayer {
     private var clients: ClientCertificates?
     private var certificateUse: ClientCertificates.Use?
 
+    /// Whether the last `decrypt` may have left bytes in the socket.
+    @exclusivity(unchecked) private(set) var mayHaveMore = false
+
     private var hasGreeted = false
     private let acceptsPlain: Bool
     /// Whether this first byte from a client indicates plaintext.
@@ -104,6 +107,7 @@ final class TLSLayer {
             hasMore = received == buffer.count
             work += session.work
         }
+        mayHaveMore = hasMore
         return count
     }
 

@@ -1,5 +1,6 @@
 internal import KVCore
 internal import KVEventLoop
+internal import KVServing
 internal import KVWire
 
 /// One call, which is one HTTP/2 stream: from its headers to its trailers. Owned by its connection.
@@ -23,8 +24,8 @@ final class Call {
     @exclusivity(unchecked) var isGRPC = false
     /// Whether the request's `grpc-encoding` header is `gzip`.
     @exclusivity(unchecked) var isGzip = false
-    /// When the call times out.
-    @exclusivity(unchecked) var deadline: MonotonicTime
+    /// Its age, timeout and outcome.
+    @exclusivity(unchecked) var life: ClientCall
     /// Whether the client set the deadline with a `grpc-timeout` header.
     @exclusivity(unchecked) var hasOwnDeadline = false
     /// Messages that arrived, with their prefixes.
@@ -48,9 +49,14 @@ final class Call {
     /// The bearer token from the `authorization` header.
     @exclusivity(unchecked) var token: [UInt8]?
 
-    init(stream: Int32, deadline: MonotonicTime) {
+    init(stream: Int32, life: ClientCall) {
         self.stream = stream
-        self.deadline = deadline
+        self.life = life
+    }
+
+    /// Whether the caller's timeout has passed, give or take the time for which the call was on its way.
+    func hasTimedOut(now: StopwatchTime) -> Bool {
+        hasOwnDeadline && 10 * life.waitedMilliseconds(now: now) >= 9 * UInt64(life.timeoutMilliseconds)
     }
 
     var heldBytes: Int { Self.ownBytes + input.capacity + output.capacity }

@@ -17,25 +17,28 @@ enum Endpoint: Hashable {
         "grpc.reflection.v1alpha.ServerReflection",
     ]
 
-    private static let byPath: [String: Endpoint] = {
-        var paths: [String: Endpoint] = [
-            "/kv.Kv/WatchStream": .watchStream,
-            "/grpc.health.v1.Health/Check": .healthCheck,
-            "/grpc.health.v1.Health/Watch": .healthWatch,
-            "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo": .reflection,
-            "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": .reflection,
-        ]
+    /// The most frequent paths come first.
+    private static let paths: [(path: [UInt8], endpoint: Endpoint)] = {
+        var paths: [(String, Endpoint)] = []
         // Peer methods use only the native protocol. Authenticate is not needed, as each gRPC call carries its token.
         for (method, name) in Method.all where !name.hasPrefix("kv.PeerService.") && method != .authenticate {
-            paths["/kv." + name.split(separator: ".").dropFirst().joined(separator: "/")] = .store(method)
+            paths.append(("/kv." + name.split(separator: ".").dropFirst().joined(separator: "/"), .store(method)))
         }
-        return paths
+        paths += [
+            ("/kv.Kv/WatchStream", .watchStream),
+            ("/grpc.health.v1.Health/Check", .healthCheck),
+            ("/grpc.health.v1.Health/Watch", .healthWatch),
+            ("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", .reflection),
+            ("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", .reflection),
+        ]
+        return paths.map { (Array($0.utf8), $1) }
     }()
 
     /// Returns nil for an unknown path.
     init?(path: UnsafeRawBufferPointer) {
-        guard let endpoint = Self.byPath[String(decoding: path, as: UTF8.self)] else { return nil }
-        self = endpoint
+        guard let index = Self.paths.firstIndex(where: { $0.path.count == path.count && $0.path.elementsEqual(path) })
+        else { return nil }
+        self = Self.paths[index].endpoint
     }
 
     /// The method that the node's request handler executes, or nil if the gRPC layer answers the call itself.

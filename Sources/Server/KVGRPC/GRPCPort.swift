@@ -1,5 +1,4 @@
 package import KVEventLoop
-package import KVServing
 
 /// Standard gRPC over HTTP/2. Its requests are routed: any node answers them for the whole cluster.
 package struct GRPCPort: Port {
@@ -7,11 +6,7 @@ package struct GRPCPort: Port {
 
     package init() {}
 
-    package func makeSession(
-        connection: UInt64,
-        authenticator: (any Authenticator)?,
-        configuration: ServerConfiguration
-    ) -> any PortSession {
-        HTTP2Connection(number: connection, limits: .init(configuration), authenticator: authenticator)
+    package func makeSession(_ context: SessionContext, configuration: ServerConfiguration) -> any PortSession {
+        HTTP2Connection(context, limits: .init(configuration))
     }
 }

@@ -1,9 +1,9 @@
 /// Parses the `grpc-timeout` header, which has at most eight digits and a unit.
 enum GRPCTimeout {
     /// The timeout of a call without the header. It equals the default of ShardKV's own clients.
-    static let defaultMilliseconds: UInt64 = 3000
+    static let defaultMilliseconds: UInt32 = 3000
     /// The extra time for a Watch or Lock without the header, which covers the longest wait on the server.
-    static let waitMilliseconds: UInt64 = 20_000
+    static let waitMilliseconds: UInt32 = 20_000
 
     /// Returns the header's value in milliseconds, rounded up, or nil if it is malformed.
     static func milliseconds(_ text: UnsafeRawBufferPointer) -> UInt64? {

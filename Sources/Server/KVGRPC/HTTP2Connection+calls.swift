@@ -6,6 +6,8 @@ internal import KVWire
 /// Translates gRPC calls into native requests for the node's handler, and the handler's RESPONSE frames back into gRPC.
 extension HTTP2Connection {
     func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime, turn: Turn) -> Int {
+        if ready.isEmpty { return 0 }
+        let now = meter.now
         var count = 0
         while count < requests.count && count < ready.count && outputBytes < limits.outputBytes {
             let call = ready[count]
@@ -24,7 +26,8 @@ extension HTTP2Connection {
             } else {
                 ready.removeFirst().isReady = false
                 answer(call)
-                if turn.isOver { break }
+                // Expired calls cost little, and newer ones wait behind them.
+                if call.endpoint?.method == nil, turn.isOver { break }
             }
         }
         return count
@@ -49,6 +52,10 @@ extension HTTP2Connection {
                 } else {
                     respond(call, payload, isLast: true)
                 }
+                continue
+            }
+            if Overload.isRefusal(header, payload) {
+                fail(call, Overload.error, response: .overloaded)
                 continue
             }
             var error = RPCError(header: header, payload: payload)
@@ -78,22 +85,20 @@ extension HTTP2Connection {
 
     /// Converts a call into a native request. Returns nil if the call is still compressed, has expired, or has no
     /// native method.
-    private func request(of call: Call, now: MonotonicTime) -> RequestFrame? {
-        guard let method = call.endpoint?.method, call.ending == nil, call.deadline > now,
-            !call.isNextMessageCompressed, let message = call.onlyMessage
+    private func request(of call: Call, now: StopwatchTime) -> RequestFrame? {
+        var life = call.life
+        let hasExpired = call.hasOwnDeadline && life.waitedMilliseconds(now: now) >= life.timeoutMilliseconds
+        guard let method = call.endpoint?.method, call.ending == nil, !hasExpired, !call.isNextMessageCompressed,
+            let message = call.onlyMessage
         else { return nil }
-        var request = RequestFrame(
-            method: method,
-            requestID: UInt32(bitPattern: call.stream),
-            timeoutMilliseconds: UInt32(clamping: call.deadline.milliseconds(since: now)),
-            payload: message,
-            connection: number
-        )
-        request.isRouted = true
         // Send a WatchStream's requests without a timeout. With one, their waits would get ever shorter as the stream's
         // deadline approaches.
-        if call.endpoint == .watchStream { request.timeoutMilliseconds = 0 }
-        return request
+        if call.endpoint == .watchStream {
+            life.timeoutMilliseconds = 0
+            life.startedAt = now
+        }
+        let id = UInt32(bitPattern: call.stream)
+        return RequestFrame(method: method, requestID: id, payload: message, call: life, isRouted: true)
     }
 
     /// Answers a call that the handler does not execute: health, reflection, or a malformed or expired request.
@@ -104,7 +109,7 @@ extension HTTP2Connection {
             return fail(call, RPCError(.invalidArgument, "the request is not one whole message"))
         }
         if endpoint.method != nil {
-            fail(call, RPCError(.deadlineExceeded, "the deadline passed before the call was executed"))
+            fail(call, .lateCall, response: .late)
         } else {
             answerHealth(message, call)
         }

@@ -41,7 +41,14 @@ extension HTTP2Connection {
     func began(_ stream: Int32) {
         opening = nil
         guard stream <= lastStream else { return }
-        let call = Call(stream: stream, deadline: now + GRPCTimeout.defaultMilliseconds)
+        let life = ClientCall(
+            port: .grpc,
+            command: ClientCall.unknownCommand,
+            connection: number,
+            arrivedAt: arrivedAt ?? ClientCall.undated,
+            timeoutMilliseconds: GRPCTimeout.defaultMilliseconds
+        )
+        let call = Call(stream: stream, life: life)
         calls[stream] = call
         heldBytes += call.heldBytes
         opening = call
@@ -59,10 +66,10 @@ extension HTTP2Connection {
         case 12 where Self.equal(name, "content-type"): call.isGRPC = Self.isGRPC(value)
         case 12 where Self.equal(name, "grpc-timeout"):
             if let milliseconds = GRPCTimeout.milliseconds(value) {
-                call.deadline = now + milliseconds
+                call.life.timeoutMilliseconds = UInt32(clamping: milliseconds)
                 call.hasOwnDeadline = true
             }
-        case 13 where authenticator != nil && Self.equal(name, "authorization"): call.token = Self.token(value)
+        case 13 where authenticator != nil && Self.equal(name, "authorization"): call.token = token(in: value)
         case 13 where Self.equal(name, "grpc-encoding"): call.isGzip = Self.equal(value, "gzip")
         default: break
         }
@@ -83,17 +90,18 @@ extension HTTP2Connection {
         }
         // Health and reflection need no TLS or token: they reveal no secrets, and Kubernetes probes without TLS.
         guard let method = endpoint.method else { return }
+        call.life.command = method.rawValue
         if needsTLS {
             let message = "the server speaks TLS at this port: make a secure channel to it"
             return fail(call, RPCError(.invalidArgument, message))
         }
-        if !call.hasOwnDeadline, method.mayWait { call.deadline += GRPCTimeout.waitMilliseconds }
-        if !call.hasOwnDeadline, endpoint == .watchStream { call.deadline = .max }
+        if !call.hasOwnDeadline, method.mayWait { call.life.timeoutMilliseconds += GRPCTimeout.waitMilliseconds }
         guard let authenticator else { return }
         // Refuse an unauthenticated request now. The handler would do so too, but only after its body was buffered.
         presentToken(of: call)
         if authenticator.isKnown(number) {
             knownCall = call
+            authenticator.count(calls: 1, on: number)
         } else {
             fail(call, authenticator.refuse(method, on: number))
         }
@@ -116,11 +124,17 @@ extension HTTP2Connection {
     private static let scheme = Array("bearer ".utf8)
 
     /// The token in `Bearer TOKEN`. Nil for any other scheme.
-    private static func token(_ authorization: UnsafeRawBufferPointer) -> [UInt8]? {
+    private func token(in authorization: UnsafeRawBufferPointer) -> [UInt8]? {
+        let scheme = Self.scheme
         guard authorization.count > scheme.count, zip(authorization, scheme).allSatisfy({ $0 | 0x20 == $1 }) else {
             return nil
         }
-        return Array(authorization[scheme.count...])
+        let token = UnsafeRawBufferPointer(rebasing: authorization[scheme.count...])
+        // Nearly every call has the token of the one before. Sharing it saves an allocation, and later comparisons.
+        if let last = presentedToken, last.count == token.count, memcmp(last, token.baseAddress!, token.count) == 0 {
+            return last
+        }
+        return Array(token)
     }
 
     func received(_ bytes: UnsafeRawBufferPointer, _ stream: Int32) {

@@ -1,5 +1,7 @@
 internal import CNghttp2
+internal import KVCore
 internal import KVEventLoop
+internal import KVServing
 internal import KVWire
 
 /// Sends the calls' responses and trailers through nghttp2.
@@ -11,6 +13,7 @@ extension HTTP2Connection {
         let count = call.output.count
         if isLast {
             call.ending = .ok
+            self.count(call, .ok)
             call.input.clear()
         }
         call.respond(message)
@@ -26,18 +29,27 @@ extension HTTP2Connection {
         send(call)
     }
 
-    func fail(_ call: Call, _ error: RPCError) {
+    /// Counts a call that has ended. Health checks and reflection are left out.
+    func count(_ call: Call, _ code: StatusCode) {
+        guard call.endpoint == nil || call.endpoint?.method != nil else { return }
+        call.life.outcome = CallOutcome(code)
+        meter.end(call.life, now: meter.now)
+    }
+
+    /// - Parameter response: the error's `trailersOnlyResponse`, if that is at hand.
+    func fail(_ call: Call, _ error: RPCError, response: FixedFields? = nil) {
         guard call.ending == nil else { return }
         call.ending = .failed(error)
+        count(call, error.code)
         heldBytes -= call.input.capacity
         call.input.clear()
         guard !call.hasHeaders else { return send(call) }
         // No message has been sent, so use gRPC's Trailers-Only response.
         call.hasHeaders = true
-        let headers = [(":status", "200"), ("content-type", "application/grpc"), ("grpc-accept-encoding", "gzip")]
-        _ = withFields(headers + error.trailers) { fields in
+        func submit(_ fields: UnsafeBufferPointer<nghttp2_nv>) {
             nghttp2_submit_response(session, call.stream, fields.baseAddress, fields.count, nil)
         }
+        if let response { submit(response.fields) } else { withFields(error.trailersOnlyResponse, submit) }
     }
 
     /// Called when a call's last frame has been sent. Resets the stream if the client is still sending its request.

@@ -37,6 +37,7 @@ final class HTTP2Connection: PortSession {
     /// The connection's id, which is unique within the server.
     let number: UInt64
     let limits: Limits
+    let meter: CallMeter
     @exclusivity(unchecked) var session: OpaquePointer?
     /// The open calls, by stream id.
     @exclusivity(unchecked) var calls: [Int32: Call] = [:]
@@ -57,8 +58,8 @@ final class HTTP2Connection: PortSession {
     @exclusivity(unchecked) var needsTLS = false
     /// The token with which this connection's requests are currently authenticated.
     @exclusivity(unchecked) var presentedToken: [UInt8]?
-    /// When the last bytes arrived, or `.zero` if none have.
-    @exclusivity(unchecked) private(set) var now = MonotonicTime.zero
+    /// When the last bytes arrived, or nil if none have.
+    @exclusivity(unchecked) private(set) var arrivedAt: StopwatchTime?
     /// The bytes of messages transferred since the last check for slow calls.
     @exclusivity(unchecked) var movedBytes = 0
     @exclusivity(unchecked) var isServing = true
@@ -76,14 +77,18 @@ final class HTTP2Connection: PortSession {
     @exclusivity(unchecked) var knownCall: Call?
     var isAnonymous: Bool { !isEstablished || needsTLS || authenticator != nil && knownCall == nil }
 
-    init(number: UInt64, limits: Limits, authenticator: (any Authenticator)? = nil) {
-        self.number = number
+    init(_ context: SessionContext, limits: Limits) {
+        number = context.connection
+        meter = context.meter
         self.limits = limits
-        self.authenticator = authenticator
+        authenticator = context.authenticator
         openSession()
     }
 
-    deinit { nghttp2_session_del(session) }
+    deinit {
+        for call in calls.values { countIfAbandoned(call) }
+        nghttp2_session_del(session)
+    }
 
     var isOver: Bool { isBroken || nghttp2_session_want_read(session) == 0 && nghttp2_session_want_write(session) == 0 }
 
@@ -95,8 +100,8 @@ final class HTTP2Connection: PortSession {
 
     func noteMissingTLS() { needsTLS = true }
 
-    func receive(_ bytes: UnsafeRawBufferPointer, now: MonotonicTime) {
-        self.now = now
+    func receive(_ bytes: UnsafeRawBufferPointer, _ arrival: Arrival, now: MonotonicTime) {
+        arrivedAt = arrival.time
         let start = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self)
         // Close the connection only for a header block of over 1.5 times the limit. A smaller excess resets only its
         // call.
@@ -110,7 +115,7 @@ final class HTTP2Connection: PortSession {
     }
 
     func write(to output: OutputBuffer, limit: Int) -> Bool {
-        if now == .zero { return false }
+        if arrivedAt == nil { return false }
         while output.count < limit {
             var frame: UnsafePointer<UInt8>?
             let count = nghttp2_session_mem_send(session, &frame)
@@ -160,6 +165,15 @@ final class HTTP2Connection: PortSession {
         heldBytes += call.heldBytes - held
     }
 
+    /// Leaving is the usual end of a stream of changes.
+    private func countIfAbandoned(_ call: Call) {
+        guard call.ending == nil else { return }
+        count(
+            call,
+            call.endpoint == .watchStream ? .ok : call.hasTimedOut(now: meter.now) ? .deadlineExceeded : .cancelled
+        )
+    }
+
     /// Frees the call of a closed stream, and cancels its request if the node is still executing it.
     func closed(_ stream: Int32) {
         guard let call = calls.removeValue(forKey: stream) else { return }
@@ -167,7 +181,8 @@ final class HTTP2Connection: PortSession {
         outputBytes -= call.output.count
         call.output.clear()
         call.input.clear()
-        if call.isReady { ready.removeAll { $0 === call } }
+        countIfAbandoned(call)
+        if call.isReady, let index = ready.firstIndex(where: { $0 === call }) { ready.remove(at: index) }
         if call.isRequestComplete, !call.isReady, call.ending == nil { cancelled.append(UInt32(bitPattern: stream)) }
     }
 }

@@ -1,4 +1,7 @@
 internal import CNghttp2
+internal import Glibc
+internal import KVServing
+internal import KVWire
 
 /// Constant header fields. Their memory is never freed, so nghttp2 need not copy them.
 struct FixedFields: @unchecked Sendable {
@@ -8,18 +11,21 @@ struct FixedFields: @unchecked Sendable {
     static let trailers = FixedFields([("grpc-status", "0")])
     /// The response to a request that is not gRPC: 415 Unsupported Media Type.
     static let notGRPC = FixedFields([(":status", "415")])
+    /// The whole response to a call that is shed.
+    static let overloaded = FixedFields(Overload.error.trailersOnlyResponse)
+    static let late = FixedFields(RPCError.lateCall.trailersOnlyResponse)
 
-    private init(_ pairs: [(name: StaticString, value: StaticString)]) {
+    private init(_ pairs: [(name: String, value: String)]) {
         let flags = UInt8(NGHTTP2_NV_FLAG_NO_COPY_NAME.rawValue | NGHTTP2_NV_FLAG_NO_COPY_VALUE.rawValue)
         let fields = UnsafeMutableBufferPointer<nghttp2_nv>.allocate(capacity: pairs.count)
         for (index, (name, value)) in pairs.enumerated() {
             fields.initializeElement(
                 at: index,
                 to: nghttp2_nv(
-                    name: UnsafeMutablePointer(mutating: name.utf8Start),
-                    value: UnsafeMutablePointer(mutating: value.utf8Start),
-                    namelen: name.utf8CodeUnitCount,
-                    valuelen: value.utf8CodeUnitCount,
+                    name: UnsafeMutableRawPointer(strdup(name)).assumingMemoryBound(to: UInt8.self),
+                    value: UnsafeMutableRawPointer(strdup(value)).assumingMemoryBound(to: UInt8.self),
+                    namelen: name.utf8.count,
+                    valuelen: value.utf8.count,
                     flags: flags
                 )
             )

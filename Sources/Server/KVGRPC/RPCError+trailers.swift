@@ -14,6 +14,8 @@ extension RPCError {
     /// contain the message.
     private static let longestMessage = 1000
 
+    static let lateCall = RPCError(.deadlineExceeded, "the deadline passed before the call was executed")
+
     /// The gRPC trailers: the status code, the message, a `google.rpc.Status` with the reason, and the retry delay.
     var trailers: [(name: String, value: String)] {
         var trailers = [
@@ -21,13 +23,18 @@ extension RPCError {
             ("grpc-message", Self.percentEncoded(shortMessage)),
             ("grpc-status-details-bin", Data(details).base64EncodedString()),
         ]
-        if reason == .indeterminate {
-            // Forbid automatic retries, because the write could take effect twice.
+        if reason == .indeterminate, code != .unavailable {
+            // Forbid automatic retries, because the write could take effect twice. One with an id gets UNAVAILABLE.
             trailers.append(("grpc-retry-pushback-ms", "-1"))
         } else if retryAfterMilliseconds > 0 {
             trailers.append(("grpc-retry-pushback-ms", String(retryAfterMilliseconds)))
         }
         return trailers
+    }
+
+    /// All header fields of a call that fails before it has sent a message.
+    var trailersOnlyResponse: [(name: String, value: String)] {
+        [(":status", "200"), ("content-type", "application/grpc"), ("grpc-accept-encoding", "gzip")] + trailers
     }
 
     private var shortMessage: String {

@@ -36,7 +36,7 @@ final class BlockingPop {
                 switch reader.next() {
                 case .null: break
                 case .error(let text) where isBlocked && text.starts(with: "WRONGTYPE".utf8): break
-                default: return client.replies.append(reply)
+                default: return client.relay(reply)
                 }
                 wait(WatchRequest(key: key, after: response.version, withExisting: response.version.isNone))
             }

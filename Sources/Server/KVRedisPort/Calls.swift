@@ -97,12 +97,20 @@ final class Calls {
     // MARK: The node's side
 
     /// Returns the next request, which is valid until it is answered.
-    func peek(connection: UInt64) -> RequestFrame? {
+    func peek(_ meter: CommandMeter) -> RequestFrame? {
         while let id = ready.first, calls[id] == nil { ready.removeFirst() }
         guard let id = ready.first, let call = calls[id] else { return nil }
-        let payload = call.payload.bytes
         let timeout = call.timeoutMilliseconds
-        return RequestFrame(routing: call.method, id: id, payload, connection: connection, timeout: timeout)
+        let origin =
+            call.purpose == .subscription
+            ? meter.backgroundCall(timeoutMilliseconds: timeout) : meter.call(timeoutMilliseconds: timeout)
+        return RequestFrame(
+            method: call.method,
+            requestID: id,
+            payload: call.payload.bytes,
+            call: origin,
+            isRouted: true
+        )
     }
 
     func markTaken() { ready.removeFirst() }
@@ -123,18 +131,5 @@ final class Calls {
         heldBytes += change * call.heldBytes
         if call.purpose != .subscription { blockingCount += change }
         if call.purpose == .waiting { waitingCount += change }
-    }
-}
-
-extension RequestFrame {
-    init(
-        routing method: Method,
-        id: UInt32,
-        _ payload: Bytes,
-        connection: UInt64,
-        timeout: UInt32 = Calls.timeoutMilliseconds
-    ) {
-        self.init(method: method, requestID: id, timeoutMilliseconds: timeout, payload: payload, connection: connection)
-        isRouted = true
     }
 }

@@ -1,4 +1,5 @@
 internal import KVCluster
+internal import KVEventLoop
 internal import KVRedis
 internal import KVServing
 internal import KVWire
@@ -10,12 +11,14 @@ final class Client {
     let port: RedisPort
     /// The size limit of a request. It also applies to a transaction, and to a reply that the port assembles.
     let limit: RequestLimit
+    let meter: CommandMeter
+    let listing: ClientList.Entry
     let calls = Calls()
     let queue = CommandQueue()
     let replies = OutputBuffer(capacity: OutputBuffer.sessionBytes)
     @exclusivity(unchecked) var database = 0
     @exclusivity(unchecked) var resp3 = false
-    var name: [UInt8] = []
+    var name: [UInt8] = [] { didSet { listing.identity.withLock { $0.name = String(decoding: name, as: UTF8.self) } } }
     /// The memory that the current command holds: copies of its arguments, and its partial results.
     @exclusivity(unchecked) var collectedBytes = 0
     /// The memory of the keys that KEYS has found so far. Only the connections' memory budget limits it.
@@ -32,21 +35,33 @@ final class Client {
     private var token: [UInt8]?
     @exclusivity(unchecked) private var wasKnown = false
 
-    init(number: UInt64, port: RedisPort, limit: RequestLimit, authenticator: (any Authenticator)?) {
-        self.number = number
+    init(_ context: SessionContext, port: RedisPort, limit: RequestLimit) {
+        number = context.connection
         self.port = port
         self.limit = limit
-        self.authenticator = authenticator
+        authenticator = context.authenticator
+        meter = CommandMeter(context)
+        listing = ClientList.Entry(number: number, address: context.address, now: meter.now)
     }
 
     var reply: ReplyWriter { ReplyWriter(replies, resp3: resp3) }
 
-    func countCommands(_ count: Int) { port.statistics.commands.wrappingAdd(count, ordering: .relaxed) }
+    /// Makes the queue's first command the current one.
+    func begin(_ command: CommandInfo?, length: Int) {
+        meter.begin(command, arrivedAt: queue.arrivalTime(ofFirst: length))
+    }
+
+    /// Passes on one reply of the node.
+    func relay(_ reply: Bytes) {
+        replies.append(reply)
+        meter.note(reply: reply)
+    }
 
     func fail(_ error: ErrorReply) {
         reply.error(error.text)
+        meter.fail(CallOutcome(redisError: error.text.utf8))
         if let limit = error.limit { port.host.noteExceeded(limit) }
-        if error.isOutage { queue.refuseQueued() }
+        if error.isOutage { queue.refuseQueued(now: meter.now) }
     }
 
     /// Replies with an array whose elements are encoded already. They are sent over several turns.
@@ -77,7 +92,11 @@ final class Client {
         return authenticator.grant(of: number) ?? CallerGrant()
     }
 
-    func reviewAccess() { wasKnown = authenticator?.isKnown(number) ?? true }
+    func reviewAccess() {
+        wasKnown = authenticator?.isKnown(number) ?? true
+        let token = wasKnown ? grant.name : nil
+        listing.identity.withLock { $0.token = token }
+    }
 
     /// Authenticates with a token. If it is wrong, the connection keeps its previous token.
     func logIn(token candidate: Bytes) throws(ErrorReply) {

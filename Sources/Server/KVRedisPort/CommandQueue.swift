@@ -1,8 +1,15 @@
+internal import KVCore
+internal import KVEventLoop
 internal import KVRedis
 internal import KVWire
 
 /// The bytes of a connection's commands, from their arrival until they are answered.
 final class CommandQueue {
+    /// A pipeline of this size may have filled TCP's window, so that the client's machine holds more of it.
+    private static var longBytes: Int { 32 << 10 }
+    /// The time within which the rest of such a pipeline begins to arrive.
+    private static var resumeNanoseconds: UInt64 { 500_000_000 }
+
     private let buffer = OutputBuffer(capacity: OutputBuffer.sessionBytes)
     /// It accepts more arguments than a node does, so that such a command gets an error and its connection stays open.
     private let parser = CommandParser(maxArguments: 1 << 20)
@@ -12,6 +19,11 @@ final class CommandQueue {
     @exclusivity(unchecked) private var neededBytes = 1
     /// The number of bytes that have arrived since `refuseQueued`, or nil once all refused commands have been removed.
     @exclusivity(unchecked) private var bytesSinceRefusal: Int?
+    /// Bytes that arrive before this time belong to a refused pipeline.
+    @exclusivity(unchecked) private var refusesUntil = StopwatchTime.zero
+    /// Whether the last read has left bytes in the socket, and whether those belong to a refused pipeline.
+    @exclusivity(unchecked) private var unread = (exists: false, isRefused: false)
+    @exclusivity(unchecked) private var arrivals = ArrivalTimes()
 
     var bytes: Bytes { Bytes(start: buffer.base + start, count: count) }
     var count: Int { buffer.count - start }
@@ -21,13 +33,27 @@ final class CommandQueue {
     /// unavailable shard.
     var isFirstRefused: Bool { bytesSinceRefusal != nil }
 
-    func append(_ arrived: Bytes) {
+    func append(_ arrived: Bytes, _ arrival: Arrival) {
+        arrivals.append(arrived.count, at: arrival.time, isFirst: !mayHaveCommand)
         if start > count { move(to: 0) }
         buffer.append(arrived)
-        bytesSinceRefusal? += arrived.count
+        let isRefused = unread.isRefused || arrival.time < refusesUntil
+        bytesSinceRefusal = isRefused ? 0 : bytesSinceRefusal.map { $0 + arrived.count }
+        unread = (arrival.hasMore, arrival.hasMore && isRefused)
     }
 
-    func refuseQueued() { bytesSinceRefusal = count > 0 ? 0 : nil }
+    /// When the first so many bytes had arrived. Those before them must not be asked for afterwards.
+    func arrivalTime(ofFirst length: Int) -> StopwatchTime { arrivals.time(before: count - length) }
+
+    /// Refuses all commands that the client has sent so far, also those that the loop has not read yet.
+    func refuseQueued(now: StopwatchTime) {
+        // The failed command itself may be the first one.
+        if count >= Self.longBytes, unread.exists || command(at: 0)?.length != count {
+            refusesUntil = now.later(byNanoseconds: Self.resumeNanoseconds)
+        }
+        bytesSinceRefusal = count > 0 ? 0 : nil
+        unread.isRefused = unread.exists
+    }
 
     /// Parses the first command. Its arguments are valid until the next call of any function.
     func first() -> CommandParser.Result {
@@ -89,5 +115,35 @@ final class CommandQueue {
         (buffer.base + newStart).copyMemory(from: buffer.base + start, byteCount: count)
         buffer.truncate(to: newStart + count)
         start = newStart
+    }
+}
+
+/// When the bytes of a queue have arrived. A command counts from its last byte.
+private struct ArrivalTimes {
+    /// Beyond this number, further reads share the time of the last one.
+    private static var maxReads: Int { 256 }
+
+    private var byteCount = 0
+    private var oldest = StopwatchTime.zero
+    /// The later reads, each with the number of bytes before it. Only a pipeline has any.
+    private var later: [(start: Int, time: StopwatchTime)] = []
+
+    /// - Parameter isFirst: whether no whole command is queued.
+    @inline(__always)
+    mutating func append(_ count: Int, at time: StopwatchTime, isFirst: Bool) {
+        if isFirst {
+            oldest = time
+            if !later.isEmpty { later = [] }
+        } else if later.count < Self.maxReads {
+            later.append((byteCount, time))
+        }
+        byteCount += count
+    }
+
+    /// The time of the byte that `rest` others have followed. Earlier times are forgotten.
+    @inline(__always)
+    mutating func time(before rest: Int) -> StopwatchTime {
+        while let next = later.first, next.start < byteCount - rest { oldest = later.removeFirst().time }
+        return oldest
     }
 }

@@ -1,3 +1,4 @@
+internal import KVCluster
 internal import KVRedis
 internal import KVWire
 
@@ -60,9 +61,19 @@ struct ConnectionCommands {
         case ("setname", 3):
             client.name = try Self.name(arguments[2])
             client.reply.ok()
+        case ("info", 2): list([client.listing])
+        case ("list", 2): list(client.port.clients.entries(ofToken: client.grant.name))
+        case ("list", 4...) where arguments[2].spells("id"):
+            let numbers = Set(arguments.dropFirst(3).compactMap(\.integer))
+            list(client.port.clients.entries(ofToken: client.grant.name).filter { numbers.contains(Int($0.number)) })
         case ("setinfo", 4): client.reply.ok()
         default: throw .unknownSubcommand(arguments)
         }
+    }
+
+    private func list(_ entries: [ClientList.Entry]) {
+        let now = client.meter.now
+        client.reply.verbatim(entries.map { $0.line(now: now) }.joined())
     }
 
     private static func name(_ argument: Bytes) throws(ErrorReply) -> [UInt8] {

@@ -145,7 +145,7 @@ final class Database {
         switch name {
         case "mget": getValues(of: keys)
         case "del", "unlink", "exists": sum(name, over: keys, then: client.reply.integer)
-        default: run([command]) { [client] in $0.value.withUnsafeBytes(client.replies.append) }
+        default: run([command]) { [client] in $0.value.withUnsafeBytes(client.relay) }
         }
     }
 

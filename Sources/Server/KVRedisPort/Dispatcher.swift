@@ -34,7 +34,6 @@ final class Dispatcher {
         do throws(ErrorReply) {
             guard let info else { throw ErrorReply(CommandTable.unknownCommandError(arguments)) }
             try admit(info, arguments)
-            client.countCommands(1)
             if transaction.isOpen, ![.multi, .exec, .discard, .watch, .quit, .reset].contains(info.session) {
                 try transaction.enqueue(info, arguments)
             } else {
@@ -86,6 +85,7 @@ final class Dispatcher {
             case .info: Info(arguments, of: client).reply(mayWait: !isInTransaction)
             case .role: Introspection(client).role()
             case .config: try Introspection(client).config(arguments, mayWait: !isInTransaction)
+            case .slowlog: try client.port.slowLog.execute(arguments, for: client)
             case .wait: try Introspection(client).wait(arguments)
             case .sentinel: try client.port.discovery.sentinel(arguments).write(to: reply)
             case .cluster: try client.port.discovery.cluster(arguments).write(to: reply)

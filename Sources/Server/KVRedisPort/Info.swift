@@ -10,7 +10,6 @@ internal import Synchronization
 final class PortStatistics: Sendable {
     let startedAt: MonotonicTime
     let connections = Atomic(0)
-    let clients = Atomic(0)
     /// The clients that wait in BLPOP.
     let blockedClients = Atomic(0)
     let commands = Atomic(0)
@@ -70,7 +69,7 @@ struct Info {
     private var sections: [(name: String, lines: [String])] {
         let statistics = client.port.statistics
         let clients = [
-            "connected_clients:\(statistics.clients.load(ordering: .relaxed))",
+            "connected_clients:\(client.port.clients.count)",
             "blocked_clients:\(statistics.blockedClients.load(ordering: .relaxed))",
         ]
         // The node has neither of Redis' files, and is never busy with them.

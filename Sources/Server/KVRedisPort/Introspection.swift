@@ -9,7 +9,7 @@ struct Introspection {
 
     private static let settings = [
         ("databases", "\(RedisPartition.databaseCount)"), ("maxmemory-policy", "noeviction"), ("timeout", "0"),
-        ("save", ""), ("appendonly", "no"),
+        ("save", ""), ("appendonly", "no"), ("slowlog-log-slower-than", "10000"), ("slowlog-max-len", "128"),
     ]
 
     private let client: Client

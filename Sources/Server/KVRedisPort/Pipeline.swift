@@ -26,6 +26,8 @@ final class Pipeline {
     private let client: Client
     private let request = OutputBuffer(capacity: OutputBuffer.sessionBytes)
     @exclusivity(unchecked) private var batch: Batch?
+    /// The commands of `batch`, with their lengths in the queue.
+    private let commands = UnsafeMutablePointer<(info: CommandInfo, length: Int)>.allocate(capacity: maxCommands)
     /// Takes the place of `batch` in a Run with transactions.
     @exclusivity(unchecked) private var transactions: TransactionBatch?
     @exclusivity(unchecked) private(set) var isUnderWay = false
@@ -37,9 +39,12 @@ final class Pipeline {
 
     init(_ client: Client) { self.client = client }
 
+    deinit { commands.deallocate() }
+
     var heldBytes: Int { request.chargedBytes }
     var frame: RequestFrame {
-        RequestFrame(routing: .run, id: Self.requestID, request.bytes, connection: client.number)
+        let call = client.meter.call(timeoutMilliseconds: Calls.timeoutMilliseconds)
+        return RequestFrame(method: .run, requestID: Self.requestID, payload: request.bytes, call: call, isRouted: true)
     }
 
     func markTaken() { isReady = false }
@@ -59,6 +64,7 @@ final class Pipeline {
             return !isIsolated && beginTransactions(isWatching: isWatching, maxBytes: maxBytes)
         }
         var batch = Batch(bytes: length, writes: info.writes)
+        commands.initialize(to: (info, length))
         while !isIsolated, batch.count < Self.maxCommands, let next = client.queue.command(at: batch.bytes),
             batch.bytes + next.length <= maxBytes, let info = CommandTable.find(name: next.arguments[0])
         {
@@ -67,10 +73,11 @@ final class Pipeline {
                 if mayGoOn, beginTransactions(isWatching: isWatching, maxBytes: maxBytes) { return true }
                 break
             }
+            (commands + batch.count).initialize(to: (info, next.length))
             batch = Batch(count: batch.count + 1, bytes: batch.bytes + next.length, writes: batch.writes || info.writes)
         }
         if isIsolated { isolatedCount -= 1 }
-        pack(batch, partition: partition)
+        pack(client.queue.bytes.part(0..<batch.bytes), partition: partition, writes: batch.writes)
         self.batch = batch
         isUnderWay = true
         isReady = true
@@ -82,7 +89,9 @@ final class Pipeline {
         guard let batch = TransactionBatch(client, allowsTransactions: !isWatching, maxBytes: maxBytes) else {
             return false
         }
-        batch.request.encoded().withUnsafeBytes(request.append)
+        batch.commands.withUnsafeBytes {
+            pack($0, partition: batch.partition ?? 0, writes: batch.writes, transactionSizes: batch.transactionSizes)
+        }
         transactions = batch
         isUnderWay = true
         isReady = true
@@ -106,16 +115,22 @@ final class Pipeline {
         return RedisPartition(sharded: database, slot: slots.only).number
     }
 
-    private func pack(_ batch: Batch, partition: Int) {
+    /// - Parameter transactionSizes: makes the Run atomic.
+    private func pack(_ commands: Bytes, partition: Int, writes: Bool, transactionSizes: [UInt32]? = nil) {
         var message = Kv__RunRequest()
         kv__run_request__init(&message)
         message.database = UInt32(client.database)
         message.partition = UInt32(partition)
-        message.commands = ProtobufCBinaryData(viewing: client.queue.bytes.part(0..<batch.bytes))
+        message.commands = ProtobufCBinaryData(viewing: commands)
         message.resp3 = client.resp3 ? 1 : 0
-        message.read_only = batch.writes ? 0 : 1
-        let room = request.reserve(batch.bytes + 32).assumingMemoryBound(to: UInt8.self)
-        request.commit(kv__run_request__pack(&message, room))
+        message.read_only = writes ? 0 : 1
+        message.atomic = transactionSizes == nil ? 0 : 1
+        (transactionSizes ?? []).withUnsafeBufferPointer { sizes in
+            message.n_transaction_sizes = sizes.count
+            message.transaction_sizes = UnsafeMutablePointer(mutating: sizes.baseAddress)
+            let room = request.reserve(commands.count + 32 + 6 * sizes.count).assumingMemoryBound(to: UInt8.self)
+            request.commit(kv__run_request__pack(&message, room))
+        }
     }
 
     // MARK: Responses
@@ -123,15 +138,17 @@ final class Pipeline {
     func complete(with result: Result<Bytes, RPCError>) {
         isUnderWay = false
         request.clear()
+        client.meter.putBack()
         guard let batch = batch.take() else { return completeTransactions(with: result) }
         switch result {
         case .failure(let error): fail(batch, error)
         case .success(let payload):
             let isValid = Kv__WriteResponse.withUnpacked(payload) { response in
                 client.replies.append(response.value.view)
-                client.countCommands(batch.count - Int(response.counter))
-                guard response.counter > 0 else { return client.queue.removeFirst(bytes: batch.bytes) }
-                removeCommands(batch.count - Int(response.counter)) { _ in }
+                var reader = ReplyReader(response.value.view)
+                endCommands(batch.count - max(0, Int(response.counter))) { _ in
+                    client.meter.note(reply: batch.count == 1 ? response.value.view : reader.skip() ?? .empty)
+                }
             }
             if !isValid { fail(batch, Self.malformedResponse) }
         }
@@ -142,10 +159,12 @@ final class Pipeline {
         guard let batch = transactions.take() else { return }
         do throws(RPCError) {
             let payload = try result.get()
-            guard let response = try? MutationResponse(decoding: payload) else { throw Self.malformedResponse }
-            response.value.withUnsafeBytes { batch.complete(with: $0, remaining: Int(response.counter)) }
+            let isValid = Kv__WriteResponse.withUnpacked(payload) {
+                batch.complete(with: $0.value.view, remaining: Int($0.counter))
+            }
+            if !isValid { throw Self.malformedResponse }
         } catch {
-            if !retries(batch.executedSteps.count, after: error) { batch.fail(with: error) }
+            if !retries(batch.executedCount, after: error) { batch.fail(with: error) }
         }
     }
 
@@ -164,16 +183,18 @@ final class Pipeline {
 
     private func fail(_ batch: Batch, _ error: RPCError) {
         if retries(batch.count, after: error) { return }
-        removeCommands(batch.count) {
-            client.fail(ErrorReply(error, mayHaveWritten: CommandTable.find(name: $0[0])?.writes == true))
-        }
+        endCommands(batch.count) { client.fail(ErrorReply(error, mayHaveWritten: $0.writes)) }
     }
 
-    private func removeCommands(_ count: Int, _ body: (Arguments) -> Void) {
-        for _ in 0..<max(0, count) {
-            guard let command = client.queue.command(at: 0) else { return }
-            body(command.arguments)
-            client.queue.removeFirst(bytes: command.length)
+    /// Lets `answer` reply to the batch's first commands, counts them, and removes them from the queue.
+    @inline(__always)
+    private func endCommands(_ count: Int, _ answer: (CommandInfo) -> Void) {
+        for index in 0..<max(0, count) {
+            let (info, length) = commands[index]
+            client.begin(info, length: length)
+            answer(info)
+            client.meter.end()
+            client.queue.removeFirst(bytes: length)
         }
     }
 }

@@ -10,6 +10,8 @@ package protocol RedisHost: Sendable {
     var now: MonotonicTime { get }
     var figures: RedisFigures { get }
     var subscribers: any SubscriberRegistry { get }
+    /// The latest calls that have kept an event loop busy, oldest first.
+    var expensiveCalls: [SlowCall] { get }
 
     func shard(of key: [UInt8]) -> Int
     /// The nodes of the shard that has a key.
@@ -26,6 +28,8 @@ package struct RedisPort: Port {
     let discovery: Discovery
     let layouts = DatabaseLayouts()
     let scripts = ScriptCache()
+    let clients = ClientList()
+    let slowLog = SlowLogView()
     let statistics: PortStatistics
 
     package init(host: any RedisHost) {
@@ -34,14 +38,7 @@ package struct RedisPort: Port {
         discovery = Discovery { host.topology(of: $0) }
     }
 
-    package func makeSession(
-        connection: UInt64,
-        authenticator: (any Authenticator)?,
-        configuration: ServerConfiguration
-    ) -> any PortSession {
-        RedisSession(
-            Client(number: connection, port: self, limit: configuration.requestLimit, authenticator: authenticator),
-            configuration
-        )
+    package func makeSession(_ context: SessionContext, configuration: ServerConfiguration) -> any PortSession {
+        RedisSession(Client(context, port: self, limit: configuration.requestLimit), configuration)
     }
 }

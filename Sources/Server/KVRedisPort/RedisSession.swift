@@ -27,6 +27,8 @@ final class RedisSession: PortSession {
     /// Whether the server is shutting down, so that the client's next operation ends the input.
     @exclusivity(unchecked) private var isDraining = false
     @exclusivity(unchecked) private var hasMoved = false
+    /// Whether the client has yet to read earlier replies, for which its new commands then wait.
+    @exclusivity(unchecked) private var hasUnsentOutput = false
     @exclusivity(unchecked) private var receivedBytes = 0
     /// The progress required of an incomplete command: the connection is closed at the deadline unless it has received
     /// this many bytes in total.
@@ -38,12 +40,16 @@ final class RedisSession: PortSession {
         pipeline = Pipeline(client)
         dispatcher = Dispatcher(client)
         client.port.statistics.connections.add(1, ordering: .relaxed)
-        client.port.statistics.clients.add(1, ordering: .relaxed)
+        client.port.clients.add(client.listing)
     }
 
     deinit {
         client.calls.removeAll()
-        client.port.statistics.clients.subtract(1, ordering: .relaxed)
+        client.port.clients.remove(client.listing)
+        guard client.meter.isOpen else { return }
+        client.meter.fail(CallOutcome(.cancelled))
+        client.meter.noteProgress()
+        client.meter.end()
     }
 
     private var isBusy: Bool { pipeline.isUnderWay || client.calls.isCommandUnderWay || !client.longReply.isEmpty }
@@ -51,13 +57,15 @@ final class RedisSession: PortSession {
 
     // MARK: Commands
 
-    func receive(_ bytes: Bytes, now: MonotonicTime) {
+    func receive(_ bytes: Bytes, _ arrival: Arrival, now: MonotonicTime) {
         receivedBytes += bytes.count
         hasMoved = true
-        if !hasInputEnded { client.queue.append(bytes) }
+        if !hasInputEnded { client.queue.append(bytes, arrival) }
+        if hasUnsentOutput { client.meter.noteProgress() }
     }
 
     func wantsInput(hasUnsentOutput: Bool) -> Bool {
+        self.hasUnsentOutput = hasUnsentOutput
         if hasInputEnded { return false }
         if hasUnsentOutput { return client.isKnown && client.queue.count < Self.maxPipelineBytes }
         return client.queue.count < Self.maxBacklogBytes || !isBusy
@@ -66,7 +74,7 @@ final class RedisSession: PortSession {
     func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime, turn: Turn) -> Int {
         var isFirst = true
         while !client.isClosing, client.replies.count < configuration.outputLimitBytes {
-            if let request = pipeline.isReady ? pipeline.frame : client.calls.peek(connection: client.number) {
+            if let request = pipeline.isReady ? pipeline.frame : client.calls.peek(client.meter) {
                 requests.initializeElement(at: 0, to: request)
                 return 1
             }
@@ -74,6 +82,7 @@ final class RedisSession: PortSession {
                 break
             }
             client.calls.hasStep ? client.calls.runStep() : beginCommand()
+            endCommandIfAnswered()
         }
         return 0
     }
@@ -81,15 +90,16 @@ final class RedisSession: PortSession {
     private func beginCommand() {
         let limit = client.isKnown ? configuration.requestLimit.bytes : Self.maxAnonymousBytes
         switch client.queue.first() {
-        case .malformed(let reason): client.close(with: ErrorReply("ERR Protocol error: \(reason)"))
+        case .malformed(let reason): reject(ErrorReply("ERR Protocol error: \(reason)"))
         case .incomplete(let length) where length > limit, .complete(_, let length) where length > limit:
             let problem = client.isKnown ? "ERR Protocol error: a command" : "NOAUTH Before AUTH, a command"
             let text = "\(problem) may have \(limit) bytes, and this one has \(length) or more"
-            client.close(with: ErrorReply(text, limit: client.isKnown ? .request : nil))
+            reject(ErrorReply(text, limit: client.isKnown ? .request : nil))
         case .incomplete: break
         case .complete(let arguments, let length):
             stall = nil
             let info = arguments.first.flatMap(CommandTable.find)
+            if !arguments.isEmpty { client.begin(info, length: length) }
             defer { if isDraining, !Self.preludes.contains(info?.session) { endInputOutsideTransaction() } }
             if let info, dispatcher.allowsFastPath,
                 pipeline.begin(
@@ -107,10 +117,23 @@ final class RedisSession: PortSession {
         }
     }
 
+    private func reject(_ error: ErrorReply) {
+        client.begin(nil, length: client.queue.count)
+        client.close(with: error)
+    }
+
+    /// Ends a command of the slow path that has its reply. The pipeline ends its own.
+    private func endCommandIfAnswered() {
+        guard client.meter.isOpen, !pipeline.isUnderWay, !client.calls.isCommandUnderWay else { return }
+        client.meter.noteProgress()
+        client.meter.end()
+    }
+
     func removeRequests(_ count: Int) { pipeline.isReady ? pipeline.markTaken() : client.calls.markTaken() }
     func takeCancelled() -> [UInt32] { client.calls.takeCancelled() }
 
     func deliver(_ frames: Bytes) {
+        client.meter.noteProgress()
         var rest = frames
         while !client.isClosing, case .frame(let header, let payload) = FrameParser.next(rest, maxPayloadBytes: .max) {
             rest = rest.part(FrameHeader.byteCount + payload.count..<rest.count)
@@ -120,6 +143,7 @@ final class RedisSession: PortSession {
                 pipeline.complete(with: result)
             } else {
                 client.calls.complete(header.requestID, with: result)
+                endCommandIfAnswered()
             }
         }
         hasMoved = true
@@ -131,6 +155,7 @@ final class RedisSession: PortSession {
             hasMoved = true
             if !client.longReply.isEmpty { return true }
         }
+        client.meter.report(to: client)
         if receivedBytes > 0 { output.append(client.replies.bytes) }
         client.replies.clear()
         if !isBusy {

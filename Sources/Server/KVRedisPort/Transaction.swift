@@ -149,11 +149,10 @@ final class Transaction {
             if response.isConditionFailed { return client.reply.nullArray() }
             client.reply.array(queue.commands.count)
             response.value.withUnsafeBytes { replies in
-                if queue.localCount == 0, !remote.isEmpty { return client.replies.append(replies) }
                 var reader = ReplyReader(replies)
                 for command in queue.commands {
                     if command.info.isInterpreted {
-                        client.replies.append(reader.skip() ?? ErrorReply.malformedReply)
+                        client.relay(reader.skip() ?? ErrorReply.malformedReply)
                     } else {
                         command.withArguments { execute(command.info, $0) }
                     }

@@ -32,17 +32,22 @@ struct TransactionBatch {
     private let isSharded: Bool
     private let allowsTransactions: Bool
     private(set) var steps: [Step] = []
-    private var commands: [UInt8] = []
+    /// The commands that the node executes.
+    private(set) var commands: [UInt8] = []
+    /// All commands of the steps, including those that the port answers.
+    private var infos: [CommandInfo] = []
     private var commandCount = 0
-    private var partition: Int?
+    private(set) var partition: Int?
 
     /// Takes as many steps from the front of the client's queue as fit into one Run.
     /// - Parameter allowsTransactions: false if the next EXEC depends on watched keys.
-    /// - Returns: nil if fewer than two steps would share the Run.
+    /// - Returns: nil if the Run would have no transaction, and at most one command.
     init?(_ client: Client, allowsTransactions: Bool, maxBytes: Int) {
         self.client = client
         self.allowsTransactions = allowsTransactions
         isSharded = client.port.layouts.isSharded(client.database)
+        commands.reserveCapacity(min(client.queue.count, maxBytes))
+        infos.reserveCapacity(8)
         var offset = 0
         var usedBytes = 0
         while steps.count < 2 * Pipeline.maxCommands, let step = takeStep(at: offset, maxBytes: maxBytes) {
@@ -51,31 +56,25 @@ struct TransactionBatch {
             usedBytes = commands.count
         }
         commands.removeLast(commands.count - usedBytes)
-        guard executedSteps.count > 1 else { return nil }
+        guard executedCount > 1 || steps.contains(where: { $0.kind == .transaction }) else { return nil }
     }
 
-    var executedSteps: [Step] { steps.filter { $0.count > 0 } }
-
-    var request: RunRequest {
-        var request = RunRequest(database: client.database, commands: commands)
-        request.partition = partition ?? 0
-        request.resp3 = client.resp3
-        request.atomic = true
-        request.readOnly = !steps.contains(where: \.writes)
-        request.transactionSizes = executedSteps.map(\.count)
-        return request
-    }
+    /// The number of steps that the node executes.
+    var executedCount: Int { steps.count { $0.count > 0 } }
+    var writes: Bool { steps.contains(where: \.writes) }
+    /// It is empty for a lone transaction, whose Run is that of the slow path.
+    var transactionSizes: [UInt32] { executedCount == 1 ? [] : steps.filter { $0.count > 0 }.map { UInt32($0.count) } }
 
     // MARK: Collecting
 
     private mutating func takeStep(at offset: Int, maxBytes: Int) -> Step? {
-        guard let first = command(at: offset) else { return nil }
+        guard let first = takeCommand(at: offset) else { return nil }
         switch first.info.session {
         case .select:
             return selectsSameDatabase(first) ? Step(kind: .select, bytes: first.length) : nil
         case .multi:
             var step = Step(kind: .transaction, bytes: first.length)
-            while allowsTransactions, let next = command(at: offset + step.bytes) {
+            while allowsTransactions, let next = takeCommand(at: offset + step.bytes) {
                 if next.info.session == .exec {
                     step.bytes += next.length
                     return step.count > 0 ? step : nil
@@ -103,10 +102,11 @@ struct TransactionBatch {
     }
 
     /// Returns nil unless the command has arrived, is known, and has a valid number of arguments.
-    private func command(at offset: Int) -> Queued? {
+    private mutating func takeCommand(at offset: Int) -> Queued? {
         guard let (arguments, length) = client.queue.command(at: offset),
             let info = CommandTable.find(name: arguments[0]), info.accepts(argumentCount: arguments.count)
         else { return nil }
+        infos.append(info)
         return Queued(info: info, arguments: arguments, offset: offset, length: length)
     }
 
@@ -149,36 +149,38 @@ struct TransactionBatch {
     func complete(with replies: Bytes, remaining: Int) {
         var executed = steps.reduce(0) { $0 + $1.count } - remaining
         var reader = ReplyReader(replies)
+        var infos = infos.makeIterator()
         for step in steps {
             executed -= step.count
             guard executed >= 0 else { return }
-            answer(step) {
+            answer(step, &infos) {
                 if step.kind == .transaction { client.reply.array(step.selectCount + step.count) }
                 for _ in 0..<step.selectCount { client.reply.ok() }
-                for _ in 0..<step.count { client.replies.append(reader.skip() ?? ErrorReply.malformedReply) }
+                for _ in 0..<step.count { client.relay(reader.skip() ?? ErrorReply.malformedReply) }
             }
         }
     }
 
     /// Answers all steps with the error of their Run, and removes them from the queue.
     func fail(with error: RPCError) {
-        for step in steps { answer(step) { client.fail(ErrorReply(error, mayHaveWritten: step.writes)) } }
+        var infos = infos.makeIterator()
+        for step in steps { answer(step, &infos) { client.fail(ErrorReply(error, mayHaveWritten: step.writes)) } }
     }
 
     /// - Parameter writeResult: writes the reply to the data command, or to EXEC.
-    private func answer(_ step: Step, _ writeResult: () -> Void) {
+    private func answer(_ step: Step, _ infos: inout [CommandInfo].Iterator, _ writeResult: () -> Void) {
+        func answerNext(_ write: () -> Void) {
+            client.begin(infos.next(), length: step.bytes)
+            write()
+            client.meter.end()
+        }
         switch step.kind {
-        case .select:
-            client.reply.ok()
-            client.countCommands(1)
-        case .command:
-            writeResult()
-            client.countCommands(1)
+        case .select: answerNext { client.reply.ok() }
+        case .command: answerNext(writeResult)
         case .transaction:
-            client.reply.ok()
-            for _ in 0..<step.selectCount + step.count { client.reply.status("QUEUED") }
-            writeResult()
-            client.countCommands(step.selectCount + step.count + 2)
+            answerNext { client.reply.ok() }
+            for _ in 0..<step.selectCount + step.count { answerNext { client.reply.status("QUEUED") } }
+            answerNext(writeResult)
         }
         client.queue.removeFirst(bytes: step.bytes)
     }

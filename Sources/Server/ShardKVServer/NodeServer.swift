@@ -143,8 +143,10 @@ package final class NodeServer: Sendable {
             map: node.map,
             readiness: node.readiness,
             replication: node.replicationGauges,
-            requests: node.requestTotals,
-            requestsByToken: node.requestsByToken,
+            calls: node.callTotals,
+            callsByToken: node.callsByToken,
+            internalRequests: node.internalRequests,
+            busySeconds: server.busySeconds,
             shedRequests: Overload.count.load(ordering: .relaxed),
             connectionCount: server.connectionCount,
             slowConnectionCount: server.slowConnectionCount,
@@ -157,7 +159,8 @@ package final class NodeServer: Sendable {
                     state: $0.log.state,
                     backlog: $0.log.backlog(now: now.milliseconds),
                     slices: node.checkpointSlices,
-                    damage: $0.log.damage
+                    damage: $0.log.damage,
+                    flushLatency: node.flushLatency
                 )
             }
         )

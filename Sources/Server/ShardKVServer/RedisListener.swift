@@ -4,6 +4,7 @@ import KVEventLoop
 import KVNode
 import KVRedis
 import KVRedisPort
+import KVServing
 import KVShard
 package import KVSharding
 import KVStorage
@@ -49,6 +50,7 @@ private struct NodeAsRedisHost: RedisHost {
     var now: MonotonicTime { SteadyClock().now }
     var figures: RedisFigures { node.redisFigures }
     var subscribers: any SubscriberRegistry { node.redis.subscribers }
+    var expensiveCalls: [SlowCall] { node.expensiveCalls }
 
     func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes(node.cluster.routing.shard) }
     func noteExceeded(_ limit: ExceededLimit.Kind) { node.redis.noteExceeded(limit) }

@@ -19,6 +19,8 @@ struct TopReport: Encodable {
         let address: String
         let requestsPerSecond: Double
         let share: Double
+        /// The seconds that event loops spend on the client in each second.
+        let loopShare: Double
     }
 
     struct Prefix: Encodable {
@@ -36,6 +38,9 @@ struct TopReport: Encodable {
         let token: String
         let address: String
         let key: String
+
+        /// Whether it has kept its event loop busy, and has not only waited.
+        var isCulprit: Bool { waitedFor == "itself" }
     }
 
     struct FailedScript: Encodable {
@@ -54,7 +59,7 @@ struct TopReport: Encodable {
     let keys: [Key]
     let clients: [Client]
     let prefixes: [Prefix]
-    /// The recent slow requests, newest first.
+    /// The recent slow requests: the culprits and then the others, each newest first.
     let slowRequests: [SlowRequest]
     let failedScripts: [FailedScript]
     /// The nodes that returned no figures, and so are missing from the totals.
@@ -77,10 +82,16 @@ struct TopReport: Encodable {
         }.largest(rows, by: \.share)
         clients = Dictionary(grouping: tops.flatMap(\.clients)) { [$0.token, $0.address] }.map { name, parts in
             let sum = parts.sum(\.requestsPerSecond)
-            return Client(token: name[0], address: name[1], requestsPerSecond: sum, share: sum / rate)
-        }.largest(rows, by: \.share)
+            return Client(
+                token: name[0],
+                address: name[1],
+                requestsPerSecond: sum,
+                share: rate > 0 ? sum / rate : 0,
+                loopShare: parts.sum(\.loopShare)
+            )
+        }.sorted { $0.share > $1.share }.largest(rows, by: \.loopShare)
         prefixes = Self.prefixes(tops.flatMap(\.prefixes), of: recordBytes).largest(rows, by: \.share)
-        slowRequests = answers.flatMap { node, result in
+        let slow = answers.flatMap { node, result in
             ((try? result.get())?.slowRequests ?? []).map {
                 SlowRequest(
                     ageMilliseconds: $0.ageMilliseconds,
@@ -93,7 +104,8 @@ struct TopReport: Encodable {
                     key: Self.text($0.key)
                 )
             }
-        }.largest(rows) { -Double($0.ageMilliseconds) }
+        }.sorted { $0.ageMilliseconds < $1.ageMilliseconds }
+        slowRequests = Array(slow.filter(\.isCulprit).prefix(rows)) + slow.filter { !$0.isCulprit }.prefix(rows)
         failedScripts = tops.flatMap(\.failedScripts).map {
             FailedScript(sha: $0.sha, limit: $0.limit, key: Self.text($0.key))
         }
@@ -124,7 +136,7 @@ struct TopReport: Encodable {
             return rows.isEmpty ? "\(title): none\n" : "\(title)\n\(table.text)"
         }
         let keyRows = keys.map { [percent($0.share), whole($0.requestsPerSecond), whole($0.writesPerSecond), $0.key] }
-        let clientRows = clients.map { [percent($0.share), whole($0.requestsPerSecond), $0.token, $0.address] }
+        let clientRows = clients.map { [percent($0.loopShare), whole($0.requestsPerSecond), $0.token, $0.address] }
         let prefixRows = prefixes.map { [percent($0.share), ByteSize(bytes: $0.bytes).description, $0.prefix] }
         let slowRows: [[String]] = slowRequests.map {
             [
@@ -139,11 +151,11 @@ struct TopReport: Encodable {
             failures.map { "! \($0.node) is not counted: \($0.error)\n" }.joined()
                 + "\(whole(requestsPerSecond)) requests/s, \(ByteSize(bytes: recordBytes)) of records\n",
             section("Hot keys", ["share", "requests/s", "writes/s", "key"], keyRows),
-            section("Busy clients", ["share", "requests/s", "token", "address"], clientRows),
+            section("Busy clients", ["of a loop", "requests/s", "token", "address"], clientRows),
             section("Memory by prefix", ["share", "memory", "prefix"], prefixRows),
             section(
                 "Slow requests",
-                ["ago", "took", "waited for", "node", "token", "address", "method", "key"],
+                ["ago", "took", "waited for", "node", "token", "address", "command", "key"],
                 slowRows
             ),
         ].joined(separator: "\n") + scripts

@@ -11,6 +11,7 @@ import Synchronization
 /// up a key takes two dependent cache misses, and prefetching overlaps the misses of a whole batch.
 final class BatchDecoder {
     private let locator: KeyLocator
+    private let deadlines: CallDeadlines
     private let decoder = RequestDecoder()
     private let commands = UnsafeMutablePointer<Command>.allocate(capacity: ServerConnection.batchLimit)
     private let identified = UnsafeMutablePointer<NodeRequest>.allocate(capacity: ServerConnection.batchLimit)
@@ -19,7 +20,8 @@ final class BatchDecoder {
     private let table: ShardTable
     private let access: AccessControl
 
-    init(_ loop: LoopContext) {
+    init(_ loop: LoopContext, deadlines: CallDeadlines) {
+        self.deadlines = deadlines
         table = loop.table
         locator = KeyLocator(loop.table)
         access = loop.access
@@ -36,14 +38,15 @@ final class BatchDecoder {
     var decodedRequests: UnsafePointer<NodeRequest> { UnsafePointer(identified) }
 
     /// Decodes requests until the decoder's arena is full, and returns how many it decoded: at least one.
-    func decode(_ requests: UnsafeBufferPointer<RequestFrame>) -> Int {
+    func decode(_ requests: UnsafeBufferPointer<RequestFrame>, now: StopwatchTime) -> Int {
         // A Replicate is unpacked twice: first itself, and then the write inside it.
         decoder.reset(firstPayloadBytes: requests[0].payload.count * (requests[0].method == .replicate ? 2 : 1))
         var count = 0
         while count < min(requests.count, ServerConnection.batchLimit) {
             let (request, verdict) = access.identify(requests[count])
             (identified + count).initialize(to: request)
-            (commands + count).initialize(to: command(request, verdict))
+            deadlines.apply(to: &identified[count], now: now)
+            (commands + count).initialize(to: command(identified[count], verdict))
             if case .refused = commands[count], decoder.isFull, count > 0 { break }
             count += 1
             // End the batch after an Authenticate, because the permissions of the following requests depend on its
@@ -72,7 +75,9 @@ final class BatchDecoder {
                 return .denied
             }
             return command(at: locator.locate(get), key: get.key) { .get(get, $0) }
-        case .write: return write(request.method, request.payload, verdict, on: request.connection)
+        case .write:
+            let command = write(request.method, request.payload, verdict, on: request.connection)
+            return request.hasExpired ? command.expired : command
         case .replicate: return replicate(request.payload, verdict, on: request.connection)
         case .appendEntries:
             return AppendEntriesRequest.Borrowed(request.payload, decoder).map { .appendEntries($0) }

@@ -30,6 +30,12 @@ enum Command {
         }
     }
 
+    /// What becomes of a write whose caller may have given up.
+    var expired: Command {
+        if case .elsewhere(_, let shard) = self { return .refused(.expired(shard: shard)) }
+        return target.map { .refused(.expired(shard: $0.shard)) } ?? self
+    }
+
     @inline(__always)
     var target: Target? {
         switch self {

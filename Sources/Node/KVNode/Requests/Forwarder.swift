@@ -19,7 +19,7 @@ final class Forwarder: Sendable {
         let caller: Caller
         let shard: Int
         fileprivate let address: ReplyAddress
-        /// When the caller stops waiting, by the monotonic clock.
+        /// When the caller must get its answer, by the monotonic clock.
         var deadline: MonotonicTime
         let connection: ConnectionLiveness?
         /// The size of the request, plus the expected size of its response if known.
@@ -27,6 +27,8 @@ final class Forwarder: Sendable {
         /// The view in which the last attempt was made, and the number of attempts in that view.
         fileprivate var view = View.Number.none
         fileprivate var attempts = 0
+        /// How long the last attempt has taken, in milliseconds.
+        fileprivate var roundTrip: UInt64 = 0
 
         init(
             caller: Caller,
@@ -44,6 +46,10 @@ final class Forwarder: Sendable {
             self.bytes = bytes
         }
 
+        /// A later retry might get no answer in time, which would turn a clear refusal into an unknown outcome.
+        fileprivate var lastAttemptAt: MonotonicTime {
+            attempts == 0 ? deadline : deadline.earlier(by: min(25 + 4 * roundTrip, 150))
+        }
         fileprivate var mayBeResent: Bool { bytes <= RequestCost.maxResentBytes }
     }
 
@@ -260,7 +266,7 @@ final class Forwarder: Sendable {
         // Two reasons prove that no attempt has written anything, and UNKNOWN already says that one may have.
         let isCertain = error.reason == .idReused || error.reason == .stepRefused
         guard write.isInDoubt, !isCertain, error.code != .unknown else { return end(origin, error) }
-        let mayRepeat = !write.hasAssignedID && error.code == .unavailable
+        let mayRepeat = !write.hasAssignedID && (error.code == .unavailable || error.reason == .overloaded)
         end(origin, .inDoubt(error.message, mayRepeat: mayRepeat, view: directory.view(of: origin.shard)))
     }
 
@@ -284,7 +290,7 @@ final class Forwarder: Sendable {
     // MARK: Attempts
 
     private func isWaiting(_ origin: Origin) -> Bool {
-        environment.now < origin.deadline && origin.connection?.hasEnded.load(ordering: .relaxed) != true
+        environment.now < origin.lastAttemptAt && origin.connection?.hasEnded.load(ordering: .relaxed) != true
     }
 
     /// Gives up the attempts at former primaries that were not overdue yet when the view changed.
@@ -335,13 +341,14 @@ final class Forwarder: Sendable {
         guard let view, view.number > 0, let primary = view.members.first else {
             return completion(.failure(directory.notReady(origin.shard)), next)
         }
+        let now = environment.now
         let transfer = UInt64(origin.bytes / Self.bytesPerMillisecond)
         let allowed = times.silence + transfer
         let isBulk = Request.method == .getShardContents || !origin.mayBeResent && Request.method.writeRequest != nil
         // A bulk request is expensive or impossible to repeat, so a former primary gets the time to finish it.
-        let overdueAt = isBulk ? environment.now + max(times.bulk, allowed) : MonotonicTime.zero
+        let overdueAt = isBulk ? now + max(times.bulk, allowed) : MonotonicTime.zero
         // A Lock waits in short stretches, so that it leaves the primary's queue soon after its caller has left.
-        let lostAt = environment.now + (Request.method == .lock ? allowed : times.forwarding + transfer)
+        let lostAt = now + (Request.method == .lock ? allowed : times.forwarding + transfer)
         let end = isBulk ? origin.deadline : min(lostAt, origin.deadline)
         let attempt = Attempt(node: primary.node, overdueAt: overdueAt) { [next] in
             completion(.failure($0), next)
@@ -352,8 +359,10 @@ final class Forwarder: Sendable {
             for: origin.caller,
             hasNodeCall: hasNodeCall,
             to: primary.node,
-            timeoutMilliseconds: UInt32(clamping: max(1, end.milliseconds(since: environment.now)))
+            timeoutMilliseconds: UInt32(clamping: max(1, end.milliseconds(since: now)))
         ) { [self, next] in
+            var next = next
+            next.roundTrip = environment.now.milliseconds(since: now)
             if close(attempt: number, of: next.shard) { completion($0, next) }
         }
     }
@@ -364,14 +373,17 @@ final class Forwarder: Sendable {
         let number = pending.withLock { $0[shard, default: Pending()].add(Backoff(end: body)) }
         let hasNewView = (directory.view(of: shard)?.number ?? View.Number.none) != origin.view
         let wait = hasNewView ? 0 : min(times.heartbeat, 2 << UInt64(min(origin.attempts, 16)))
-        environment.after(milliseconds: wait) { [self] in
+        environment.after(milliseconds: min(wait, origin.lastAttemptAt.milliseconds(since: environment.now))) {
+            [self] in
             pending.withLock { $0[shard]?.backoffs.removeValue(forKey: number) }?.end()
         }
     }
 
     private func giveUp(_ origin: Origin, after lastError: RPCError?) -> RPCError {
         var error = directory.notReady(origin.shard)
-        if let lastError { error.message = "the primary of shard \(origin.shard) did not answer: \(lastError.message)" }
+        guard let lastError else { return error }
+        let silence = "the primary of shard \(origin.shard) did not answer: "
+        error.message = (lastError.reason == .notReady ? "" : silence) + lastError.message
         return error
     }
 

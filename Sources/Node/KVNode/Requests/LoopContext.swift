@@ -24,7 +24,6 @@ final class LoopContext {
     let loopBit: UInt64
     /// Makes the loop run a pass. Any thread may call it.
     let wake: @Sendable () -> Void
-    let meter: RequestMeter
     let responder: Responder
     let access: AccessControl
     /// Whether the server has an ACL.
@@ -42,7 +41,7 @@ final class LoopContext {
     private let inbox: LoopInboxes.Inbox
     @exclusivity(unchecked) private var dueShards: [Int] = []
 
-    init(_ node: Node, channel: ReplyChannel, rules: AccessRules?) {
+    init(_ node: Node, channel: ReplyChannel, counts: RequestCounts, rules: AccessRules?) {
         self.node = node
         table = node.table
         pool = node.pool
@@ -51,7 +50,6 @@ final class LoopContext {
         (index, inbox) = node.replicas.inboxes.add(channel.answers)
         loopBit = LoopSignals.bit(ofLoop: index)
         responder = Responder(node, channel: channel)
-        meter = channel.meter
         answers = channel.answers
         wake = { [answers = channel.answers] in answers.wake() }
         let trustsNonMembers = node.ablations.contains(.membership)
@@ -59,7 +57,7 @@ final class LoopContext {
             rules: rules,
             callers: node.context.callers,
             node: node.name,
-            meter: meter,
+            counts: counts,
             trustsNonMembers: trustsNonMembers
         )
         needsTokens = rules != nil

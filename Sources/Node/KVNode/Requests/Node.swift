@@ -26,6 +26,7 @@ package final class Node: Sendable {
     let disk: NodeDisk
     let reporter: StatusReporter
     let info: NodeInfo
+    let absences: AbsenceLog
     let forwarder: Forwarder
     let rebuilder: RegistryRebuilder
     let proofs: MembershipProofs
@@ -119,7 +120,8 @@ package final class Node: Sendable {
         checkpointer = Checkpointer(context, replicas: replicas, membership: membership)
         disk = NodeDisk(context, replicas: replicas, membership: membership, checkpointer: checkpointer)
         damage = DamageWatch(context)
-        info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: now)
+        info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: now) { environment.stopwatch }
+        absences = AbsenceLog(noticeMilliseconds: times.isolation)
         rebuilder = RegistryRebuilder(context, membership: membership, location: registry)
         let subscribers = SubscriberDirectory(process: process, times: times, clock: context.clock)
         redis = RedisSupport(
@@ -173,6 +175,8 @@ package final class Node: Sendable {
     package func tick() {
         membership.updateClock()
         membership.step(.tick(memoryPercent: context.memoryPercent))
+        let (silent, isCutOff) = membership.read { ($0.silentNodes, $0.isCutOff) }
+        absences.update(silent: silent, isCutOff: isCutOff, now: environment.now)
         forwarder.tick()
         subscriberReporter.advance()
         redis.noteUsedMemory(bytes: usedMemoryBytes)
@@ -373,17 +377,25 @@ package final class Node: Sendable {
 
     package var checkpointSlices: CheckpointSlices { checkpointer?.slices ?? CheckpointSlices() }
 
-    /// The requests since the start, by method.
-    package var requestTotals: [RequestMeter.Total] { info.requestTotals }
+    /// The calls since the start, by port and command.
+    package var callTotals: [CallMeter.Total] { info.callTotals }
 
-    /// The requests since the start, by the name of their token in the ACL.
-    package var requestsByToken: [String: Int] { info.requestsByToken }
+    /// The calls since the start, by the name of their token in the ACL.
+    package var callsByToken: [String: Int] { info.callsByToken }
+
+    /// The requests of other nodes and of the Redis port since the start.
+    package var internalRequests: [(method: String, count: Int)] { info.internalRequests }
+
+    /// The latest calls that have kept an event loop busy, oldest first.
+    package var expensiveCalls: [SlowCall] { info.slowLog.culprits }
+
+    package var flushLatency: LatencyHistogram { log?.flushLatency ?? LatencyHistogram() }
 
     /// How often to call `sampleLoad`. The load history then covers five minutes.
     package static let loadSampleMilliseconds = 5000
 
     package func sampleLoad() {
-        let totals = requestTotals
+        let totals = callTotals
         let now = environment.now
         info.load.withLock { $0.add(totals, memoryBytes: pool.allocatedBytes, now: now) }
     }

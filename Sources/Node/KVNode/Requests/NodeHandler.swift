@@ -14,6 +14,9 @@ package import KVWire
 /// handler sends new entries (writes) to the other replicas. It also sends the held answers whose writes are now
 /// committed.
 package final class NodeHandler: RequestHandler {
+    /// A simple request below this size takes too little time to be worth a reading of the clock.
+    private static var smallPayloadBytes: Int { 64 << 10 }
+
     let node: Node
     let loop: LoopContext
     let access: AccessControl
@@ -23,6 +26,7 @@ package final class NodeHandler: RequestHandler {
     let waiting: LazyWaitingRoom
 
     private let channel: ReplyChannel
+    private let deadlines: CallDeadlines
     private let decoder: BatchDecoder
     private let takeovers: TakeoverQueue
     private let locks: LockService
@@ -40,7 +44,8 @@ package final class NodeHandler: RequestHandler {
     // Copied from the parts above, to save each request an indirection.
     private let commands: UnsafePointer<Command>
     private let decodedRequests: UnsafePointer<NodeRequest>
-    private let meter: RequestMeter
+    package let meter: CallMeter
+    private let counts: RequestCounts
     private let needsTokens: Bool
     private let lease: UInt64
 
@@ -48,21 +53,22 @@ package final class NodeHandler: RequestHandler {
         self.node = node
         lease = node.times.lease
         lastPassAt = node.environment.now
-        meter = node.info.makeMeter { [environment = node.environment] in environment.stopwatch }
-        channel = ReplyChannel(answers: answers, meter: meter)
-        loop = LoopContext(node, channel: channel, rules: rules)
+        (meter, counts) = node.info.makeMeters()
+        channel = ReplyChannel(answers: answers, meter: meter, sharedMeter: node.info.sharedMeter)
+        loop = LoopContext(node, channel: channel, counts: counts, rules: rules)
         access = loop.access
         needsTokens = loop.needsTokens
         waiting = LazyWaitingRoom(loop)
         router = RequestRouter(loop, waiting: waiting)
         takeovers = TakeoverQueue(loop, router: router)
-        gate = CommitGate(loop, router: router, takeovers: takeovers, channel: channel)
-        decoder = BatchDecoder(loop)
+        let runExecutor = RunExecutor(node.redis, node.table)
+        gate = CommitGate(loop, router: router, takeovers: takeovers, runs: runExecutor, channel: channel)
+        deadlines = CallDeadlines(loop)
+        decoder = BatchDecoder(loop, deadlines: deadlines)
         commands = decoder.decoded
         decodedRequests = decoder.decodedRequests
         reads = ReadService(gate: gate, locator: KeyLocator(loop.table))
         locks = LockService(loop, gate: gate, router: router, waiting: waiting)
-        let runExecutor = RunExecutor(node.redis, node.table)
         runs = RunService(loop, executor: runExecutor, gate: gate)
         flushes = FlushWatch(loop)
         receiver = ReplicationReceiver(loop, flushes: flushes)
@@ -70,7 +76,7 @@ package final class NodeHandler: RequestHandler {
         commitQuestions = CommitQuestions(loop)
         maintenance = LoopMaintenance(loop, gate: gate)
         let seed = node.context.secretNumber(for: "samples of loop \(loop.index)")
-        observer = LoadObserver(node, access: access, runs: runExecutor, seed: seed)
+        observer = LoadObserver(loop, runs: runExecutor, seed: seed)
     }
 
     // MARK: Requests
@@ -86,11 +92,15 @@ package final class NodeHandler: RequestHandler {
     ) -> Int {
         loop.beginBatch()
         defer { loop.endBatch() }
-        channel.beginBatch()
-        let count = decoder.decode(requests)
+        let begunAt = beginBatch(now: now)
+        let count = decoder.decode(requests, now: begunAt)
         var answered = 0
         repeat {
-            dispatch(answered, Exchange(request: decodedRequests + answered, now: now, output: output))
+            dispatch(
+                answered,
+                Exchange(request: decodedRequests + answered, now: now, output: output),
+                begunAt: begunAt
+            )
             answered += 1
         } while answered < count && output.count &+ lateBytes < outputLimit
         return answered
@@ -104,13 +114,13 @@ package final class NodeHandler: RequestHandler {
     ) {
         loop.beginBatch()
         defer { loop.endBatch() }
-        channel.beginBatch()
+        let begunAt = beginBatch(now: now)
         var first = 0
         while first < requests.count {
-            let count = decoder.decode(UnsafeBufferPointer(rebasing: requests[first...]))
+            let count = decoder.decode(UnsafeBufferPointer(rebasing: requests[first...]), now: begunAt)
             for index in 0..<count {
                 channel.lateBytes = 0
-                dispatch(index, Exchange(request: decodedRequests + index, now: now, output: output))
+                dispatch(index, Exchange(request: decodedRequests + index, now: now, output: output), begunAt: begunAt)
                 answered(first + index, lateBytes)
             }
             first += count
@@ -118,25 +128,60 @@ package final class NodeHandler: RequestHandler {
     }
 
     package func begin(_ frame: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
-        let request = access.identify(frame).request
-        channel.beginBatch()
-        let start = channel.batchStart
-        meter.count(request.method)
-        if needsTokens { access.count(on: request.connection) }
-        let rest = withUnsafePointer(to: request) { request in
-            observer.note(request, .cold, now: now)
-            return loop.withStores { beginCold(Exchange(request: request, now: now, output: output)) }
+        var request = access.identify(frame).request
+        let begunAt = beginBatch(now: now)
+        deadlines.apply(to: &request, now: begunAt)
+        return withUnsafePointer(to: request) { request in
+            let exchange = Exchange(request: request, now: now, output: output)
+            let start = output.count
+            let rest = loop.withStores { beginCold(exchange) }
+            record(exchange, .cold, from: start, begunAt: begunAt)
+            return rest
         }
-        if start != .zero && rest == nil && output.count > 0 { meter.time(request.method, since: start) }
-        return rest
+    }
+
+    @inline(__always)
+    private func beginBatch(now: MonotonicTime) -> StopwatchTime {
+        channel.lateBytes = 0
+        deadlines.advance(to: now)
+        return meter.now
+    }
+
+    /// Tells the metrics, the samples and the slow log of a request that has just been handled.
+    /// - Parameter start: where its response begins in the output, unless that is deferred.
+    @inline(__always)
+    private func record(
+        _ exchange: Exchange,
+        _ command: @autoclosure () -> Command,
+        from start: Int,
+        begunAt: StopwatchTime
+    ) {
+        let request = exchange.request
+        var endedAt = begunAt
+        if !request.pointee.method.isSimple || request.pointee.payload.count >= Self.smallPayloadBytes {
+            endedAt = meter.now
+            observer.noteExecution(
+                of: request,
+                command(),
+                nanoseconds: endedAt.nanoseconds(since: begunAt),
+                now: exchange.now
+            )
+        }
+        observer.note(request, command(), begunAt: begunAt, now: exchange.now)
+        switch request.pointee.call.port {
+        case .native:
+            if needsTokens { access.count(calls: 1, on: request.pointee.connection) }
+            channel.endCall(exchange, from: start, now: endedAt)
+        case .redis, .peer: counts.countInternal(request.pointee.method)
+        case .grpc: break
+        }
     }
 
     /// Executes one decoded command. Services return a refusal instead of writing the error response themselves, so
     /// that the error message is built while no lock is held.
     @inline(__always)
-    private func dispatch(_ index: Int, _ exchange: Exchange) {
-        let start = channel.batchStart
-        let before = channel.output(of: exchange).count
+    private func dispatch(_ index: Int, _ exchange: Exchange, begunAt: StopwatchTime) {
+        var start = channel.output(of: exchange).count
         let refusal: Refusal?
         switch commands[index] {
         case .get(let get, let target): refusal = reads.read(get, at: target, exchange)
@@ -160,17 +205,13 @@ package final class NodeHandler: RequestHandler {
             // now.
             let rest = beginCold(exchange)
             while rest?.step(now: exchange.now, output: channel.output(of: exchange)) == false {}
+            // A response in steps has counted its call.
+            if rest != nil { start = .max }
             refusal = nil
         }
-        meter.count(exchange.request.pointee.method)
-        if needsTokens { access.count(on: exchange.request.pointee.connection) }
-        let command = commands + index
-        observer.note(exchange.request, command.pointee, now: exchange.now)
         if let refusal { router.refuse(refusal, exchange) }
-        // A request without output is answered later, and timed then.
-        if start != .zero, channel.output(of: exchange).count > before {
-            meter.time(exchange.request.pointee.method, since: start)
-        }
+        let command = commands + index
+        record(exchange, command.pointee, from: start, begunAt: begunAt)
     }
 
     /// Executes a write that has waited for its primary to take over.
@@ -218,11 +259,14 @@ package final class NodeHandler: RequestHandler {
         // drifted.
         if now > lastPassAt + lease { node.membership.updateClock() }
         lastPassAt = now
+        deadlines.advance(to: now)
         // When the ACL changes, end all waits, so that their callers retry and are checked against the new one.
         if needsTokens, access.followRules() { waiting.existing?.endWaits(isDraining: false) }
     }
 
-    package func loopWasBusy(milliseconds: UInt64) { observer.loopWaitMilliseconds = milliseconds }
+    package func charge(nanoseconds: UInt64, to connection: UInt64) {
+        observer.charge(nanoseconds: nanoseconds, to: connection)
+    }
 
     package var lastViewChange: StopwatchTime { node.directory.lastViewChange }
 
@@ -231,8 +275,8 @@ package final class NodeHandler: RequestHandler {
         waiting.existing?.run(now: now)
         if takeovers.hasReady { takeovers.runReady(now: now, resumeWrite) }
         gate.checkDeadlines(now: now)
-        loop.visitDueShards { visit($0, now: now) }
-        observer.loopWaitMilliseconds = 0
+        let stopwatch = gate.dueAt == .max ? .zero : meter.now
+        loop.visitDueShards { visit($0, now: now, stopwatch: stopwatch) }
         commitQuestions.send()
         if let log = node.context.log, log.records.isBusy, log.records.state == .healthy { log.flushSoon() }
         var dueAt = min(flushes?.request(now: now) ?? .max, sender?.send(now: now) ?? .max, gate.dueAt)
@@ -242,20 +286,21 @@ package final class NodeHandler: RequestHandler {
     }
 
     /// Collects the shard's new entries for sending, and releases the answers and watchers that waited for its commit.
-    private func visit(_ shard: Int, now: MonotonicTime) {
+    private func visit(_ shard: Int, now: MonotonicTime, stopwatch: StopwatchTime) {
         let isHolding = gate.isHolding(for: shard)
         let progress = loop.withReplica(shard) { replica in
             replica.noteVisit(by: loop.loopBit)
             if isHolding { replica.notifyOfProgress(loop.loopBit) }
             if isHolding, !replica.role.isPrimary { commitQuestions.ask(for: &replica) }
-            if replica.role.isPrimary, replica.needsFlush { flushes?.follow(&replica) }
+            // Only the loop that sends the entries asks for their flush, so that they share it as they share a message.
+            if sender != nil, replica.role.isPrimary, replica.needsFlush { flushes?.follow(&replica) }
             sender?.collect(from: &replica, now: now)
             return replica.progress
         }
-        gate.release(shard, by: progress, now: now) {
+        gate.release(shard, by: progress, now: now, stopwatch: stopwatch) {
             waiting.existing?.schedule(number: $0)
         } observe: {
-            observer.note($0, of: shard, now: now)
+            observer.note($0, now: now)
         }
     }
 
@@ -270,7 +315,12 @@ package final class NodeHandler: RequestHandler {
         ClusterService(loop).hello(connection: connection, now: now)
     }
 
-    package func accepted(connection: UInt64, from host: String) { access.update(connection) { $0.host = host } }
+    package func accepted(connection: UInt64, from host: String) {
+        access.update(connection) { credentials in
+            credentials.host = host
+            credentials.acceptedAt = node.environment.now
+        }
+    }
 
     /// A certificate with a node's name proves membership of the cluster, just as the cluster's secret does. The node
     /// must have registered, because an administrator can put any name into the shard map.
@@ -304,6 +354,7 @@ package final class NodeHandler: RequestHandler {
 
     package func ended(connection: UInt64) {
         access.forget(connection)
+        deadlines.forget(connection)
         waiting.existing?.cancelAll(of: connection)
         router.connectionEnded(connection)
     }

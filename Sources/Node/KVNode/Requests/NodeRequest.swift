@@ -11,12 +11,14 @@ struct NodeRequest {
     let isRouted: Bool
     /// Whether a node that forwarded the request has assigned its call id.
     var hasNodeCall = false
+    /// Whether the caller may have given up, so that the request must not write (S11).
+    var hasExpired = false
     let requestID: UInt32
-    /// How long the caller will wait, or 0 if it set no timeout.
-    var timeoutMilliseconds: UInt32
+    /// How much longer the caller will wait, or 0 if it set no timeout.
+    private(set) var timeoutMilliseconds: UInt32
     /// The encoded request, without an envelope. It is valid only during the handler's call.
     var payload: UnsafeRawBufferPointer
-    let connection: UInt64
+    let call: ClientCall
     var caller: Caller
 
     @inline(__always)
@@ -24,11 +26,22 @@ struct NodeRequest {
         method = frame.method
         isRouted = frame.isRouted
         requestID = frame.requestID
-        timeoutMilliseconds = frame.timeoutMilliseconds
+        timeoutMilliseconds = frame.call.timeoutMilliseconds
         payload = frame.payload
-        connection = frame.connection
+        call = frame.call
         self.caller = caller
     }
+
+    var connection: UInt64 { call.connection }
+
+    mutating func setTimeLeft(_ milliseconds: UInt64) {
+        timeoutMilliseconds = UInt32(clamping: max(1, milliseconds))
+        if milliseconds == 0 { hasExpired = true }
+    }
+
+    /// How long before the timeout a last refusal must leave to reach the caller in time. The Redis port's timeout is
+    /// the node's own, and below its clients'.
+    var replyMilliseconds: UInt64 { call.port == .redis ? 0 : min(250, UInt64(timeoutMilliseconds) / 8) }
 
     /// To whom the call id in this request's payload belongs.
     var callOwner: CallerID { hasNodeCall ? .nodes : caller.id }
@@ -41,7 +54,7 @@ struct NodeRequest {
     }
 
     /// The timeout of a request that specifies none, in milliseconds.
-    private static var defaultTimeout: UInt64 { 5000 }
+    static var defaultTimeout: UInt64 { 5000 }
 
     /// The time at which the caller stops waiting.
     /// - Parameter longestCall: the limit of a timeout, in milliseconds.

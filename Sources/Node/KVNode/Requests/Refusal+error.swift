@@ -65,6 +65,7 @@ extension Refusal {
                 view: node.isShard(shard) ? node.directory.view(of: shard) : nil
             )
         case .notReady(let shard): node.directory.notReady(shard)
+        case .expired(let shard): Self.expired(shard, node)
         case .wrongView(let shard): wrongView(shard, node)
         case .replicaFull(let shard):
             RPCError(
@@ -123,6 +124,15 @@ extension Refusal {
                 reason: .memoryFull
             )
         }
+    }
+
+    private static func expired(_ shard: Int, _ node: Node) -> RPCError {
+        var error = node.directory.notReady(shard)
+        error.message =
+            node.directory.replicaState(of: shard)?.tooFewMembers
+            ?? "the write to shard \(shard) was not executed, because it may be older than its timeout: "
+            + "\(node.name) was busy, stalled or cut off"
+        return error
     }
 
     private static func tooOld(cutoff: UInt64, _ node: Node) -> RPCError {

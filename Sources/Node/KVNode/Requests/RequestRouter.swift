@@ -69,6 +69,10 @@ final class RequestRouter {
                 forwarder.read(get, for: origin())
             case .getShardContents:
                 forwarder.read(try GetShardContentsRequest(decoding: request.payload), for: origin())
+            case .run:
+                var run = try RunRequest(decoding: request.payload)
+                run.clientHost = loop.access.name(of: request.connection).host
+                forwarder.write(run, for: origin())
             case .lock: forward(try LockRequest(decoding: request.payload), request, of: shard, now: now)
             default:
                 guard let type = request.method.writeRequest else { return .notHosted(shard: shard) }
@@ -93,7 +97,7 @@ final class RequestRouter {
         waiting.room.park(waiter, for: frame)
         let timeout = frame.timeoutMilliseconds == 0 ? MonotonicTime.max : now + UInt64(frame.timeoutMilliseconds)
         var origin = loop.responder.origin(of: frame, shard: shard, connection: waiter.liveness, now: now)
-        origin.deadline = min(origin.deadline + wait, timeout)
+        origin.deadline = min(origin.deadline + wait, timeout.earlier(by: frame.replyMilliseconds))
         node.forwarder.write(lock, for: origin)
     }
 

@@ -1,5 +1,6 @@
 package import KVCore
 package import KVDiskLog
+package import KVServing
 package import KVSharding
 import Synchronization
 
@@ -26,6 +27,7 @@ package final class NodeLog: Sendable {
         var isFlushWanted = false
         /// A moving average of the duration of flushes for durable writes, and when the last one ended.
         var flushTime = (milliseconds: 0.0, at: MonotonicTime.zero)
+        var flushLatency = LatencyHistogram()
         var wakeUp: (@Sendable () -> Void)?
     }
 
@@ -120,8 +122,9 @@ package final class NodeLog: Sendable {
 
     /// Flushes, and runs the callbacks that waited for it.
     /// - Returns: the event loops that the caller must wake, as a bit set.
-    package func flush(clock: () -> MonotonicTime) -> UInt64 {
+    package func flush(clock: () -> MonotonicTime, stopwatch: () -> StopwatchTime = { .zero }) -> UInt64 {
         let now = clock()
+        let start = stopwatch()
         let number = state.withLock { state in
             state.isFlushWanted = false
             return begun.add(1, ordering: .sequentiallyConsistent).newValue
@@ -130,6 +133,7 @@ package final class NodeLog: Sendable {
         let isDurable = isFlushed && !records.hasGap
         if isDurable { succeeded.store(number, ordering: .sequentiallyConsistent) }
         let end = clock()
+        let nanoseconds = stopwatch().nanoseconds(since: start)
         let (barriers, loops) = state.withLock { state -> ([Barrier], UInt64) in
             state.endedFlush = number
             state.failureCount = isFlushed ? 0 : state.failureCount + 1
@@ -138,6 +142,7 @@ package final class NodeLog: Sendable {
             let barriers = state.barriers.filter(isOver)
             state.barriers.removeAll(where: isOver)
             if state.requestedFlush >= number {
+                state.flushLatency.add(nanoseconds: nanoseconds)
                 state.flushTime = ((3 * state.flushTime.milliseconds + Double(end.milliseconds(since: now))) / 4, end)
             }
             return (barriers, isDurable ? exchange(&state.waitingLoops, with: 0) : 0)
@@ -145,6 +150,9 @@ package final class NodeLog: Sendable {
         for barrier in barriers { barrier.completion(isDurable) }
         return loops
     }
+
+    /// The durations of all flushes for durable writes.
+    package var flushLatency: LatencyHistogram { state.withLock { $0.flushLatency } }
 
     /// The average duration of the latest flushes for durable writes, however long ago.
     package var averageFlushMilliseconds: UInt64 { state.withLock { UInt64($0.flushTime.milliseconds) } }

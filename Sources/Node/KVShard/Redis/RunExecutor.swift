@@ -64,6 +64,7 @@ package final class RunExecutor {
     /// Makes a request the current Run.
     package func decode(_ payload: Bytes, from caller: Caller) throws(Refusal) {
         current = nil
+        interpreter.costliest = nil
         decoder.reset(firstPayloadBytes: payload.count)
         guard let request = RunRequest.Borrowed(payload, decoder) else { throw .malformed }
         guard table.settings.routing.hashTags || table.shardCount == 1 else {
@@ -200,6 +201,18 @@ package final class RunExecutor {
         throw isCommitted && record.value.elementsEqual(DatabaseLayout.sharded.rawValue.utf8)
             ? .shardedDatabase : .notReady(shard: shard)
     }
+
+    /// The Run's costliest command, or its first one if it has not run here.
+    package var subject: CommandSubject? {
+        if let costliest = interpreter.costliest { return costliest }
+        guard let commands = current?.commands, case .complete(let arguments, _) = sampleParser.parse(commands) else {
+            return nil
+        }
+        return arguments.first.flatMap(CommandTable.find).map { CommandSubject($0, arguments) }
+    }
+
+    /// The address of the client, if the Run has one. Only another node's word counts for that.
+    package var clientHost: String { current?.clientHost ?? "" }
 
     /// Calls `body` with the first key of each of the first 128 commands, for `shardkv top`.
     package func forEachCommand(_ body: (_ key: Bytes, _ isWrite: Bool) -> Void) {

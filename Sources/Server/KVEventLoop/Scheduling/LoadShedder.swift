@@ -14,8 +14,8 @@ import KVWire
 /// A failover is no overload: requests queue up while the node waits for new views and adopts them. So only the wait
 /// since the last change of a view counts.
 ///
-/// A refusal costs time too. Refusals get a fifth of the caller's time at most, so that an overload never leaves a node
-/// doing nothing else. Beyond that share, the callers are slowed down instead.
+/// A refusal costs time too. Once refusals have taken a fifth of the caller's time, each connection gets one turn
+/// for what it has sent, and only the rest is refused. So an overload never leaves a node doing nothing else.
 struct LoadShedder {
     /// The caller is overloaded when its requests have been late for this long. The overload ends when they have been
     /// on time for as long.
@@ -35,15 +35,19 @@ struct LoadShedder {
 
     init(maxWaitMilliseconds: UInt64) { self.maxWaitMilliseconds = maxWaitMilliseconds }
 
+    var isOverloaded: Bool { lateAt.milliseconds(since: lateSince ?? lateAt) >= Self.intervalMilliseconds }
+
     /// Decides which requests to refuse. Call it before each turn.
     /// - Parameter waited: how long the turn's requests have waited, in milliseconds.
     /// - Parameter isForwarded: whether another node has admitted them. They are then refused only by their timeouts,
     ///   because a refusal would waste that node's work.
+    /// - Parameter isUnderWay: whether others that were read with them have had a turn.
     /// - Parameter lastViewChange: is evaluated only for requests that are late.
     @inline(__always)
     mutating func shedding(
         waited: UInt64,
         isForwarded: Bool = false,
+        isUnderWay: Bool = false,
         lastViewChange: @autoclosure () -> LoopTime = .zero,
         now: LoopTime
     ) -> Shedding {
@@ -55,10 +59,10 @@ struct LoadShedder {
         }
         lateSince = lateSince ?? now
         lateAt = now
-        guard now.milliseconds(since: lateSince ?? now) >= Self.intervalMilliseconds, creditNanoseconds > 0 else {
+        guard isOverloaded, creditNanoseconds > 0 || isUnderWay else {
             return Shedding(timeouts: waited)
         }
-        let allSimple = counted >= maxWaitMilliseconds && !isForwarded
+        let allSimple = counted >= maxWaitMilliseconds && !isForwarded && creditNanoseconds > 0
         let factor = isForwarded ? Self.forwardedTimeoutFactor : Self.timeoutFactor
         return Shedding(timeouts: max(waited, counted * factor), allSimple: allSimple)
     }
@@ -67,7 +71,8 @@ struct LoadShedder {
     /// - Parameter refusing: the part of `nanoseconds` in which requests were refused.
     /// - Parameter isDrained: whether nothing is left in the caller's queue.
     mutating func noteTurn(nanoseconds: UInt64, refusing: UInt64, isDrained: Bool) {
-        creditNanoseconds = min(Self.maxCreditNanoseconds, creditNanoseconds + Int(nanoseconds / 5) - Int(refusing))
+        let credit = creditNanoseconds + Int(nanoseconds / 5) - Int(refusing)
+        creditNanoseconds = max(-Self.maxCreditNanoseconds, min(Self.maxCreditNanoseconds, credit))
         if isDrained { lateSince = nil }
     }
 }

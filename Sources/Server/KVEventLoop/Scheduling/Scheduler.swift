@@ -14,6 +14,8 @@ struct Schedule {
     fileprivate(set) var waitingSince = LoopTime.zero
     /// Whether that request has had to wait for the responses to earlier ones.
     var wasHeldBack = false
+    /// Whether the connection has had a turn since `waitingSince`.
+    fileprivate var isUnderWay = false
     fileprivate var share: Share
     /// It is nil until the connection has been added to a scheduler.
     fileprivate var caller: CallerQueue?
@@ -105,11 +107,11 @@ private struct CallerQueue: Contender, Equatable {
 struct Scheduler: ~Copyable {
     static let roundNanoseconds: UInt64 = 2_000_000
     static let turnNanoseconds: UInt64 = 1_000_000
-    /// A wait of this length is reported to the handler, for its log of slow requests.
+    /// After a wait of this length, epoll stops reporting a connection until its turn.
     static let longWaitMilliseconds: UInt64 = 10
     static let windowBytes = 2 << 20
     /// The most time that is charged for one turn. No request takes longer, so the process must have stood still.
-    private static let maxChargeNanoseconds: UInt64 = 200_000_000
+    static let maxChargeNanoseconds: UInt64 = 200_000_000
 
     private let maxWaitMilliseconds: UInt64
     private let anonymous: CallerQueue
@@ -179,6 +181,7 @@ struct Scheduler: ~Copyable {
         // The wait for the window counts as time in the queue.
         if !exchange(&connection.pointee.schedule.wasHeldBack, with: false) {
             connection.pointee.schedule.waitingSince = now
+            connection.pointee.schedule.isUnderWay = false
         }
         enqueue(connection)
     }
@@ -257,12 +260,14 @@ struct Scheduler: ~Copyable {
         connection.pointee.schedule.round = round
         let time = LoopTime(now)
         let waited = time.milliseconds(since: connection.pointee.schedule.waitingSince)
-        let shedding = caller.state.pointee.shedder.shedding(
+        var shedding = caller.state.pointee.shedder.shedding(
             waited: waited,
             isForwarded: connection.pointee.isOfNode,
+            isUnderWay: exchange(&connection.pointee.schedule.isUnderWay, with: true),
             lastViewChange: LoopTime(lastViewChange()),
             now: time
         )
+        if caller.state.pointee.shedder.isOverloaded { shedding.overloadedAt = now }
         return (connection, shedding)
     }
 
@@ -280,8 +285,7 @@ struct Scheduler: ~Copyable {
             connection.pointee.schedule.share.due += max(used, Self.turnNanoseconds)
         }
         guard wantsAnotherTurn else { return }
-        // Requests that were read together keep their age. A port makes each request only when its turn has come.
-        if connection.pointee.session != nil { connection.pointee.schedule.waitingSince = LoopTime(now) }
+        // Requests that were read together keep their age.
         enqueue(connection)
     }
 

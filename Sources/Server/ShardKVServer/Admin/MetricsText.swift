@@ -1,3 +1,5 @@
+import KVServing
+
 /// Metrics in Prometheus' text format, version 0.0.4.
 struct MetricsText {
     enum Kind: String {
@@ -33,6 +35,18 @@ struct MetricsText {
     mutating func sample(_ name: String, _ labels: Labels = [], value: Double) {
         let list = labels.map { "\($0.name)=\"\(Self.escaped($0.value))\"" }.joined(separator: ",")
         text += "\(name)\(list.isEmpty ? "" : "{\(list)}") \(Self.number(value))\n"
+    }
+
+    /// Adds the buckets, the sum and the count of a histogram, in seconds.
+    mutating func samples(_ name: String, _ labels: Labels = [], of histogram: LatencyHistogram) {
+        let bounds = LatencyHistogram.bounds.map { "\(Double($0) / 1_000_000_000)" } + ["+Inf"]
+        var count = 0
+        for (bound, bucket) in zip(bounds, histogram.buckets) {
+            count += bucket
+            sample("\(name)_bucket", labels + [("le", bound)], value: Double(count))
+        }
+        sample("\(name)_sum", labels, value: histogram.seconds)
+        sample("\(name)_count", labels, value: Double(count))
     }
 
     private static func number(_ value: Double) -> String {

@@ -251,6 +251,8 @@ extension NodeReading {
             Double(log.damage.scrubbedBytes),
             kind: .counter
         )
+        text.describe("shardkv_log_flush_seconds", "Time of the flushes that writes have waited for.", .histogram)
+        text.samples("shardkv_log_flush_seconds", of: log.flushLatency)
         let slices = log.slices
         text.add(
             "shardkv_checkpoint_slices_total",

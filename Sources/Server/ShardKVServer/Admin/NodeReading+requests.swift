@@ -1,36 +1,43 @@
-import KVNode
-import KVWire
+import KVServing
 
 extension NodeReading {
-    /// Requests, errors and latency by method.
+    /// Calls, errors and latency by port and command, and the work that they cause.
     func addRequests(to text: inout MetricsText) {
-        text.add(
-            "shardkv_requests_total",
-            "Requests that the server has read.",
-            .counter,
-            by: "method",
-            requests.map { ($0.method, Double($0.requests)) }
+        text.describe("shardkv_requests_total", "Calls of this node's clients that have ended.", .counter)
+        for total in calls { text.sample("shardkv_requests_total", total.labels, value: Double(total.latency.count)) }
+        text.describe(
+            "shardkv_request_errors_total",
+            "Calls that have failed, or that their client has given up.",
+            .counter
         )
-        text.add(
-            "shardkv_token_requests_total",
-            "Requests by the name of their token or certificate in --tokens.",
-            .counter,
-            by: "token",
-            requestsByToken.sorted { $0.key < $1.key }.map { ($0.key, Double($0.value)) }
-        )
-        text.describe("shardkv_request_errors_total", "Requests that were answered with an error.", .counter)
-        for total in requests {
-            for (code, count) in total.errors.sorted(by: { $0.key.rawValue < $1.key.rawValue }) {
-                let labels = [(name: "method", value: total.method), (name: "code", value: code.name)]
-                text.sample("shardkv_request_errors_total", labels, value: Double(count))
+        for total in calls {
+            for (code, count) in total.errors.sorted(by: { $0.key < $1.key }) {
+                text.sample("shardkv_request_errors_total", total.labels + [("code", code)], value: Double(count))
             }
         }
-        text.describe(
-            "shardkv_request_seconds",
-            "Time from reading a request to its answer, of one in 61 batches of requests.",
-            .histogram
+        text.describe("shardkv_request_seconds", "Time from the arrival of a call's bytes to its reply.", .histogram)
+        for total in calls { text.samples("shardkv_request_seconds", total.labels, of: total.latency) }
+        text.add(
+            "shardkv_token_requests_total",
+            "Calls by the name of their token or certificate in --tokens.",
+            .counter,
+            by: "token",
+            callsByToken.sorted { $0.key < $1.key }.map { ($0.key, Double($0.value)) }
         )
-        for total in requests where total.buckets.contains(where: { $0 > 0 }) { addTimes(of: total, to: &text) }
+        text.add(
+            "shardkv_internal_requests_total",
+            "Requests of other nodes, and those that the Redis port makes for its commands.",
+            .counter,
+            by: "method",
+            internalRequests.map { ($0.method, Double($0.count)) }
+        )
+        text.add(
+            "shardkv_loop_busy_seconds_total",
+            "Time in which an event loop was not waiting for work.",
+            .counter,
+            by: "loop",
+            busySeconds.enumerated().map { ("\($0)", $1) }
+        )
         text.describe(
             "shardkv_shed_requests_total",
             "Requests refused at once, to answer the others in time.",
@@ -45,16 +52,8 @@ extension NodeReading {
             redisLimits.map { ($0.limit, Double($0.count)) }
         )
     }
+}
 
-    private func addTimes(of total: RequestMeter.Total, to text: inout MetricsText) {
-        let method = (name: "method", value: total.method)
-        let bounds = RequestMeter.bounds.map { "\(Double($0) / 1_000_000_000)" } + ["+Inf"]
-        var count = 0
-        for (bound, bucket) in zip(bounds, total.buckets) {
-            count += bucket
-            text.sample("shardkv_request_seconds_bucket", [method, ("le", bound)], value: Double(count))
-        }
-        text.sample("shardkv_request_seconds_sum", [method], value: Double(total.nanoseconds) / 1_000_000_000)
-        text.sample("shardkv_request_seconds_count", [method], value: Double(count))
-    }
+extension CallMeter.Total {
+    fileprivate var labels: MetricsText.Labels { [("port", "\(port)"), ("method", command)] }
 }

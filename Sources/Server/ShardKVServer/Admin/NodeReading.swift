@@ -2,6 +2,7 @@ import KVCluster
 import KVDiskLog
 import KVNode
 import KVScripting
+import KVServing
 import KVSharding
 import KVStatus
 import KVTLS
@@ -14,10 +15,13 @@ struct NodeReading: Sendable {
     var map: ShardMap?
     var readiness = Readiness()
     var replication: ReplicationGauges
-    /// The request counts and latencies of each method.
-    var requests: [RequestMeter.Total] = []
-    /// The request counts by token name.
-    var requestsByToken: [String: Int] = [:]
+    /// The calls of each port and command.
+    var calls: [CallMeter.Total] = []
+    var callsByToken: [String: Int] = [:]
+    /// The requests of other nodes and of the Redis port.
+    var internalRequests: [(method: String, count: Int)] = []
+    /// The time that each event loop has worked.
+    var busySeconds: [Double] = []
     /// The requests that load shedding refused.
     var shedRequests = 0
     /// The open connections of clients and of other nodes.
@@ -39,6 +43,7 @@ struct NodeReading: Sendable {
         var backlog: RecordLog.Backlog
         var slices: CheckpointSlices
         var damage: DamageReport
+        var flushLatency = LatencyHistogram()
     }
 
     /// The problems that `shardkv status --node` would list. No other node is queried.

@@ -22,7 +22,7 @@ final class AccessControl: Authenticator {
     private final class Entry {
         @exclusivity(unchecked) var credentials = Credentials()
         @exclusivity(unchecked) var name = ClientName()
-        @exclusivity(unchecked) var counter: RequestMeter.TokenCounter?
+        @exclusivity(unchecked) var counter: RequestCounts.TokenCounter?
         @exclusivity(unchecked) var caller: Caller?
     }
 
@@ -33,7 +33,7 @@ final class AccessControl: Authenticator {
     /// The caller in the last envelope, which the next one probably has too.
     private var lastForwarded: Caller?
     private let node: String
-    private let meter: RequestMeter
+    private let counts: RequestCounts
     /// Lets any connection call server-only methods. It is set only by the mutation test `Ablation.membership`.
     private let trustsNonMembers: Bool
     private var list = AccessList()
@@ -43,12 +43,12 @@ final class AccessControl: Authenticator {
     /// The anonymous entry that is used for a closed connection.
     private let nobody = Entry()
 
-    init(rules: AccessRules?, callers: Callers, node: String, meter: RequestMeter, trustsNonMembers: Bool) {
+    init(rules: AccessRules?, callers: Callers, node: String, counts: RequestCounts, trustsNonMembers: Bool) {
         self.rules = rules
         self.callers = callers
         unrestricted = callers.unrestricted
         self.node = node
-        self.meter = meter
+        self.counts = counts
         self.trustsNonMembers = trustsNonMembers
         if let rules {
             revision = rules.revision
@@ -70,7 +70,17 @@ final class AccessControl: Authenticator {
         return entry.caller.map { .caller($0.id) }
     }
 
-    func name(of connection: UInt64) -> ClientName { entry(connection).name }
+    /// Who uses a connection. Another node has one for each caller whose requests it forwards.
+    func name(of connection: UInt64) -> ClientName {
+        var name = entry(connection).name
+        if let lastForwarded, entry(connection).credentials.memberAccount == .caller(lastForwarded.id) {
+            name.token = lastForwarded.name
+        }
+        return name
+    }
+
+    func node(of connection: UInt64) -> String { entry(connection).credentials.node }
+    func acceptedAt(_ connection: UInt64) -> MonotonicTime { entry(connection).credentials.acceptedAt }
 
     /// Changes a connection's identity, and looks up its permissions again.
     func update(_ connection: UInt64, _ change: (inout Credentials) -> Void) {
@@ -80,7 +90,7 @@ final class AccessControl: Authenticator {
         entry.credentials.lookUp(in: list)
         entry.name = ClientName(token: entry.credentials.name, host: entry.credentials.host)
         entry.caller = entry.credentials.isMember ? nil : entry.credentials.grant.map { callers.caller(with: $0) }
-        entry.counter = entry.credentials.grant.map { meter.counter(ofToken: $0.name) }
+        entry.counter = entry.credentials.grant.map { counts.counter(ofToken: $0.name) }
     }
 
     func present(token: [UInt8]?, on connection: UInt64) {
@@ -128,7 +138,7 @@ final class AccessControl: Authenticator {
         var verdict = Verdict.allowed
         // Without an ACL, only the methods between nodes are restricted.
         if rules != nil || frame.method.isForMembers {
-            (request.caller, verdict) = callerAndVerdict(on: frame.method, of: frame.connection)
+            (request.caller, verdict) = callerAndVerdict(on: frame.method, of: frame.call.connection)
         }
         return (Envelope.begins(frame.payload) ? opened(request) : request, verdict)
     }
@@ -236,8 +246,7 @@ final class AccessControl: Authenticator {
 
     // MARK: Records
 
-    /// Counts a request for its token's metric.
-    func count(on connection: UInt64) { entry(connection).counter?.requests.add(1, ordering: .relaxed) }
+    func count(calls: Int, on connection: UInt64) { entry(connection).counter?.calls.add(calls, ordering: .relaxed) }
 
     /// Returns the error for a request that is not allowed, and writes it to the audit log.
     func denial(of method: Method, on connection: UInt64) -> RPCError {
@@ -251,12 +260,7 @@ final class AccessControl: Authenticator {
         return audited(RPCError(.unauthenticated, message), on: connection)
     }
 
-    func refuse(_ method: Method, on connection: UInt64) -> RPCError {
-        let error = denial(of: method, on: connection)
-        meter.count(method)
-        meter.fail(method, error.code)
-        return error
-    }
+    func refuse(_ method: Method, on connection: UInt64) -> RPCError { denial(of: method, on: connection) }
 
     /// Writes a line to the audit log under the name of the request's caller, also if another node has forwarded it.
     func audit(_ kind: AuditLog.Kind, _ request: NodeRequest, _ text: String) {

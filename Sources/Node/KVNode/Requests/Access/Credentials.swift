@@ -9,6 +9,9 @@ struct Credentials {
     var host = ""
     /// Whether the caller is a server of the cluster, or an operator who has the cluster's secret.
     var isMember = false
+    var acceptedAt = MonotonicTime.zero
+    /// The name under which a member has introduced itself.
+    var node = ""
     /// What a member has said that the connection is for.
     var memberAccount = Account.caller(.unrestricted)
     /// The DNS names in the caller's verified certificate. They are used only if it has sent no token.

@@ -32,6 +32,7 @@ final class CommitGate {
     private let channel: ReplyChannel
     private let receipts: ReceiptQueue
     private let takeovers: TakeoverQueue
+    private let runs: RunExecutor
     private let held = UnsafeMutablePointer<HeldAnswers>.allocate(capacity: 1)
     /// For each shard, the numbers of the watchers whose changes wait.
     @exclusivity(unchecked) private var watchers: [Int: [(number: Int, dependency: Dependency)]] = [:]
@@ -42,11 +43,13 @@ final class CommitGate {
     private let answers: any LateAnswers
     private let longestCall: UInt64
 
-    init(_ loop: LoopContext, router: RequestRouter, takeovers: TakeoverQueue, channel: ReplyChannel) {
+    init(_ loop: LoopContext, router: RequestRouter, takeovers: TakeoverQueue, runs: RunExecutor, channel: ReplyChannel)
+    {
         self.loop = loop
         node = loop.node
         self.router = router
         self.takeovers = takeovers
+        self.runs = runs
         self.channel = channel
         receipts = ReceiptQueue(loop, channel: channel)
         table = loop.table
@@ -255,20 +258,21 @@ final class CommitGate {
             }
             loop.look(at: dependency.shard)
         }
+        let subject = request.method == .run ? CallSubject(runs) : CallSubject(request.method, key: notes.key)
         let answer = HeldAnswers.Held(
             version: dependency.version,
             replicaID: dependency.replicaID,
-            connection: request.connection,
+            call: request.call,
             caller: request.caller,
             heldAt: exchange.now,
             deadline: request.deadline(now: exchange.now, longestCall: longestCall),
-            start: channel.batchStart,
             assignedID: notes.assignedID,
             requestID: request.requestID,
             method: request.method.rawValue,
+            redis: subject.redis,
             loggedBytes: notes.loggedBytes
         )
-        held.pointee.hold(answer, frame: frame, request: request.payload, key: notes.key, of: dependency.shard, need)
+        held.pointee.hold(answer, frame: frame, request: request.payload, key: subject.key, of: dependency.shard, need)
         channel.lateCount += 1
         channel.lateBytes += frame.count
         return nil
@@ -289,6 +293,7 @@ final class CommitGate {
         _ shard: Int,
         by progress: ReplicaProgress,
         now: MonotonicTime,
+        stopwatch: StopwatchTime,
         wake: (Int) -> Void,
         observe: (HeldAnswers.Released) -> Void
     ) {
@@ -300,8 +305,8 @@ final class CommitGate {
             observe(released)
             let answer = released.held
             guard case .ready = ending else { return fail(answer, of: shard, released.request, now: now) }
-            if answer.start != .zero { loop.meter.time(Method(rawValue: answer.method), since: answer.start) }
-            answers.sendFromLoop(released.frame, to: answer.connection)
+            channel.meter.endIfNative(answer.call, frame: released.frame.baseAddress.unsafelyUnwrapped, now: stopwatch)
+            answers.sendFromLoop(released.frame, to: answer.call.connection)
         }
     }
 
@@ -339,8 +344,7 @@ final class CommitGate {
         now: MonotonicTime
     ) {
         let method = Method(rawValue: answer.method)
-        var address = ReplyAddress(answers: answers, connection: answer.connection, requestID: answer.requestID)
-        address.observer = (loop.meter, method, answer.start)
+        let address = channel.address(of: answer.call, requestID: answer.requestID)
         let cause = node.directory.notReady(shard)
         guard let writeType = method.writeRequest else { return address.send(cause) }
         if answer.assignedID.isNone { return address.send(.inDoubt(cause.message, mayRepeat: true, view: cause.view)) }

@@ -1,4 +1,5 @@
 import KVCore
+import KVServing
 import KVShard
 import KVWire
 import Synchronization
@@ -13,18 +14,17 @@ struct HeldAnswers: ~Copyable {
         /// Identifies the local replica that produced the response. If that replica is replaced, the response is
         /// abandoned.
         var replicaID: UInt64
-        var connection: UInt64
+        var call: ClientCall
         var caller: Caller
         var heldAt: MonotonicTime
         /// When its caller stops waiting.
         var deadline: MonotonicTime
-        /// The start time of the request's batch if it is sampled for latency, and `.zero` otherwise.
-        var start: StopwatchTime
         /// The id that this node assigned if the write had none. In that case the request is stored too, so that it can
         /// be retried.
         var assignedID = CallID.none
         var requestID: UInt32
         var method: UInt16
+        var redis: CallSubject.RedisCommand?
         var keyBytes: UInt16 = 0
         var frameBytes = 0
         var requestBytes = 0

@@ -69,6 +69,9 @@ final class LongReply: LongAnswer {
             output.truncate(to: start)
             channel.frames.error(request.requestID, error, to: output)
         }
+        withUnsafePointer(to: request) {
+            channel.endCall(Exchange(request: $0, now: now, output: output), from: start, now: channel.meter.now)
+        }
         return true
     }
 }

@@ -26,23 +26,25 @@ final class ReplyChannel {
     let frames = ResponseFrames()
     /// Delivers the responses that were not ready by the end of their batch.
     let answers: any LateAnswers
-    let meter: RequestMeter
+    let meter: CallMeter
+    private let sharedMeter: CallMeter
     /// The number of requests so far whose answer was deferred.
     @exclusivity(unchecked) var lateCount = 0
     /// The expected size of the current batch's deferred answers. It counts as their connection's memory.
     @exclusivity(unchecked) var lateBytes = 0
-    /// When the current batch started, or `.zero` if its latency is not sampled.
-    @exclusivity(unchecked) var batchStart = StopwatchTime.zero
 
-    init(answers: any LateAnswers, meter: RequestMeter) {
+    init(answers: any LateAnswers, meter: CallMeter, sharedMeter: CallMeter) {
         self.answers = answers
         self.meter = meter
+        self.sharedMeter = sharedMeter
     }
 
+    /// Counts a native call if its response begins at `start` of the output. A deferred one is counted when it is sent.
     @inline(__always)
-    func beginBatch() {
-        batchStart = meter.beginBatch()
-        lateBytes = 0
+    func endCall(_ exchange: Exchange, from start: Int, now: @autoclosure () -> StopwatchTime) {
+        let output = output(of: exchange)
+        guard output.count > start, case .native = exchange.request.pointee.call.port else { return }
+        meter.endIfNative(exchange.request.pointee.call, frame: output.base + start, now: now())
     }
 
     /// The buffer that takes the response, unless that is deferred.
@@ -57,8 +59,11 @@ final class ReplyChannel {
     /// Defers the answer to a request, and returns where to send it. Call it at most once for each request.
     func address(of request: NodeRequest) -> ReplyAddress {
         lateCount += 1
-        var address = ReplyAddress(answers: answers, connection: request.connection, requestID: request.requestID)
-        address.observer = (meter, request.method, batchStart)
-        return address
+        return address(of: request.call, requestID: request.requestID)
+    }
+
+    /// Where to send an answer that was deferred before.
+    func address(of call: ClientCall, requestID: UInt32) -> ReplyAddress {
+        ReplyAddress(answers: answers, call: call, requestID: requestID, meter: sharedMeter)
     }
 }

@@ -23,7 +23,6 @@ final class Responder {
     }
 
     func fail(_ error: RPCError, _ exchange: Exchange) {
-        channel.meter.fail(exchange.request.pointee.method, error.code)
         channel.frames.error(exchange.id, error, to: channel.output(of: exchange))
     }
 
@@ -35,10 +34,13 @@ final class Responder {
     /// Defers the answer to a request. Call it at most once for each request.
     func deferReply(to request: NodeRequest) -> DeferredReply { DeferredReply(address: channel.address(of: request)) }
 
-    /// Lets `body` answer a deferred request as if it had just arrived. The wait does not count as latency.
+    /// Lets `body` answer a deferred request as if it had just arrived.
     func resume(_ request: NodeRequest, now: MonotonicTime, _ body: (Exchange) -> Void) {
-        channel.batchStart = .zero
-        withUnsafePointer(to: request) { body(Exchange(request: $0, now: now, output: scratch)) }
+        withUnsafePointer(to: request) { request in
+            let exchange = Exchange(request: request, now: now, output: scratch)
+            body(exchange)
+            channel.endCall(exchange, from: 0, now: channel.meter.now)
+        }
         if scratch.count > 0 { channel.answers.sendFromLoop(scratch.bytes, to: request.connection) }
         scratch.clear()
     }
@@ -59,7 +61,7 @@ final class Responder {
             caller: request.caller,
             shard: shard,
             address: channel.address(of: request),
-            deadline: request.deadline(now: now, longestCall: longestCall),
+            deadline: request.deadline(now: now, longestCall: longestCall).earlier(by: request.replyMilliseconds),
             connection: connection,
             bytes: request.payload.count + answerBytes
         )

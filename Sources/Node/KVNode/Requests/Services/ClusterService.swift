@@ -59,6 +59,7 @@ struct ClusterService {
         }
         loop.access.update(connection) {
             $0.isMember = true
+            $0.node = request.node
             $0.memberAccount = request.account
         }
         return IntroduceResponse(proof: node.proofs.secret.proof(of: claim, by: .server))

@@ -29,8 +29,9 @@ final class RunService {
         guard loop.table.hasReplica(runs.shard) || exchange.request.pointee.isRouted else {
             return .notHosted(shard: runs.shard)
         }
-        return runs.mayWrite
-            ? gate.execute(mutation, at: .unknown, of: runs.shard, exchange) : read(mutation.options, exchange)
+        guard runs.mayWrite else { return read(mutation.options, exchange) }
+        if exchange.request.pointee.hasExpired { return .expired(shard: runs.shard) }
+        return gate.execute(mutation, at: .unknown, of: runs.shard, exchange)
     }
 
     private func read(_ options: WriteOptions, _ exchange: Exchange) -> Refusal? {
@@ -46,6 +47,5 @@ final class RunService {
         let request = exchange.request.pointee
         let text = "\(request.caller.name.debugDescription) may not use a key or a channel of database \(runs.database)"
         loop.access.audit(.denied, request, text)
-        loop.meter.fail(.run, .permissionDenied)
     }
 }

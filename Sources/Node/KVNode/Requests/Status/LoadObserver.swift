@@ -1,5 +1,6 @@
 import KVCore
 import KVMembership
+import KVServing
 import KVShard
 import KVWire
 
@@ -7,18 +8,20 @@ import KVWire
 struct LoadObserver {
     private let node: Node
     private let access: AccessControl
+    private let needsTokens: Bool
     private let runs: RunExecutor
     private let samples: RequestSamples
     private let slowLog: SlowLog
     private var schedule: SamplingSchedule
-    /// How long the requests of this iteration have waited for the event loop, or 0 if the wait was negligible.
-    var loopWaitMilliseconds: UInt64 = 0 { didSet { isLoopWaitNew = loopWaitMilliseconds > 0 } }
-    /// Whether that wait has yet to be logged. The next client request represents the whole iteration in the slow log.
-    private var isLoopWaitNew = false
+    /// The connection that has brought the executor's current Run.
+    private var runConnection: UInt64?
+    /// When a request has last kept the loop busy for long.
+    private var busyPeriod = MonotonicTime.zero...MonotonicTime.zero
 
-    init(_ node: Node, access: AccessControl, runs: RunExecutor, seed: UInt64) {
-        self.node = node
-        self.access = access
+    init(_ loop: LoopContext, runs: RunExecutor, seed: UInt64) {
+        node = loop.node
+        access = loop.access
+        needsTokens = loop.needsTokens
         self.runs = runs
         samples = node.info.makeSamples()
         slowLog = node.info.slowLog
@@ -30,17 +33,40 @@ struct LoadObserver {
     mutating func note(
         _ request: UnsafePointer<NodeRequest>,
         _ command: @autoclosure () -> Command,
+        begunAt: StopwatchTime,
         now: MonotonicTime
     ) {
         if schedule.isDue() { sample(request.pointee, command(), now: now) }
-        if isLoopWaitNew { noteLoopWait(of: request.pointee, command(), now: now) }
+        let waited = begunAt.nanoseconds(since: request.pointee.call.startedAt) / 1_000_000
+        if waited >= SlowLog.thresholdMilliseconds, slowLog.wants(milliseconds: waited, now: now) {
+            log(request.pointee, command(), as: SlowCall(.loop, microseconds: 1000 * waited, endedAt: now))
+        }
+    }
+
+    /// Records how long a request has kept the loop busy.
+    @inline(__always)
+    mutating func noteExecution(
+        of request: UnsafePointer<NodeRequest>,
+        _ command: @autoclosure () -> Command,
+        nanoseconds: UInt64,
+        now: MonotonicTime
+    ) {
+        if request.pointee.method == .run { runConnection = request.pointee.connection }
+        guard nanoseconds >= SlowLog.thresholdMilliseconds * 1_000_000 else { return }
+        let endedAt = now + nanoseconds / 1_000_000
+        busyPeriod = now...endedAt
+        log(request.pointee, command(), as: SlowCall(.itself, microseconds: nanoseconds / 1000, endedAt: endedAt))
+    }
+
+    func charge(nanoseconds: UInt64, to connection: UInt64) {
+        samples.add(nanoseconds: nanoseconds, for: client(on: connection), now: node.environment.now)
     }
 
     /// Logs a response that had to wait for replication, if the wait was long. Call it for every such response.
     @inline(__always)
-    func note(_ answer: HeldAnswers.Released, of shard: Int, now: MonotonicTime) {
+    func note(_ answer: HeldAnswers.Released, now: MonotonicTime) {
         let milliseconds = now.milliseconds(since: answer.held.heldAt)
-        if milliseconds >= SlowLog.thresholdMilliseconds { noteSlow(answer, of: shard, milliseconds, now: now) }
+        if milliseconds >= SlowLog.thresholdMilliseconds { noteSlow(answer, milliseconds, now: now) }
     }
 
     mutating func maintain(now: MonotonicTime) { schedule.adapt(now: now) }
@@ -69,35 +95,38 @@ struct LoadObserver {
         )
     }
 
-    @inline(never)
-    private mutating func noteLoopWait(of request: NodeRequest, _ command: Command, now: MonotonicTime) {
-        if request.method.isForMembers { return }
-        isLoopWaitNew = false
-        let milliseconds = loopWaitMilliseconds
-        guard slowLog.wants(milliseconds: milliseconds, now: now) else { return }
-        let client = access.name(of: request.connection)
-        slowLog.add(
-            request.method,
-            key: command.key,
-            from: client,
-            milliseconds: milliseconds,
-            waitedFor: .loop,
-            now: now
-        )
+    /// The client for which a connection's last request was made, also if another node has forwarded it.
+    private func client(on connection: UInt64) -> ClientName {
+        var client = access.name(of: connection)
+        if connection == runConnection, access.isMember(connection), !runs.clientHost.isEmpty {
+            client.host = runs.clientHost
+            if !needsTokens { client.token = Credentials().name }
+        }
+        return client
     }
 
     @inline(never)
-    private func noteSlow(_ answer: HeldAnswers.Released, of shard: Int, _ milliseconds: UInt64, now: MonotonicTime) {
+    private func log(_ request: NodeRequest, _ command: Command, as call: SlowCall) {
+        if request.method.isForMembers || request.method == .introduce { return }
+        var call = call
+        let subject =
+            if case .run = command { CallSubject(runs) } else { CallSubject(request.method, key: command.key) }
+        subject.describe(in: &call)
+        call.caller = client(on: request.connection)
+        slowLog.add(call)
+    }
+
+    @inline(never)
+    private func noteSlow(_ answer: HeldAnswers.Released, _ milliseconds: UInt64, now: MonotonicTime) {
         guard slowLog.wants(milliseconds: milliseconds, now: now) else { return }
+        let held = answer.held
+        let loopWait = busyPeriod.upperBound.milliseconds(since: max(busyPeriod.lowerBound, held.heldAt))
         let diskWait = answer.diskWaitMilliseconds ?? 0
-        slowLog.add(
-            Method(rawValue: answer.held.method),
-            key: answer.key,
-            from: access.name(of: answer.held.connection),
-            milliseconds: milliseconds,
-            waitedFor: 2 * loopWaitMilliseconds > milliseconds ? .loop : 3 * diskWait > milliseconds ? .disk : .replica,
-            now: now
-        )
+        let cause: SlowCall.Cause = 2 * loopWait > milliseconds ? .loop : 3 * diskWait > milliseconds ? .disk : .replica
+        var call = SlowCall(cause, microseconds: 1000 * milliseconds, endedAt: now)
+        CallSubject(Method(rawValue: held.method), key: answer.key, redis: held.redis).describe(in: &call)
+        call.caller = access.name(of: held.call.connection)
+        if held.caller.id != .unrestricted { call.caller.token = held.caller.name }
+        slowLog.add(call)
     }
-
 }

@@ -117,7 +117,8 @@ final class TakeoverQueue {
             if entry.connection.hasEnded.load(ordering: .relaxed) { continue }
             entry.payload.withUnsafeBytes { payload in
                 var request = entry.request.with(payload: payload)
-                request.timeoutMilliseconds = UInt32(clamping: max(1, entry.deadline.milliseconds(since: now)))
+                let left = entry.deadline.milliseconds(since: now)
+                request.setTimeLeft(loop.node.ablations.contains(.writeAge) ? max(1, left) : left)
                 loop.responder.resume(request, now: now, execute)
             }
         }

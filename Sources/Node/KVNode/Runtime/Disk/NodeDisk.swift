@@ -38,7 +38,7 @@ final class NodeDisk: Sendable {
     @discardableResult
     func flushLog() -> Bool {
         guard let log else { return false }
-        replicas.inboxes.wake(log.flush { node.environment.now })
+        replicas.inboxes.wake(log.flush(clock: { node.environment.now }, stopwatch: { node.environment.stopwatch }))
         let reason = log.records.state.reason
         if isFailureReported.exchange(reason != nil, ordering: .relaxed) != (reason != nil) {
             node.report(reason.map { .diskFails($0) } ?? .diskWell)

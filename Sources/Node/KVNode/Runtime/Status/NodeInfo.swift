@@ -1,5 +1,7 @@
 import KVCluster
 import KVCore
+import KVRedis
+import KVServing
 import KVSharding
 import KVWire
 import Synchronization
@@ -11,30 +13,49 @@ final class NodeInfo: Sendable {
     let registry: String
     let startedAt: MonotonicTime
     let load: Mutex<LoadHistory>
-    private let meters = Mutex<[RequestMeter]>([])
+    /// Counts the calls that other threads answer for a loop.
+    let sharedMeter: CallMeter
+    private let loops = Mutex<[(meter: CallMeter, counts: RequestCounts)]>([])
+    private let clock: @Sendable () -> StopwatchTime
     let slowLog = SlowLog()
     private let samples = Mutex<[RequestSamples]>([])
     /// The cached JSON of the last shard map that a client requested, and that map's number.
     private let mapJSON = Mutex<(epoch: UInt64, text: [UInt8])>((0, []))
 
-    init(serverVersion: String, registry: String, startedAt: MonotonicTime) {
+    init(
+        serverVersion: String,
+        registry: String,
+        startedAt: MonotonicTime,
+        clock: @escaping @Sendable () -> StopwatchTime
+    ) {
         self.serverVersion = serverVersion
         self.registry = registry
         self.startedAt = startedAt
+        self.clock = clock
+        sharedMeter = CallMeter(isShared: true, clock: clock)
         load = Mutex(LoadHistory(now: startedAt))
     }
 
-    /// Makes the meter of one thread. `requestTotals` includes it.
-    func makeMeter(clock: @escaping @Sendable () -> StopwatchTime) -> RequestMeter {
-        let meter = RequestMeter(clock: clock)
-        meters.withLock { $0.append(meter) }
-        return meter
+    /// Makes the meters of one loop. The totals include them.
+    func makeMeters() -> (meter: CallMeter, counts: RequestCounts) {
+        let new = (CallMeter(clock: clock), RequestCounts())
+        loops.withLock { $0.append(new) }
+        return new
     }
 
-    var requestTotals: [RequestMeter.Total] { RequestMeter.totals(meters.withLock(\.self)) }
+    var callTotals: [CallMeter.Total] {
+        let meters = loops.withLock { $0.map(\.meter) } + [sharedMeter]
+        return CallMeter.totals(of: meters, redisCommands: CommandTable.all.map { $0.name.uppercased() })
+    }
 
-    var requestsByToken: [String: Int] {
-        meters.withLock(\.self).reduce(into: [:]) { $0.merge($1.requestsByToken, uniquingKeysWith: +) }
+    var callsByToken: [String: Int] {
+        loops.withLock(\.self).reduce(into: [:]) { $0.merge($1.counts.callsByToken, uniquingKeysWith: +) }
+    }
+
+    var internalRequests: [(method: String, count: Int)] {
+        let counts = loops.withLock { $0.map(\.counts) }
+        return Method.all.map { method, _ in (method.shortName, counts.reduce(0) { $0 + $1.internalCount(of: method) })
+        }
     }
 
     /// Makes the samples of one thread. `reportRequests` includes them.

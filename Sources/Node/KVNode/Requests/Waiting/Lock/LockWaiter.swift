@@ -68,6 +68,9 @@ final class LockWaiter: Waiter {
             return refuse(.inDoubt("a retry of the call waits in its place", mayRepeat: true, view: nil))
         }
         if interruption == .callerLeft { return refuse(RPCError(.cancelled, "the wait for the lock is cancelled")) }
+        if now >= deadline ?? place.waitEnd + NodeRequest.defaultTimeout, !loop.node.ablations.contains(.writeAge) {
+            return refuse(Refusal.expired(shard: shard).error(method: .lock, node: loop.node))
+        }
         let isFirst = standing == .first
         var expiresAt = obstacle(isFirst: isFirst, now: now)
         guard expiresAt != nil, interruption == nil, now < place.waitEnd else { return execute(isFirst, now: now) }
@@ -105,7 +108,7 @@ final class LockWaiter: Waiter {
         request.ticket = tickets.ticket(for: place.ticket)
         request.waitMilliseconds = interruption == nil ? Int(place.waitEnd.milliseconds(since: now)) : 0
         var frame = self.frame
-        frame.timeoutMilliseconds = deadline.map { UInt32(clamping: max(1, $0.milliseconds(since: now))) } ?? 0
+        if let deadline { frame.setTimeLeft(deadline.milliseconds(since: now)) }
         room.remove(self)
         service.execute(request, frame, of: shard, hasTurn: isFirst, now: now)
         queues.leave(place, for: lock.key)

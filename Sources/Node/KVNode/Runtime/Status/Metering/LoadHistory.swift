@@ -1,5 +1,6 @@
 import KVCluster
 import KVCore
+import KVServing
 import KVStorage
 import KVWire
 import Synchronization
@@ -8,37 +9,38 @@ import Synchronization
 struct LoadHistory {
     private static let samplesMax = 60
     /// The methods that applications call for keys. A Replicate is only a copy of such a call.
-    private static let counted = Method.all.map(\.method).filter { $0.namesItsKeys && $0 != .replicate }
-    /// The methods that count towards both the request rate and the latencies.
-    private static let methods = Set(counted.filter { !$0.mayWait }.map(\.shortName))
-    /// These methods count as requests, but are left out of the latencies because they block by design.
-    private static let waitingMethods = Set(counted.filter(\.mayWait).map(\.shortName))
+    private static let methods = Set(
+        Method.all.map(\.method).filter { $0.namesItsKeys && $0 != .replicate }.map(\.shortName)
+    )
+    /// These count as calls, but are left out of the latencies because they block by design.
+    private static let waitingCommands = Set(Method.all.map(\.method).filter(\.mayWait).map(\.shortName) + ["BLPOP"])
 
-    private var last: (at: MonotonicTime, total: RequestMeter.Total)
+    private var last: (at: MonotonicTime, count: Int, latency: LatencyHistogram)
     private var samples: [(at: MonotonicTime, sample: LoadSample)] = []
 
-    init(now: MonotonicTime) { last = (now, RequestMeter.Total(method: "")) }
+    init(now: MonotonicTime) { last = (now, 0, LatencyHistogram()) }
 
     /// Adds a sample, given the cumulative `totals` since the node's start.
-    mutating func add(_ totals: [RequestMeter.Total], memoryBytes: Int, now: MonotonicTime) {
+    mutating func add(_ totals: [CallMeter.Total], memoryBytes: Int, now: MonotonicTime) {
         let elapsed = now.milliseconds(since: last.at)
         guard elapsed > 0 else { return }
-        var sum = RequestMeter.Total(method: "")
-        for total in totals where Self.waitingMethods.contains(total.method) { sum.requests += total.requests }
-        for total in totals where Self.methods.contains(total.method) {
-            sum.requests += total.requests
-            sum.buckets = zip(sum.buckets, total.buckets).map(+)
+        var count = 0
+        var latency = LatencyHistogram()
+        for total in totals where total.port == .redis || Self.methods.contains(total.command) {
+            count += total.latency.count
+            if !Self.waitingCommands.contains(total.command) { latency.add(total.latency) }
         }
-        let buckets = zip(sum.buckets, last.total.buckets).map(-)
+        var recent = latency
+        recent.add(last.latency, times: -1)
         let sample = LoadSample(
             durationMilliseconds: Int(clamping: elapsed),
-            requests: UInt64(clamping: sum.requests - last.total.requests),
-            medianMicroseconds: Self.microseconds(at: 0.5, of: buckets),
-            p99Microseconds: Self.microseconds(at: 0.99, of: buckets),
+            requests: UInt64(clamping: count - last.count),
+            medianMicroseconds: recent.microseconds(at: 0.5),
+            p99Microseconds: recent.microseconds(at: 0.99),
             memoryBytes: UInt64(clamping: memoryBytes)
         )
         samples = samples.suffix(Self.samplesMax - 1) + [(now, sample)]
-        last = (now, sum)
+        last = (now, count, latency)
     }
 
     /// Returns the samples with their current ages, oldest first.
@@ -48,18 +50,5 @@ struct LoadHistory {
             sample.ageMilliseconds = Int(clamping: now.milliseconds(since: at))
             return sample
         }
-    }
-
-    /// A quantile, interpolated within its bucket as Prometheus does, or 0 if no request was timed.
-    private static func microseconds(at quantile: Double, of buckets: [Int]) -> Int {
-        let bounds = RequestMeter.bounds.map { Double($0) / 1000 }
-        var rank = quantile * Double(buckets.reduce(0, +))
-        for (index, count) in buckets.enumerated() where count > 0 {
-            guard index < bounds.count else { return Int(bounds[index - 1]) }
-            let lower = index == 0 ? 0 : bounds[index - 1]
-            if rank <= Double(count) { return Int(lower + (bounds[index] - lower) * rank / Double(count)) }
-            rank -= Double(count)
-        }
-        return 0
     }
 }

@@ -1,5 +1,6 @@
 import KVCluster
 import KVCore
+import KVServing
 import KVSharding
 import KVWire
 import Synchronization
@@ -64,6 +65,15 @@ final class RequestSamples: Sendable {
     }
 
     private let ring = Mutex<(samples: [Sample], count: Int)>(([], 0))
+    /// Samples of the loop's time, oldest first. Each stands for some milliseconds, so the window bounds their number.
+    private let times = Mutex<ArraySlice<(at: MonotonicTime, client: ClientName, nanoseconds: UInt64)>>([])
+
+    func add(nanoseconds: UInt64, for client: ClientName, now: MonotonicTime) {
+        times.withLock { times in
+            times = times.drop { now >= $0.at + Self.windowMilliseconds }
+            times.append((now, client, nanoseconds))
+        }
+    }
 
     /// Records a sample that represents `weight` requests.
     func add(
@@ -92,11 +102,15 @@ final class RequestSamples: Sendable {
         let oldest = samples.count == Self.capacity ? samples.lazy.map(\.at).min() : nil
         let seconds = Double(max(1, oldest.map(now.milliseconds(since:)) ?? Self.windowMilliseconds)) / 1000
         var keys: [UInt64: (row: GetTopResponse.Key, samples: Int)] = [:]
-        var clients: [ClientName: Double] = [:]
+        var clients: [ClientName: (loopShare: Double, rate: Double)] = [:]
+        for time in times.withLock(\.self) where now < time.at + Self.windowMilliseconds {
+            clients[time.client, default: (0, 0)].loopShare +=
+                Double(time.nanoseconds) / 1e6 / Double(Self.windowMilliseconds)
+        }
         for sample in samples {
             let rate = Double(sample.weight) / seconds
             top.requestsPerSecond += rate
-            clients[sample.client, default: 0] += rate
+            clients[sample.client, default: (0, 0)].rate += rate
             if sample.key.isEmpty { continue }
             var (row, count) = keys[sample.hash] ?? (GetTopResponse.Key(key: sample.key, hash: sample.hash), 0)
             row.requestsPerSecond += rate
@@ -108,14 +122,12 @@ final class RequestSamples: Sendable {
         let repeated = keys.values.filter { $0.samples > 1 }.map(\.row)
         top.keys += repeated.sorted { $0.requestsPerSecond > $1.requestsPerSecond }.prefix(Self.maxRows)
         top.clients += clients.sorted { $0.value > $1.value }.prefix(Self.maxRows).map {
-            GetTopResponse.Client(token: $0.key.token, address: $0.key.host, requestsPerSecond: $0.value)
+            GetTopResponse.Client(
+                token: $0.key.token,
+                address: $0.key.host,
+                requestsPerSecond: $0.value.rate,
+                loopShare: $0.value.loopShare
+            )
         }
     }
-}
-
-/// Identifies the sender of a request.
-struct ClientName: Hashable {
-    /// The name of the caller's token in the access list (`Caller.name`), never the secret.
-    var token = ""
-    var host = ""
 }

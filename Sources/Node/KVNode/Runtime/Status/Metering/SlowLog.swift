@@ -1,29 +1,31 @@
 import KVCluster
 import KVCore
+import KVRedis
+import KVServing
 import KVWire
 import Synchronization
 
-/// A node's latest slow requests. It keeps the slowest one of each second, so a long stall is not pushed out at once.
+/// A node's latest slow calls. Those that have kept a loop busy are listed apart from those that have only waited, so
+/// that the victims never push a culprit out.
 final class SlowLog: Sendable {
-    enum Cause: String {
-        /// The event loop had other work.
-        case loop
-        /// Another replica had not confirmed a write.
-        case replica
-        /// A disk of this node or of another replica had not flushed a write.
-        case disk
+    private struct Entries {
+        var lastID = 0
+        var culprits: [SlowCall] = []
+        /// Only the slowest of each second, so that a long stall is not pushed out at once.
+        var victims: [SlowCall] = []
     }
 
-    /// A request that takes this long is slow.
+    /// A call that takes this long is slow.
     static var thresholdMilliseconds: UInt64 { 10 }
-    private static let capacity = 32
+    private static let maxCulprits = 128
+    private static let maxVictims = 32
 
-    private let entries = Mutex<[(at: MonotonicTime, request: GetTopResponse.SlowRequest)]>([])
-    /// The newest entry's second and duration, so that `wants` can reject faster requests without taking the lock.
+    private let entries = Mutex(Entries())
+    /// The newest victim's second and wait, so that `wants` can reject shorter waits without taking the lock.
     private let newestSecond = Atomic<UInt64>(0)
     private let newestMilliseconds = Atomic<UInt64>(0)
 
-    /// Whether a request of this duration belongs in the log.
+    /// Whether a wait of this duration belongs in the log.
     @inline(__always)
     func wants(milliseconds: UInt64, now: MonotonicTime) -> Bool {
         milliseconds >= Self.thresholdMilliseconds
@@ -31,35 +33,36 @@ final class SlowLog: Sendable {
                 || now.milliseconds / 1000 != newestSecond.load(ordering: .relaxed))
     }
 
-    func add(
-        _ method: Method,
-        key: UnsafeRawBufferPointer,
-        from client: ClientName,
-        milliseconds: UInt64,
-        waitedFor cause: Cause,
-        now: MonotonicTime
-    ) {
-        let request = GetTopResponse.SlowRequest(
-            method: method.shortName,
-            key: Array(key.prefix(RequestSamples.keyBytes)),
-            token: client.token,
-            address: client.host,
-            durationMilliseconds: milliseconds,
-            waitedFor: cause.rawValue
-        )
+    func add(_ call: SlowCall) {
         entries.withLock { entries in
-            let second = now.milliseconds / 1000
-            if newestSecond.exchange(second, ordering: .relaxed) == second { _ = entries.popLast() }
-            newestMilliseconds.store(milliseconds, ordering: .relaxed)
-            entries = entries.suffix(Self.capacity - 1) + [(now, request)]
+            var call = call
+            entries.lastID += 1
+            call.id = entries.lastID
+            if call.cause == .itself {
+                entries.culprits = entries.culprits.suffix(Self.maxCulprits - 1) + [call]
+                return
+            }
+            let second = call.endedAt.milliseconds / 1000
+            if newestSecond.exchange(second, ordering: .relaxed) == second { _ = entries.victims.popLast() }
+            newestMilliseconds.store(call.microseconds / 1000, ordering: .relaxed)
+            entries.victims = entries.victims.suffix(Self.maxVictims - 1) + [call]
         }
     }
 
+    /// The calls that have kept a loop busy, oldest first.
+    var culprits: [SlowCall] { entries.withLock(\.culprits) }
+
     func requests(now: MonotonicTime) -> [GetTopResponse.SlowRequest] {
-        entries.withLock(\.self).map { entry in
-            var request = entry.request
-            request.ageMilliseconds = now.milliseconds(since: entry.at)
-            return request
+        entries.withLock { $0.culprits + $0.victims }.map { call in
+            GetTopResponse.SlowRequest(
+                method: call.command,
+                key: call.key.isEmpty ? [] : (call.database.map(RecordSpace.aclPrefix) ?? []) + call.key,
+                token: call.caller.token,
+                address: call.caller.host,
+                ageMilliseconds: now.milliseconds(since: call.endedAt),
+                durationMilliseconds: call.microseconds / 1000,
+                waitedFor: call.cause.rawValue
+            )
         }
     }
 }
