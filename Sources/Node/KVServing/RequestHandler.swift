@@ -123,7 +123,10 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
 
     /// Called when a connection is accepted.
     /// - Parameter host: the numeric address of the peer.
-    func accepted(connection: UInt64, from host: String)
+    /// - Parameter ageMilliseconds: how long ago the kernel has established it.
+    func accepted(connection: UInt64, from host: String, ageMilliseconds: UInt64)
+    /// Called when a read has left bytes in the connection's socket.
+    func hasBacklog(connection: UInt64)
     /// Called when a connection's peer has presented a valid certificate with these DNS names.
     func identified(connection: UInt64, names: [String])
     /// Whether another server, or an operator, has proved on this connection that it belongs to the cluster.
@@ -166,7 +169,8 @@ extension RequestHandler {
     package var lateBytes: Int { 0 }
     package func beginPass(now: MonotonicTime) {}
     package func endPass(now: MonotonicTime) -> Int { .max }
-    package func accepted(connection: UInt64, from host: String) {}
+    package func accepted(connection: UInt64, from host: String, ageMilliseconds: UInt64) {}
+    package func hasBacklog(connection: UInt64) {}
     package func charge(nanoseconds: UInt64, to connection: UInt64) {}
     package var lastViewChange: StopwatchTime { .zero }
     package func identified(connection: UInt64, names: [String]) {}

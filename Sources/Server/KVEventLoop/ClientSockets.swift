@@ -26,6 +26,8 @@ struct ClientSockets: ~Copyable {
     private static let anonymousBytes = 4096
     /// The shortest interval between two deadline checks, each of which scans all connections.
     private static let deadlineCheckMilliseconds: UInt64 = 100
+    /// How often the loop looks into a socket that no poll watches.
+    private static let unwatchedMilliseconds: UInt64 = 250
 
     /// The responses for the connection that is being handled. It is emptied before the next connection is handled.
     let output = OutputBuffer(capacity: ClientSockets.bufferBytes)
@@ -102,6 +104,7 @@ struct ClientSockets: ~Copyable {
     private func parkIfLate(_ connection: Connection.Pointer) {
         let waited = clock.passStart.milliseconds(since: connection.pointee.schedule.waitingSince)
         guard waited >= Scheduler.longWaitMilliseconds, !connection.pointee.isParked else { return }
+        if connection.pointee.isWatched { connection.pointee.unread.noteWatched(clock) }
         connection.pointee.isParked = true
         epoll.modify(connection.pointee.socket, events: Epoll.quiet, token: UInt64(UInt(bitPattern: connection)))
     }
@@ -191,10 +194,7 @@ struct ClientSockets: ~Copyable {
             let wantsInput = session.wantsInput(hasUnsentOutput: hasUnsent)
             wanted = wanted & Epoll.writable | (wantsInput ? Epoll.readable : 0)
         }
-        if wanted & ~connection.pointee.interest & Epoll.readable != 0 {
-            connection.pointee.unread.check(connection.pointee.socket)
-        }
-        if exchange(&connection.pointee.interest, with: wanted) != wanted { register(connection) }
+        if connection.pointee.interest != wanted { changeInterest(of: connection, to: wanted) }
         if connection.pointee.phase == .lingering || !connection.pointee.protocolState.isEstablished { return }
         if connection.pointee.trial != .none { return connection.pointee.advanceTrial() }
         if hasUnsent {
@@ -208,11 +208,31 @@ struct ClientSockets: ~Copyable {
         }
     }
 
+    private mutating func changeInterest(of connection: Connection.Pointer, to events: UInt32) {
+        if connection.pointee.isWatched {
+            connection.pointee.unread.noteWatched(clock)
+        } else if events & Epoll.readable != 0 {
+            connection.pointee.unread.check(connection.pointee.socket)
+        }
+        connection.pointee.interest = events
+        register(connection)
+        if !connection.pointee.isWatched { scheduleDeadlineCheck(at: clock.passStart + Self.unwatchedMilliseconds) }
+    }
+
+    /// Looks whether bytes have arrived, so that later ones do not seem older than they are.
+    mutating func checkUnread(of connection: Connection.Pointer) {
+        if connection.pointee.isWatched {
+            connection.pointee.unread.noteWatched(clock)
+        } else {
+            scheduleDeadlineCheck(at: clock.passStart + Self.unwatchedMilliseconds)
+        }
+        connection.pointee.unread.check(connection.pointee.socket)
+    }
+
     // MARK: Opening and closing
 
     /// Takes ownership of an accepted connection.
     mutating func insert(_ connection: Connection.Pointer) {
-        connection.pointee.unread.noteAcceptance(of: connection.pointee.socket)
         table.insert(connection)
         slots.insert(connection)
         scheduler.assign(connection, to: nil)
@@ -360,6 +380,7 @@ struct ClientSockets: ~Copyable {
                 socket
             )
             connection.pointee.protocolState.arrivedAt = date
+            if connection.pointee.hasUnread { handler.hasBacklog(connection: connection.pointee.protocolState.number) }
             return count
         }
         if count == 0, let session = connection.pointee.session,

@@ -115,6 +115,9 @@ struct Connection: ~Copyable {
         return inputBytes + sessionBytes + output.usedBytes + (partialAnswer?.count ?? 0) + (tls?.heldBytes ?? 0)
     }
 
+    /// Whether polls report the arrival of bytes.
+    var isWatched: Bool { interest & Epoll.readable != 0 && !isParked }
+
     /// Whether reading is paused, because the client has half-closed or too many responses are pending.
     var isPaused: Bool { hasEnded || schedule.isHeldBack }
 

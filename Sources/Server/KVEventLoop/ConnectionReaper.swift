@@ -50,6 +50,7 @@ struct ConnectionReaper {
             return sockets.close(connection)
         }
         sockets.setDeadline(of: connection, to: deadline)
+        if !connection.pointee.isWatched { sockets.checkUnread(of: connection) }
         // The responses to other connections may have opened the window of a caller whose connection was held back.
         if connection.pointee.interest == Epoll.none, !connection.pointee.hasEnded { sockets.rearm(connection) }
         guard let session = connection.pointee.session else { return }

@@ -27,7 +27,7 @@ struct LoopClock {
     /// The time that the loop has spent outside of polls.
     private(set) var busyNanoseconds: UInt64 = 0
     /// Until when the sockets that the last poll has not reported are known to have been quiet.
-    private var quietUntil = SteadyClock.stopwatch
+    private(set) var quietUntil = SteadyClock.stopwatch
     private var isIdlePass = false
     private let steady = SteadyClock()
 

@@ -337,7 +337,7 @@ struct RequestDispatcher: ~Copyable {
             // Refusals go on beyond the turn, as at the native port, so that newer calls need not wait for them.
             guard count > 0, turn.isOver else { continue }
             // What the client sends after a slow reply must not seem to have waited for it.
-            return connection.pointee.unread.check(connection.pointee.socket)
+            return sockets.checkUnread(of: connection)
         }
     }
 

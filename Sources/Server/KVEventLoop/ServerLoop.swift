@@ -195,7 +195,8 @@ struct ServerLoop: ~Copyable {
             drain.noteNewConnection()
             let number = connection.pointee.protocolState.number
             let peer = BoundAddress(ofPeer: connection.pointee.socket)
-            handler.accepted(connection: number, from: peer?.host ?? "")
+            let age = connection.pointee.unread.noteAcceptance(of: connection.pointee.socket)
+            handler.accepted(connection: number, from: peer?.host ?? "", ageMilliseconds: age)
             guard let port = connection.pointee.port.take() else { continue }
             let context = SessionContext(
                 connection: number,

@@ -14,13 +14,17 @@ struct UnreadInput {
     @inline(__always)
     mutating func noteEvent(since time: StopwatchTime) { since = since ?? max(time, emptyAt) }
 
-    /// Dates the bytes of a new connection, which may have waited to be accepted.
-    mutating func noteAcceptance(of socket: Int32) {
+    /// Notes that the last poll has watched the socket, before the loop stops doing so.
+    mutating func noteWatched(_ clock: LoopClock) { emptyAt = max(emptyAt, clock.quietUntil) }
+
+    /// Dates the bytes of a new connection. Returns for how many milliseconds that has waited to be accepted.
+    mutating func noteAcceptance(of socket: Int32) -> UInt64 {
         let now = SteadyClock.stopwatch.nanoseconds(since: .zero)
         // The kernel counts in ticks of up to 10 ms.
-        let age = UInt64(max(10, linux_connection_age_milliseconds(socket)) - 10) * 1_000_000
-        emptyAt = StopwatchTime(nanoseconds: now - min(now, age))
+        let age = UInt64(max(10, linux_connection_age_milliseconds(socket)) - 10)
+        emptyAt = StopwatchTime(nanoseconds: now - min(now, age * 1_000_000))
         if age > 0 { check(socket) }
+        return age
     }
 
     /// Looks into a socket that no poll has watched for a while.

@@ -18,10 +18,16 @@ final class CallDeadlines {
         /// All bytes that were sent before this time have arrived.
         private(set) var caughtUpAt = MonotonicTime.zero
         private var heardAt: MonotonicTime?
+        /// When the loop last left bytes in the socket. Its own slowness may then hold the old ones back.
+        var backlogAt = MonotonicTime.zero
 
-        mutating func note(arrival: MonotonicTime) {
-            if let heardAt, arrival < heardAt + Self.catchUpMilliseconds { return }
+        /// Returns when the bytes that came together with these began to arrive.
+        mutating func note(arrival: MonotonicTime) -> MonotonicTime {
+            if let heardAt, arrival < max(heardAt, backlogAt) + Self.catchUpMilliseconds {
+                return min(arrival, heardAt + Self.catchUpMilliseconds)
+            }
             caughtUpAt = exchange(&heardAt, with: arrival) ?? .zero
+            return arrival
         }
     }
 
@@ -62,6 +68,10 @@ final class CallDeadlines {
         if !hasAbsences { connections = [:] }
     }
 
+    func noteBacklog(of connection: UInt64) {
+        if hasAbsences { connections[connection, default: Progress()].backlogAt = ranAt }
+    }
+
     func forget(_ connection: UInt64) { connections[connection] = nil }
 
     /// Shortens a request's timeout by its age, and marks it if it is too old to write.
@@ -96,10 +106,10 @@ final class CallDeadlines {
     private func delay(of call: ClientCall, now stopwatch: StopwatchTime) -> UInt64 {
         let path = call.port == .peer ? network.peers[access.node(of: call.connection)] ?? Absences() : network.own
         if path.isEmpty, stalls.isEmpty { return 0 }
-        let arrivedAt = ranAt.earlier(by: stopwatch.nanoseconds(since: call.arrivedAt) / 1_000_000)
+        var arrivedAt = ranAt.earlier(by: stopwatch.nanoseconds(since: call.arrivedAt) / 1_000_000)
         // While another node's heartbeats are late, so may all its bytes be.
         if call.port != .peer || !path.isOngoing {
-            connections[call.connection, default: Progress()].note(arrival: arrivedAt)
+            arrivedAt = connections[call.connection, default: Progress()].note(arrival: arrivedAt)
         }
         let caughtUpAt = connections[call.connection]?.caughtUpAt ?? .zero
         let sentAfter = min(arrivedAt, max(caughtUpAt, access.acceptedAt(call.connection)))

@@ -315,12 +315,14 @@ package final class NodeHandler: RequestHandler {
         ClusterService(loop).hello(connection: connection, now: now)
     }
 
-    package func accepted(connection: UInt64, from host: String) {
+    package func accepted(connection: UInt64, from host: String, ageMilliseconds: UInt64 = 0) {
         access.update(connection) { credentials in
             credentials.host = host
-            credentials.acceptedAt = node.environment.now
+            credentials.acceptedAt = node.environment.now.earlier(by: ageMilliseconds)
         }
     }
+
+    package func hasBacklog(connection: UInt64) { deadlines.noteBacklog(of: connection) }
 
     /// A certificate with a node's name proves membership of the cluster, just as the cluster's secret does. The node
     /// must have registered, because an administrator can put any name into the shard map.
