@@ -91,6 +91,8 @@ struct LinkMonitor: Sendable {
 
         /// When the peer's last heartbeat arrived.
         var requestReceivedAt = MonotonicTime.zero
+        /// The nodes that this heartbeat has accused.
+        var requestAccused: [String] = []
         /// When this node first heard from the peer's current process. Silence before that time does not make the link
         /// down.
         var processSince = MonotonicTime.zero
@@ -410,6 +412,7 @@ struct LinkMonitor: Sendable {
     mutating func heartbeatReceived(_ request: HeartbeatRequest) -> Bool {
         let index = add(request.node)
         links[index].requestReceivedAt = now
+        links[index].requestAccused = request.accused
         let isNew = note(request.process, at: index)
         // A peer that is back need not wait for the next rare heartbeat.
         if request.isFrequent || isNew || links[index].downSince != nil {
@@ -482,6 +485,13 @@ struct LinkMonitor: Sendable {
 
     /// Whether the peer's heartbeats arrive here, even if requests to the peer fail.
     func isHeard(_ node: String) -> Bool { self[node].map { now < $0.requestReceivedAt + times.lease } ?? false }
+
+    /// Whether a partner's heartbeats arrive here, and by its own word are answered in time.
+    func getsAnswers(_ peer: String, from node: String) -> Bool {
+        self[peer].map {
+            $0.isPartner && now < $0.requestReceivedAt + times.silence && !$0.requestAccused.contains(node)
+        } ?? false
+    }
 
     /// Whether this node's requests reach the peer. Unlike `isDown`, it allows a new process no grace period.
     func isReached(_ node: String) -> Bool { self[node].map { !isSilent($0) && !isDown($0) } ?? false }

@@ -240,9 +240,10 @@ package struct MembershipStatus: Sendable {
         return 2 * all.usable >= all.count || own.count > 0 && 2 * own.usable >= own.count
     }
 
-    /// The other nodes that are out of contact, each with the time of its last answer.
+    /// The other nodes whose requests may be held up, each with the time of its last answer.
     package var silentNodes: [String: MonotonicTime] {
-        Dictionary(uniqueKeysWithValues: links.silentNodes.map { ($0.node, $0.since) })
+        let silent = links.silentNodes.filter { !links.getsAnswers($0.node, from: known.node) }
+        return Dictionary(uniqueKeysWithValues: silent.map { ($0.node, $0.since) })
     }
 
     /// Whether this node's own network may be at fault: it hears no majority, and cannot serve. A host that refuses a
