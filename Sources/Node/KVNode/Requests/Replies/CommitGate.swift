@@ -265,7 +265,9 @@ final class CommitGate {
             call: request.call,
             caller: request.caller,
             heldAt: exchange.now,
-            deadline: request.deadline(now: exchange.now, longestCall: longestCall),
+            deadline: request.deadline(now: exchange.now, longestCall: longestCall).earlier(
+                by: request.isRouted ? request.replyMilliseconds : 0
+            ),
             assignedID: notes.assignedID,
             requestID: request.requestID,
             method: request.method.rawValue,

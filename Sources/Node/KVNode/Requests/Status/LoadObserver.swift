@@ -113,6 +113,7 @@ struct LoadObserver {
             if case .run = command { CallSubject(runs) } else { CallSubject(request.method, key: command.key) }
         subject.describe(in: &call)
         call.caller = client(on: request.connection)
+        if request.caller.id != .unrestricted { call.caller.token = request.caller.name }
         slowLog.add(call)
     }
 
