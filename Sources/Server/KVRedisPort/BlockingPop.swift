@@ -30,6 +30,8 @@ final class BlockingPop {
     deinit { if isBlocked { client.port.statistics.blockedClients.subtract(1, ordering: .relaxed) } }
 
     func attempt() {
+        // The node has stood still, and the caller may have given up.
+        if isBlocked, client.port.host.now.milliseconds(since: deadline) > 1000 { return client.reply.nullArray() }
         database.run([command], options: RunRequest(withVersion: true)) { [self] response in
             response.value.withUnsafeBytes { reply in
                 var reader = ReplyReader(reply)
@@ -47,6 +49,7 @@ final class BlockingPop {
         let now = client.port.host.now
         guard now < deadline else { return client.reply.nullArray() }
         if !exchange(&isBlocked, with: true) { client.port.statistics.blockedClients.add(1, ordering: .relaxed) }
+        client.meter.isBlocked = true
         var watch = watch
         watch.waitMilliseconds = Int(clamping: deadline.milliseconds(since: now))
         client.calls.send(watch, for: .waiting) { [self] result in

@@ -52,6 +52,9 @@ final class ClientList: Sendable {
         }
     }
 
+    /// Enough for over 10,000 connections.
+    static var maxReplyBytes: Int { 2 << 20 }
+
     private let entries = Mutex<[UInt64: Entry]>([:])
 
     var count: Int { entries.withLock { $0.count } }

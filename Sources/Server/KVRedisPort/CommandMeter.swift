@@ -13,6 +13,8 @@ final class CommandMeter {
     @exclusivity(unchecked) private(set) var isOpen = false
     /// When the connection last made progress: the node answered a request, or the client was still reading replies.
     @exclusivity(unchecked) private(set) var progressAt = StopwatchTime.zero
+    /// Whether the command waits because its caller has asked for that, as BLPOP does. Its age then means nothing.
+    @exclusivity(unchecked) var isBlocked = false
     @exclusivity(unchecked) private var unreportedCount = 0
     private let meter: CallMeter
     private let authenticator: (any Authenticator)?
@@ -33,18 +35,20 @@ final class CommandMeter {
         call.arrivedAt = arrivedAt
         call.outcome = .ok
         isOpen = true
+        isBlocked = false
     }
 
     /// The current command, for a request to the node. If the connection has made progress since the command arrived,
     /// its client has no reason to give up, so the timeout begins now.
     func call(timeoutMilliseconds: UInt32) -> ClientCall {
+        if isBlocked { return backgroundCall(timeoutMilliseconds: timeoutMilliseconds) }
         var call = call
         call.startedAt = call.arrivedAt <= progressAt ? meter.now : call.arrivedAt
         call.timeoutMilliseconds = timeoutMilliseconds
         return call
     }
 
-    /// A call for a subscription's request, for which no command waits.
+    /// A call without an age, as for a subscription's request.
     func backgroundCall(timeoutMilliseconds: UInt32) -> ClientCall {
         ClientCall(
             port: .redis,

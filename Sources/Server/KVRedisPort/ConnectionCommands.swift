@@ -61,19 +61,31 @@ struct ConnectionCommands {
         case ("setname", 3):
             client.name = try Self.name(arguments[2])
             client.reply.ok()
-        case ("info", 2): list([client.listing])
-        case ("list", 2): list(client.port.clients.entries(ofToken: client.grant.name))
+        case ("info", 2): try list([client.listing])
+        case ("list", 2): try list(client.port.clients.entries(ofToken: client.grant.name))
         case ("list", 4...) where arguments[2].spells("id"):
             let numbers = Set(arguments.dropFirst(3).compactMap(\.integer))
-            list(client.port.clients.entries(ofToken: client.grant.name).filter { numbers.contains(Int($0.number)) })
+            try list(
+                client.port.clients.entries(ofToken: client.grant.name).filter { numbers.contains(Int($0.number)) }
+            )
         case ("setinfo", 4): client.reply.ok()
         default: throw .unknownSubcommand(arguments)
         }
     }
 
-    private func list(_ entries: [ClientList.Entry]) {
+    private func list(_ entries: [ClientList.Entry]) throws(ErrorReply) {
         let now = client.meter.now
-        client.reply.verbatim(entries.map { $0.line(now: now) }.joined())
+        var text = ""
+        for entry in entries {
+            text += entry.line(now: now)
+            guard text.utf8.count <= ClientList.maxReplyBytes else {
+                throw ErrorReply(
+                    "ERR \(entries.count) connections are too many to list: use CLIENT LIST ID, or shardkv top",
+                    limit: .reply
+                )
+            }
+        }
+        client.reply.verbatim(text)
     }
 
     private static func name(_ argument: Bytes) throws(ErrorReply) -> [UInt8] {

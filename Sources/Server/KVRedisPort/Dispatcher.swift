@@ -73,6 +73,8 @@ final class Dispatcher {
             case .auth: try connection.auth(arguments)
             case .hello: try connection.hello(arguments)
             case .select: try connection.select(arguments)
+            case .client where isInTransaction && arguments[1].spells("list"):
+                throw ErrorReply("ERR CLIENT LIST is not allowed inside a transaction")
             case .client: try connection.client(arguments)
             case .ping where arguments.count > 2: throw ErrorReply(info.arityError)
             case .ping: connection.ping(arguments.dropFirst().first, isSubscriber: isSubscriber)
