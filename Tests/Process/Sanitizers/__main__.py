@@ -26,7 +26,7 @@ from harness.results import revision
 WAIT_SECONDS = 600
 SESSION_TTL_SECONDS = 600
 """That of the load's sessions, so that a long run does not fill the memory."""
-SERVER_OPTIONS = {"threads": 2, "max_memory": "256MiB"}
+SERVER_OPTIONS = {"threads": 4, "max_memory": "256MiB"}
 """With less, the sanitized script workers would take all the memory that the records leave."""
 POLICY = {"shards": 16}
 """On a busy machine, a sanitized node cannot rejoin 256 shards without missing its heartbeats."""

@@ -55,7 +55,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--result", type=Path)
     parser.add_argument("--upgrade-to", type=Path)
     parser.add_argument("--older-client", type=Path)
-    parser.set_defaults(**(SMALL if parser.parse_args().small else FULL))
+    parser.set_defaults(threads=4, **(SMALL if parser.parse_args().small else FULL))
     options = parser.parse_args()
     if options.result and not options.result.parent.is_dir():
         parser.error(f"--result: there is no directory {options.result.parent}")

@@ -71,7 +71,7 @@ class Drill:
 
     def new_cluster(self, name: str) -> Cluster:
         """The reference cluster, with the departures that the command line asks for."""
-        options = {"threads": self.options.threads} if self.options.threads else {}
+        options = {"threads": self.options.threads}
         if self.options.turnover:
             options["max_memory"] = self.options.size
         policy = {"shards": self.options.shards} if self.options.shards else None

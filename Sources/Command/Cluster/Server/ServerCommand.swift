@@ -75,8 +75,14 @@ struct ServerCommand: AsyncParsableCommand {
     @Flag(help: .private)
     var redisTinyPages = false
 
-    @Option(parsing: .unconditional, help: "How many event loops, each on a thread of its own.")
-    var threads = 1
+    @Option(
+        parsing: .unconditional,
+        help: "How many event loops, each on a thread of its own. The default is half of the usable cores, from 1 to 4."
+    )
+    var threads = ServerCommand.defaultThreads(cores: ControlGroup.availableCores)
+
+    /// The other cores are left to flushes, scripts and etcd. More than four loops gain little, as they split batches.
+    static func defaultThreads(cores: Int) -> Int { min(4, max(1, cores / 2)) }
 
     @Option(
         parsing: .unconditional,

@@ -10,26 +10,64 @@ package enum ControlGroup {
         )
     }
 
+    /// The whole cores that this process may use, by its affinity and the quotas of its cgroup and its ancestors.
+    package static var availableCores: Int {
+        // The affinity may include cores that are not plugged in.
+        min(coreLimit(reading: KernelFile.read) ?? .max, sysconf(Int32(_SC_NPROCESSORS_ONLN)))
+    }
+
     /// Version 1 writes "no limit" as a number near 2^63.
     private static let unlimitedBytes = 1 << 60
 
     /// - Parameter read: returns a file's text, or nil.
     static func memoryLimitBytes(reading read: (_ path: String) -> String?) -> Int? {
         var limits: [Int] = []
-        for line in (read("/proc/self/cgroup") ?? "").split(separator: "\n") {
-            let fields = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
-            guard fields.count == 3, fields[1].isEmpty || fields[1] == "memory" else { continue }
-            let (root, file) =
-                fields[1].isEmpty
-                ? ("/sys/fs/cgroup", "memory.max") : ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
-            // Check each level from the root down. In a container, the process's own cgroup may be mounted at the root,
-            // regardless of its path.
-            let steps = fields[2].split(separator: "/").map(String.init)
-            for depth in 0...steps.count {
-                let text = read(([root] + steps.prefix(depth) + [file]).joined(separator: "/")) ?? ""
-                if let bytes = Int(text.prefix(while: \.isNumber)), bytes < unlimitedBytes { limits.append(bytes) }
+        for folder in folders(of: "memory", groups: read("/proc/self/cgroup") ?? "") {
+            limits += numbers(in: read("\(folder)/memory.max") ?? read("\(folder)/memory.limit_in_bytes"))
+        }
+        return limits.filter { $0 < unlimitedBytes }.min()
+    }
+
+    /// - Parameter read: returns a file's text, or nil.
+    static func coreLimit(reading read: (_ path: String) -> String?) -> Int? {
+        var limits: [Int] = []
+        let label = "Cpus_allowed:"
+        for line in (read("/proc/self/status") ?? "").split(separator: "\n") where line.hasPrefix(label) {
+            let mask: [Int] = line.dropFirst(label.count).compactMap(\.hexDigitValue)
+            limits.append(mask.reduce(0) { $0 + $1.nonzeroBitCount })
+        }
+        for folder in folders(of: "cpu", groups: read("/proc/self/cgroup") ?? "") {
+            // A quota and its period. Version 2 has them in one file. "No quota" is "max" there, and -1 in version 1.
+            var times: [Int] = []
+            for file in ["cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"] {
+                times += numbers(in: read("\(folder)/\(file)"))
             }
+            if times.count == 2, times[0] > 0, times[1] > 0 { limits.append(times[0] / times[1]) }
         }
         return limits.min()
+    }
+
+    /// The folders of this process's cgroup and its ancestors. In a container, the process's own cgroup may be mounted
+    /// at the root, regardless of its path.
+    /// - Parameter groups: the text of /proc/self/cgroup.
+    private static func folders(of controller: Substring, groups: String) -> [String] {
+        var folders: [String] = []
+        for line in groups.split(separator: "\n") {
+            let fields = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
+            guard fields.count == 3 else { continue }
+            let controllers: [Substring] = fields[1].split(separator: ",")
+            guard controllers.isEmpty || controllers.contains(controller) else { continue }
+            var folder = controllers.isEmpty ? "/sys/fs/cgroup" : "/sys/fs/cgroup/\(controller)"
+            folders.append(folder)
+            for step in fields[2].split(separator: "/") {
+                folder += "/\(step)"
+                folders.append(folder)
+            }
+        }
+        return folders
+    }
+
+    private static func numbers(in text: String?) -> [Int] {
+        (text ?? "").split(whereSeparator: \.isWhitespace).compactMap { Int($0) }
     }
 }

@@ -36,9 +36,10 @@ package struct MemoryLimits: Sendable {
         chosenConnectionBytes ?? (totalBytes == 0 ? ServerConfiguration.defaultMemoryBudgetBytes : workingBytes / 2)
     }
 
-    /// How much one Lua script may allocate. Each event loop runs one at a time.
+    /// How much one Lua script may allocate. Each event loop runs one at a time. The limit is the same for up to four
+    /// loops, the largest default, so that a script does not fail because its host has more cores.
     func scriptBytes(loopCount: Int) -> Int {
-        totalBytes == 0 ? 64 << 20 : min(64 << 20, max(8 << 20, totalBytes / 32 / loopCount))
+        totalBytes == 0 ? 64 << 20 : min(64 << 20, max(8 << 20, totalBytes / 8 / max(4, loopCount)))
     }
 
     /// The size of the largest request that this node can handle. The request must fit into the connections' memory,
