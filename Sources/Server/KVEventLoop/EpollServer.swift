@@ -128,6 +128,16 @@ package final class EpollServer: Sendable {
         for loop in loops { loop.ring() }
     }
 
+    /// The last step of a drain: connections whose protocol has no GOAWAY accept no more requests.
+    package func endInput() {
+        gauges.hasInputEnded.store(true, ordering: .releasing)
+        for loop in loops {
+            // The loop corrects this at the end of its next pass.
+            loop.owesAnswers.store(true, ordering: .relaxed)
+            loop.ring()
+        }
+    }
+
     /// Sets the status that health checks report. Requests are answered either way.
     package func setServing(_ isServing: Bool) {
         guard gauges.isServing.exchange(isServing, ordering: .releasing) != isServing else { return }

@@ -19,11 +19,15 @@ struct LoopDrain {
 
     /// Sends the pending GOAWAY frames, at the end of each loop iteration. Returns whether any client is still waiting
     /// for a response.
-    mutating func advance(_ sockets: inout ClientSockets) -> Bool {
+    /// - Parameter endsInput: whether the server is about to exit, so that sessions must accept no more requests.
+    mutating func advance(_ sockets: inout ClientSockets, endsInput: Bool) -> Bool {
         if exchange(&owesGoAway, with: false) {
             sockets.forEachConnection { sockets, connection in
                 if !connection.pointee.knowsDraining { Self.sendGoAway(connection, &sockets) }
             }
+        }
+        if endsInput {
+            for connection in sockets.table.all { _ = connection.pointee.session?.finishAfterEndOfInput() }
         }
         return sockets.table.all.contains { connection in
             guard connection.pointee.phase == .open else { return false }

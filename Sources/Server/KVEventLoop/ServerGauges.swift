@@ -13,6 +13,7 @@ final class ServerGauges: Sendable {
     /// The answer that the ports give to health checks.
     let isServing = Atomic<Bool>(true)
     let isDraining = Atomic<Bool>(false)
+    let hasInputEnded = Atomic<Bool>(false)
     let isStopping = Atomic<Bool>(false)
     let connectionCount = Atomic<Int>(0)
     /// How many connections have not authenticated yet.

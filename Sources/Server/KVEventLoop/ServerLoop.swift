@@ -103,7 +103,11 @@ struct ServerLoop: ~Copyable {
             pause = endPass(handler)
             if !dispatcher.sockets.slots.trials.isEmpty { dispatcher.sockets.checkTrials(handler) }
             if !drain.isActive, gauges.isDraining.load(ordering: .acquiring) { beginDraining(handler) }
-            if drain.isActive { mailbox.owesAnswers.store(drain.advance(&dispatcher.sockets), ordering: .relaxed) }
+            if drain.isActive {
+                let endsInput = gauges.hasInputEnded.load(ordering: .acquiring)
+                let owesAnswers = drain.advance(&dispatcher.sockets, endsInput: endsInput)
+                mailbox.owesAnswers.store(owesAnswers, ordering: .relaxed)
+            }
             if dispatcher.sockets.table.hasUnreported { dispatcher.sockets.reportClosed(to: handler) }
             if clock.passStart >= nextMaintenance {
                 // Under load, run maintenance at most once a millisecond. An idle loop runs it without a pause.

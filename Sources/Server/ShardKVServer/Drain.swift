@@ -11,6 +11,7 @@ struct Drain {
     /// restarts whenever a connection closes: Redis clients hear of the drain only with their next reply, so those that
     /// remain are then still in use.
     private static let gracePeriod = Duration.milliseconds(500)
+    private static let longestCommand = Duration.seconds(4)
     private static let pollInterval = Duration.milliseconds(10)
 
     private let node: Node
@@ -35,6 +36,7 @@ struct Drain {
         }
         logger.reportLastHolder(of: node.lastHeldShards, node: node.name, hasDisk: hasDisk)
         await dismissClients()
+        await finishRunningCalls()
         return node.lastCopies
     }
 
@@ -49,6 +51,15 @@ struct Drain {
             if isInUse && ContinuousClock.now < deadline {
                 graceEnd = ContinuousClock.now + Self.gracePeriod
             }
+        }
+    }
+
+    /// An idle Redis connection can begin a command at any moment. The exit must not come between that and its reply.
+    private func finishRunningCalls() async {
+        server.endInput()
+        let deadline = ContinuousClock.now + min(timeout, Self.longestCommand)
+        while server.owesAnswers, ContinuousClock.now < deadline {
+            try? await Task.sleep(for: Self.pollInterval)
         }
     }
 }

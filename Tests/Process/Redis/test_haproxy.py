@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import contextlib
 import signal
+import threading
+import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import pytest
 import redis
-from harness import ROOT, TOOLS, Cluster, Process, eventually, free_port
+from harness import ROOT, TOOLS, Cluster, Process, SimulatedDisk, eventually, free_port
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
@@ -94,3 +97,68 @@ def test_a_program_without_a_timeout_survives_its_node(own: Cluster, tmp_path: P
 
         quota, server = eventually("another node answers", read)
         assert quota == b"7" and server["tcp_port"] != serving
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("slow_step", ["drain", "copy"])
+def test_a_clean_restart_cuts_no_running_call(tmp_path: Path, slow_step: str) -> None:
+    """The node answers calls, but is not ready for over three checks, because a shard is copied from it or to it."""
+    options = {"drain_timeout": "60s", "copy_rate": "1MiB"}
+    shards = [["n2"] if slow_step == "drain" else ["n1", "n2", "n3"]]
+    end = threading.Event()
+
+    def count(key: str) -> int:
+        """Returns how many increments have failed, and yet were executed."""
+        acknowledged, client = 0, connected(port, cluster)
+        while not end.is_set():
+            with contextlib.suppress(redis.ConnectionError):
+                client.incr(key)
+                acknowledged += 1
+            if slow_step == "copy" and acknowledged % 50 == 0:
+                client.connection_pool.disconnect()
+        return int(client.get(key)) - acknowledged
+
+    with (
+        Cluster(redis=True, shard_map=shards, hash_tags=True, etcd_members=1, disks=False, options=options) as cluster,
+        haproxy(cluster, tmp_path) as port,
+        ThreadPoolExecutor(12) as threads,
+    ):
+        with connected(port, cluster) as loader:
+            for number in range(60):
+                loader.set(f"ballast:{number}", bytes(100_000))
+        counters = [threads.submit(count, f"counter:{number}") for number in range(12)]
+        try:
+            time.sleep(1)
+            if slow_step == "drain":
+                cluster.write_map([["n1"]])
+            cluster.stop("n2")
+            cluster.start("n2")
+            cluster.wait_ready()
+        finally:
+            end.set()
+        assert [counter.result() for counter in counters] == [0] * 12
+
+
+@pytest.mark.long
+def test_the_end_of_a_drain_cuts_no_running_call(tmp_path: Path) -> None:
+    """Idle connections are used one after another, until the node has exited."""
+    with (
+        Cluster(redis=True, policy={"shards": 1}, etcd_members=1, start=False) as cluster,
+        ThreadPoolExecutor(40) as threads,
+    ):
+        disks = [SimulatedDisk(node) for node in cluster.nodes.values()]
+        cluster.nodes["n2"].options["drain_timeout"] = "1s"
+        cluster.start()
+        cluster.wait_ready()
+        with haproxy(cluster, tmp_path) as port:
+            clients = [connected(port, cluster) for _ in range(400)]
+            for disk in disks:
+                disk.set_flush_delay(0.06)
+            cluster.nodes["n2"].process.terminate()
+            calls = []
+            for client in clients:
+                calls.append(threads.submit(client.incr, "count"))
+                time.sleep(0.01)
+            acknowledged = sum(call.exception() is None for call in calls)
+            cluster.wait_for_exit("n2")
+            assert int(connected(port, cluster).get("count")) == acknowledged
