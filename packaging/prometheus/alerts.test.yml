@@ -21,11 +21,11 @@ tests:
         values: "95x20"
       - series: 'shardkv_memory_limit_bytes{instance="c"}'
         values: "0x20"
-      - series: 'shardkv_request_seconds_bucket{instance="a", method="Get", le="0.1"}'
+      - series: 'shardkv_request_seconds_bucket{instance="a", port="grpc", method="Get", le="0.1"}'
         values: "0x20"
-      - series: 'shardkv_request_seconds_bucket{instance="a", method="Get", le="0.25"}'
+      - series: 'shardkv_request_seconds_bucket{instance="a", port="grpc", method="Get", le="0.25"}'
         values: "0+100x20"
-      - series: 'shardkv_request_seconds_bucket{instance="a", method="Get", le="+Inf"}'
+      - series: 'shardkv_request_seconds_bucket{instance="a", port="grpc", method="Get", le="+Inf"}'
         values: "0+100x20"
     alert_rule_test:
       - eval_time: 1m
@@ -49,7 +49,7 @@ tests:
       - eval_time: 15m
         alertname: ShardKVSlow
         exp_alerts:
-          - exp_labels: { severity: warning, instance: a, method: Get }
+          - exp_labels: { severity: warning, instance: a, port: grpc, method: Get }
             exp_annotations: { summary: the p99 of Get on a is 248.5ms }
   - interval: 1m
     input_series:
@@ -134,3 +134,53 @@ tests:
             exp_annotations: { summary: there has been no good backup for 1d 2h 59m 0s }
           - exp_labels: { severity: warning, job: never }
             exp_annotations: { summary: there has been no good backup for 1d 3h 0m 0s }
+  - interval: 1m
+    input_series:
+      # A Redis backlog, beside a command that waits on purpose.
+      - series: 'shardkv_request_seconds_bucket{instance="a", port="redis", method="SET", le="1"}'
+        values: "0x20"
+      - series: 'shardkv_request_seconds_bucket{instance="a", port="redis", method="SET", le="+Inf"}'
+        values: "0+100x20"
+      - series: 'shardkv_request_seconds_bucket{instance="a", port="redis", method="BLPOP", le="1"}'
+        values: "0x20"
+      - series: 'shardkv_request_seconds_bucket{instance="a", port="redis", method="BLPOP", le="+Inf"}'
+        values: "0+100x20"
+      - series: 'shardkv_request_errors_total{instance="a", port="redis", method="SET", code="TRYAGAIN"}'
+        values: "0+120x20"
+      - series: 'shardkv_request_errors_total{instance="a", port="redis", method="SET", code="INDETERMINATE"}'
+        values: "0+120x20"
+      - series: 'shardkv_request_errors_total{instance="a", port="redis", method="SET", code="OOM"}'
+        values: "0+120x20"
+      - series: 'shardkv_request_errors_total{instance="a", port="grpc", method="Set", code="UNAVAILABLE"}'
+        values: "0+120x20"
+      # A caller's own mistake, and one failover.
+      - series: 'shardkv_request_errors_total{instance="a", port="redis", method="GET", code="WRONGTYPE"}'
+        values: "0+120x20"
+      - series: 'shardkv_request_errors_total{instance="a", port="native", method="Set", code="UNAVAILABLE"}'
+        values: "0x9 9000x10"
+      - series: 'shardkv_loop_busy_seconds_total{instance="a", loop="0"}'
+        values: "0+54x20"
+      - series: 'shardkv_loop_busy_seconds_total{instance="a", loop="1"}'
+        values: "0+6x20"
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: ShardKVSlow
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, port: redis, method: SET }
+            exp_annotations: { summary: the p99 of SET on a is 1s }
+      - eval_time: 15m
+        alertname: ShardKVErrors
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, port: redis, code: TRYAGAIN }
+            exp_annotations: { summary: a answers 2 calls a second with TRYAGAIN }
+          - exp_labels: { severity: warning, instance: a, port: redis, code: INDETERMINATE }
+            exp_annotations: { summary: a answers 2 calls a second with INDETERMINATE }
+          - exp_labels: { severity: warning, instance: a, port: redis, code: OOM }
+            exp_annotations: { summary: a answers 2 calls a second with OOM }
+          - exp_labels: { severity: warning, instance: a, port: grpc, code: UNAVAILABLE }
+            exp_annotations: { summary: a answers 2 calls a second with UNAVAILABLE }
+      - eval_time: 15m
+        alertname: ShardKVLoopBusy
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations: { summary: an event loop of a is busy for 90% of the time }

@@ -99,21 +99,31 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses {{ $value }} requests a second because it is overloaded"
       - alert: ShardKVErrors
+        # The errors that are not the caller's own. A single failover does not last for five minutes.
         expr: >
-          sum by (instance, code) (
-            rate(shardkv_request_errors_total{code=~"INTERNAL|DATA_LOSS|RESOURCE_EXHAUSTED|UNKNOWN"}[5m])) > 1
+          sum by (instance, port, code) (rate(shardkv_request_errors_total{
+            code=~"INTERNAL|DATA_LOSS|RESOURCE_EXHAUSTED|UNKNOWN|UNAVAILABLE|DEADLINE_EXCEEDED|TRYAGAIN|INDETERMINATE|OOM"
+          }[2m])) > 0.2
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} answers {{ $value }} requests a second with {{ $labels.code }}"
+          summary: "{{ $labels.instance }} answers {{ $value }} calls a second with {{ $labels.code }}"
       - alert: ShardKVSlow
+        # Redis commands are in capitals. Those that wait on purpose, or visit all keys, are left out.
         expr: >
-          histogram_quantile(0.99, sum by (instance, method, le) (
-            rate(shardkv_request_seconds_bucket{method=~"Get|Set|Delete|Increment|Touch|Transact|Run"}[5m]))) > 0.1
+          histogram_quantile(0.99, sum by (instance, port, method, le) (rate(shardkv_request_seconds_bucket{
+            method=~"Get|Set|Delete|Increment|Touch|Transact|Run|[A-Z_]+", method!~"BLPOP|WAIT|KEYS|FLUSH.*|.*SUBSCRIBE"
+          }[5m]))) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "the p99 of {{ $labels.method }} on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+      - alert: ShardKVLoopBusy
+        expr: max by (instance) (rate(shardkv_loop_busy_seconds_total[5m])) > 0.8
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "an event loop of {{ $labels.instance }} is busy for {{ $value | humanizePercentage }} of the time"
       - alert: ShardKVCriticalProblem
         expr: max by (job, kind, nodes) (shardkv_problem{severity="critical"})
         for: 1m
