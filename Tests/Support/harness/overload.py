@@ -1,0 +1,87 @@
+"""Overload with little real CPU: servers that get a share of a core, and callers that arrive at a set rate."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import struct
+import subprocess
+from collections.abc import Iterable
+from pathlib import Path
+
+from .cluster import Cluster
+from .disks import preload
+from .processes import Resources
+from .programs import HarnessError, call
+from .valkey import redis_program
+
+DEFAULT_TLS = {"OPENSSL_CONF": os.devnull}
+"""With OpenSSL's own defaults, the host's choice of a key exchange does not matter."""
+Second = dict[str, int]
+"""The calls that were `offered` in one second, and the attempts that were `good`, `refused`, `timeouts` or `broken`."""
+
+
+class SlowCores:
+    """Can hold each thread of a cluster's servers to a share of a core, from their next start on."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._file = cluster.folder / "core-share"
+        self._file.write_bytes(bytes(8))
+        for node in cluster.nodes.values():
+            preload(node, Path(__file__).with_name("slow_core.c"))
+            node.environment |= {"CORE_SHARE": str(self._file), **DEFAULT_TLS}
+
+    def hold_to(self, share: float) -> None:
+        """1 lifts the limit."""
+        with self._file.open("r+b") as file:  # in place, because the servers have mapped the file
+            file.write(struct.pack("<q", round(1000 * share) if share < 1 else 0))
+
+
+class OpenLoad(Resources):
+    """Runs open_load.c, which describes the kinds of callers, against all nodes of a cluster on 127.0.0.1."""
+
+    def __init__(self, cluster: Cluster, kind: str, connections: int) -> None:
+        super().__init__()
+        assert cluster.credentials
+        program = cluster.folder / "open-load"
+        if not program.exists():
+            call("cc", "-O2", "-o", program, Path(__file__).with_name("open_load.c"), "-lssl", "-lcrypto", "-lnghttp2")
+        option = {"native": "address", "grpc": "grpc_listen"}.get(kind, "redis_listen")
+        ports = [str(node.options[option]).rpartition(":")[2] for node in cluster.nodes.values()]
+        variables = {"SHARDKV_TOKEN": cluster.credentials.token, **DEFAULT_TLS}
+        words = [str(program), kind, str(connections), *ports]
+        self._process = subprocess.Popen(
+            words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=variables, text=True, start_new_session=True
+        )
+        self.enter_context(self._process)
+        self.id = self._process.pid
+
+    def offer(self, rate: float, seconds: int) -> list[Second]:
+        """Begins so many calls a second, and goes on afterwards."""
+        assert self._process.stdout
+        print(round(rate), file=self._process.stdin, flush=True)
+        lines = [self._process.stdout.readline() for _ in range(seconds)]
+        if not all(lines):
+            raise HarnessError(f"the load has exited with code {self._process.wait()}")
+        return [json.loads(line) for line in lines]
+
+    def capacity(self, callers: int, seconds: int) -> float:
+        """The calls a second of so many callers that each wait for their answer."""
+        return mean(self.offer(-callers, seconds + 2)[2:], "good")
+
+
+def mean(seconds: list[Second], name: str) -> float:
+    return sum(second[name] for second in seconds) / len(seconds)
+
+
+def pipe(cluster: Cluster, node: str, commands: Iterable[bytes]) -> tuple[int, int]:
+    """Sends commands by `redis-cli --pipe`. Returns the number of errors, and that of all replies."""
+    assert cluster.credentials
+    words = [redis_program("cli", may_be_valkey=False), "--pipe", "-p", str(cluster.nodes[node].redis_port)]
+    words += ["--tls", "--cacert", str(cluster.credentials.authority)]
+    variables = os.environ | {"REDISCLI_AUTH": cluster.credentials.token}
+    ended = subprocess.run(words, input=b"".join(commands), capture_output=True, env=variables, check=False)
+    if not (counts := re.search(rb"errors: (\d+), replies: (\d+)", ended.stdout)):
+        raise HarnessError(f"redis-cli has failed: {ended.stderr[-500:].decode()}")
+    return int(counts[1]), int(counts[2])
