@@ -119,6 +119,41 @@ class RequestTests(unittest.TestCase):
             self.assertEqual(read(store, key).ttl_ms_remaining, 0)
 
 
+class DeadlineTests(unittest.TestCase):
+    """Only the primary is left, and a stub must hear why its write fails before its own deadline."""
+
+    def setUp(self) -> None:
+        self.cluster = harness.Cluster(grpc=True, policy={"shards": 1}, etcd_members=1)
+        self.addCleanup(self.cluster.close)
+        harness.eventually("n1 leads", lambda: self.cluster.status()["shards"][0]["members"][:1] == ["n1"])
+        self.store = connect(self, self.cluster, "n1")
+        self.store.Increment(increment(b"orders", new_id()), timeout=60)
+
+    def begin(self, seconds: float | None):
+        return self.store.Increment.future(increment(b"orders", new_id()), timeout=seconds)
+
+    def expect(self, words: str) -> None:
+        calls = []
+        for _ in range(7):
+            calls.append(self.begin(2))
+            time.sleep(0.2)
+        # A busy machine may delay some of the answers.
+        heard = [call for call in calls if call.code() == grpc.StatusCode.UNAVAILABLE and words in call.details()]
+        self.assertGreater(len(heard), 3, [call.details() for call in calls])
+
+    def test_a_refusal(self) -> None:
+        self.cluster.kill("n2", "n3")
+        harness.eventually("n1 refuses writes", lambda: "need 2 members" in self.begin(None).details())
+        self.expect("need 2 members")
+
+    def test_a_write_that_cannot_commit(self) -> None:
+        self.cluster.etcd.kill("e1")
+        self.cluster.kill("n2", "n3")
+        # A write with a later deadline must not hold up the answers to those behind it.
+        self.addCleanup(self.begin(20).cancel)
+        self.expect("may or may not")
+
+
 class RestartTests(unittest.TestCase):
     """On the reference cluster."""
 

@@ -42,6 +42,22 @@ def one_shard(**departures: Any) -> Cluster:
     return Cluster(**usual | departures)
 
 
+def three_ports(**departures: Any) -> Cluster:
+    """A planned cluster with TLS and all ports. Its only shard has the Redis databases too."""
+    return Cluster(policy={"shards": 1}, etcd_members=1, grpc=True, redis=True, **departures)
+
+
+def settled_members(cluster: Cluster) -> list[str]:
+    """Waits until the first shard has its planned primary. Returns its members, of which that is the first."""
+
+    def members() -> list[str]:
+        shard = cluster.status()["shards"][0]
+        return shard["members"] if len(shard["members"]) == 3 and shard["members"][0] == shard["wanted"][0] else []
+
+    cluster.wait_ready()
+    return eventually("the planned primary leads", members, pause=0.3)
+
+
 def becomes(condition: Callable[[], object], seconds: float) -> bool:
     """For a state that a schedule waits for, and that a correct server need not reach."""
     with contextlib.suppress(HarnessError):

@@ -144,7 +144,7 @@ def test_only_the_events_that_the_port_lacks_are_refused(cluster: Cluster) -> No
 
 def test_a_push_wakes_few_waiters(cluster: Cluster, client: redis.Redis, database: int) -> None:
     def count_runs() -> float:
-        return sum(node.metric('requests_total{method="Run"}') for node in cluster.nodes.values())
+        return sum(node.metric('internal_requests_total{method="Run"}') for node in cluster.nodes.values())
 
     observers = [connect(cluster, node) for node in cluster.nodes]
     with contextlib.ExitStack() as stack:

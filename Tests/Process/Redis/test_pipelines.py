@@ -26,7 +26,7 @@ def test_transactions_and_scripts_share_runs(cluster: Cluster, database: int, wi
     """A Run is one commit. It ends after a script that was slow, so scripts may share one only with a transaction."""
 
     def runs() -> float:
-        return cluster.nodes["n1"].metric('requests_total{method="Run"}')
+        return cluster.nodes["n1"].metric('internal_requests_total{method="Run"}')
 
     script = "EVAL return(redis.call('incr',KEYS[1])) 1 {t}c"
     assert wire.ask(script) == [":1"]
@@ -47,6 +47,28 @@ def test_a_limit_undoes_only_its_own_transaction(wire: Wire, culprit: str) -> No
     before, failing, after = (["MULTI", "INCR {t}a", step, "EXEC"] for step in ("INCR {t}c", culprit, "INCR {t}c"))
     replies = wire.ask(*before, *failing, *after, "MGET {t}a {t}b {t}c")
     assert replies[3::4] + replies[-1:] == ["[:1 :1]", "-ERR", "[:2 :2]", "[2 $-1 2]"]
+
+
+def test_a_lone_transaction_is_answered_in_one_packet(wire: Wire) -> None:
+    """Each read of a TLS socket returns one record."""
+    for number in range(1, 6):
+        wire.send("MULTI", "INCR quota", "PEXPIRE quota 600000", "EXEC")
+        assert wire.socket.recv(4096) == b"+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:%d\r\n:1\r\n" % number
+
+
+@pytest.mark.parametrize(
+    "step", ["LPUSH {t}a x", "GET", "NOSUCH", "MULTI", "INCR {u}b", "SETRANGE {t}b 500000000 x", "EVALSHA 00 0", "PING"]
+)
+def test_a_lone_transaction_has_the_errors_of_one_that_is_sent_in_steps(wire: Wire, step: str) -> None:
+    def replies(*packets: list[str]) -> list[str]:
+        found = wire.ask("FLUSHDB")
+        for packet in packets:
+            wire.send(*packet)
+            found += [wire.read() for _ in packet]
+        return found + wire.ask("GET {t}a")
+
+    transaction = ["MULTI", "INCR {t}a", step, "EXEC"]
+    assert replies(transaction) == replies(*([each] for each in transaction))
 
 
 def test_a_watch_guards_only_the_next_transaction(wire: Wire) -> None:

@@ -54,7 +54,7 @@ def test_a_long_listing_is_whole_and_in_its_place(cluster: Cluster, client: redi
 
 def test_dbsize_does_not_scan(cluster: Cluster, client: redis.Redis, database: int) -> None:
     def scans() -> float:
-        return sum(node.metric('requests_total{method="Scan"}') for node in cluster.nodes.values())
+        return sum(node.metric('internal_requests_total{method="Scan"}') for node in cluster.nodes.values())
 
     for number in range(20):
         client.set(f"key{number}", 1, ex=1000 if number % 2 else None)

@@ -1,5 +1,5 @@
 # Crashes, power cuts and failed disks of real servers, each with a schedule that has once lost data or stopped a shard.
-# Also `shardkv top` and the limits of tokens, which need a loaded cluster too.
+# Also `shardkv top`, the limits of tokens, and the deadlines and metrics of calls, which need such clusters too.
 #
 #   scripts/test.sh recovery [--short] [OPTION OF PYTEST…]
 #
@@ -7,7 +7,7 @@
 # root.
 
 export PATH=$PATH:/usr/sbin
-install_missing cc:gcc openssl:openssl ip:iproute2 nft:nftables
+install_missing cc:gcc openssl:openssl ip:iproute2 nft:nftables redis-cli:redis-tools
 provide_etcd
 provide_redis_py
 provide_server

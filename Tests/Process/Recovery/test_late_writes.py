@@ -1,0 +1,179 @@
+"""No write lands long after its caller has given up, and a caller hears in time why its write has failed."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import signal
+import time
+
+import pytest
+from direct import settled_members, three_ports
+from harness import Cluster, Network, call, eventually
+from harness.callers import CALLERS, Caller, GRPCCaller, RedisCaller, new_request_id
+from harness.floods import command
+from harness.metrics import MetricGrowth
+
+ABSENCE_SECONDS = 10
+"""Beyond the promise of docs/consistency.md: the 4 s of a Redis command, and 5 s more."""
+
+
+class Orders:
+    """Callers at all ports of one node, which each set an order to `pending`, give up, and pay it elsewhere."""
+
+    def __init__(self, cluster: Cluster, node: str) -> None:
+        self._cluster = cluster
+        self._callers: dict[str, Caller] = {}
+        for port, ending in itertools.product(CALLERS, ["closes", "stays"]):
+            caller = self._callers[f"{port} {ending}"] = cluster.enter_context(CALLERS[port](cluster, node))
+            assert caller.set(f"{port} {ending}", "new").code == "OK"
+
+    def send(self) -> None:
+        for key, caller in self._callers.items():
+            caller.send_set(key, "pending", seconds=1)
+            if key.endswith("closes"):
+                caller.stop_sending()
+
+    def pay(self, node: str) -> None:
+        for key, first in self._callers.items():
+            with type(first)(self._cluster, node) as caller:
+                eventually(f"{key} is paid", lambda key=key: caller.set(key, "paid").code == "OK")
+
+    def answers(self) -> dict[str, str]:
+        """Waits until the node has read all calls. Returns the codes of those whose callers have stayed."""
+        for key, caller in self._callers.items():
+            with contextlib.suppress(ConnectionError):
+                if key.endswith("closes"):
+                    caller.answer()
+        return {port: self._callers[f"{port} stays"].answer().code for port in CALLERS}
+
+    def undone(self, node: str) -> list[str]:
+        def is_paid(key: str) -> bool:
+            with type(self._callers[key])(self._cluster, node) as caller:
+                answer = caller.get(key)
+            assert answer.code == "OK", answer
+            return b"paid" in answer.content
+
+        return [key for key in self._callers if not is_paid(key)]
+
+    def go_on(self) -> None:
+        """The old connections must become usable again."""
+        for port in CALLERS:
+            caller = self._callers[f"{port} stays"]
+            eventually(f"{port} writes again", lambda caller=caller: caller.set("next", "1", 2).code == "OK")
+
+
+def wait_for_retransmissions(network: Network, host: str) -> None:
+    def are_acknowledged() -> bool:
+        return "backoff:" not in call(*network.on(host), "ss", "--tcp", "--info", "--numeric", "state", "connected")
+
+    eventually(f"the old packets of {host} have arrived", are_acknowledged, pause=0.3)
+
+
+@pytest.mark.waits
+@pytest.mark.parametrize(("place", "threads"), [(0, 4), (1, 1)], ids=["primary", "follower"])
+def test_a_waking_node_undoes_no_write(place: int, threads: int) -> None:
+    with three_ports(options={"threads": threads}) as cluster:
+        members = settled_members(cluster)
+        hung, other = members[place], members[2]
+        orders, worker = Orders(cluster, hung), cluster.enter_context(RedisCaller(cluster, hung))
+        assert worker.set("lock", "held").code == "OK"
+        cluster.send(signal.SIGSTOP, hung)
+        orders.send()
+        # More than one read takes, and with a transaction, a script and a message.
+        old = [("SET", "data", "x" * 1000)] * 40 + [("MULTI",), ("INCR", "count"), ("EXEC",), ("PUBLISH", "news", 1)]
+        old += [("EVAL", "return redis.call('incr', KEYS[1])", 1, "count"), ("FLUSHDB",)]
+        worker.socket.sendall(b"".join(command(*words) for words in old))
+        orders.pay(other)
+        time.sleep(ABSENCE_SECONDS)
+        # This command is fresh, but must not overtake those that are discarded.
+        worker.send("DEL", "lock")
+        cluster.send(signal.SIGCONT, hung)
+        codes = orders.answers()
+        replies = [worker.answer().code for _ in range(len(old) + 1)]
+        settled_members(cluster)
+        assert orders.undone(other) == []
+        assert codes == {"native": "UNAVAILABLE", "grpc": "DEADLINE_EXCEEDED", "redis": "TRYAGAIN"}
+        assert set(replies[:40] + replies[-4:]) == {"TRYAGAIN"}
+        assert worker.ask("MGET", "data", "count", "lock").content == [b"", b"", b"held"]
+        orders.go_on()
+
+
+@pytest.mark.waits
+@pytest.mark.parametrize("place", [pytest.param(0, marks=pytest.mark.long), 1], ids=["primary", "follower"])
+def test_a_node_that_was_cut_off_executes_no_old_packet(network: Network, place: int) -> None:
+    with three_ports(network=network) as cluster:
+        members = settled_members(cluster)
+        absent, other = members[place], members[2]
+        orders = Orders(cluster, absent)
+        network.cut(absent, [*network.addresses.values(), Network.OWN_ADDRESS])
+        orders.send()
+        time.sleep(ABSENCE_SECONDS)
+        orders.pay(other)
+        network.mend(absent)
+        codes = orders.answers()
+        settled_members(cluster)
+        assert orders.undone(other) == []
+        assert "OK" not in codes.values()
+        orders.go_on()
+
+
+@pytest.mark.waits
+def test_a_write_that_was_forwarded_into_a_cut_does_not_land_later(network: Network) -> None:
+    with three_ports(network=network) as cluster:
+        primary, absent, other = settled_members(cluster)
+        orders = Orders(cluster, absent)
+        # The receivers drop the packets, so the sender's kernel retransmits them.
+        for host in (other, primary):
+            network.cut(host, [network.addresses[absent]])
+        orders.send()
+        # The node keeps answering while it is cut off.
+        assert "OK" not in orders.answers().values()
+        orders.pay(other)
+        time.sleep(ABSENCE_SECONDS - 4)
+        for host in (other, primary):
+            network.mend(host)
+        wait_for_retransmissions(network, absent)
+        settled_members(cluster)
+        assert orders.undone(other) == []
+        orders.go_on()
+
+
+@pytest.mark.waits
+def test_a_caller_hears_the_refusal_and_the_metrics_count_it() -> None:
+    with three_ports() as cluster:
+        *dead, last = settled_members(cluster)
+        callers = {port: cluster.enter_context(kind(cluster, last)) for port, kind in CALLERS.items()}
+        cluster.kill(*dead)
+        eventually("the node refuses", lambda: callers["redis"].set("order", "1").code == "TRYAGAIN")
+        growth = MetricGrowth(cluster, last)
+        for caller in callers.values():
+            caller.send_set("order", "1", seconds=2, request_id=new_request_id())
+        for port, caller in callers.items():
+            answer = caller.answer()
+            assert answer.code == ("TRYAGAIN" if port == "redis" else "UNAVAILABLE") and "shard" in answer.content
+            calls = {"port": port, "method": caller.SET}
+            eventually("the call is counted", lambda calls=calls: growth.total("request_seconds_count", **calls), 20)
+            assert growth.by("code", "request_errors_total", **calls) == {answer.code: 1}
+            # The node has retried for most of the timeout, and all that counts as one call.
+            assert growth.total("request_seconds_sum", **calls) > 1
+
+
+def test_a_write_in_doubt_says_so_and_whether_a_retry_is_safe() -> None:
+    with three_ports() as cluster:
+        primary, *followers = settled_members(cluster)
+        assert cluster.etcd
+        redis = cluster.enter_context(RedisCaller(cluster, followers[0]))
+        with_id, without_id = (cluster.enter_context(GRPCCaller(cluster, followers[0])) for _ in range(2))
+        assert [caller.set("order", "new").code for caller in (redis, with_id, without_id)] == ["OK"] * 3
+        # Without etcd there is no failover. The primary dies with the writes unread, which the follower cannot know.
+        cluster.etcd.kill(*cluster.etcd.addresses)
+        cluster.send(signal.SIGSTOP, primary)
+        with_id.send_set("order", "1", seconds=3, request_id=new_request_id())
+        without_id.send_set("order", "2", seconds=3)
+        redis.send_set("order", "3")
+        time.sleep(1.5)
+        cluster.kill(primary)
+        answers = [caller.answer() for caller in (with_id, without_id, redis)]
+        assert [answer.code for answer in answers] == ["UNAVAILABLE", "UNKNOWN", "INDETERMINATE"], answers
+        assert [answer.forbids_retry for answer in answers[:2]] == [False, True]
