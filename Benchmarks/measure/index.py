@@ -41,17 +41,19 @@ These have [commands of their own](../testing.md).
 
 def evaluate(target: Target, text: str) -> list[str]:
     """The worst value in a section's text, the target, the verdict, the date and the revision."""
-    limit = f"≤ {target.limit:,g}" if target.limit else "0"
+    sign, worst = ("≥", min) if target.is_minimum else ("≤", max)
+    limit = f"{sign} {target.limit:,g}" if target.limit else "0"
     found = [row for row in rows(text, target.row) if row.get(target.column)]
     if not found:
         return ["–", limit, "not yet measured", "–", "–"]
     revision = found[-1].get("revision")
-    value = max(number(row[target.column]) for row in found if row.get("revision") == revision)
+    value = worst(number(row[target.column]) for row in found if row.get("revision") == revision)
     if not revision:
         named = re.search(r"shardkv [\d.]+(?:, |\+|; the checkout was at )([0-9a-f]{7,}(?:[-.]dirty)?)", text)
         revision = named[1] if named else "not recorded"
     date = re.search(r"(?m)^- `.*`, (\d{4}-\d\d-\d\d)", text)
-    return [f"{value:,g}", limit, "met" if value <= target.limit else "**missed**", date[1] if date else "–", revision]
+    is_met = value >= target.limit if target.is_minimum else value <= target.limit
+    return [f"{value:,g}", limit, "met" if is_met else "**missed**", date[1] if date else "–", revision]
 
 
 def table(targets: dict[str, list[Target]]) -> str:

@@ -135,6 +135,7 @@ class ResultTests(unittest.TestCase):
         missed = ["1,200", "≤ 5", "**missed**", "2026-12-29", "abc1234"]
         self.assertEqual(evaluate(Target("", "^a", "ms", 5), text), missed)
         self.assertEqual(evaluate(Target("", "^b", "ms", 5), text)[:3], ["5", "≤ 5", "met"])
+        self.assertEqual(evaluate(Target("", "^a", "ms", 5, is_minimum=True), text)[:3], ["3", "≥ 5", "**missed**"])
         self.assertEqual(evaluate(Target("", "^c", "ms", 5), text)[2], "not yet measured")
 
     def test_a_failover_is_summarized(self) -> None:

@@ -6,19 +6,21 @@ from typing import NamedTuple
 
 
 class Target(NamedTuple):
-    """The most that a figure may be."""
+    """The most that a figure may be, or the least."""
 
     name: str
     row: str
     """A regular expression that selects table rows."""
     column: str
     limit: float
+    is_minimum: bool = False
 
 
 RATIO, CPU, MEDIAN = "ShardKV / Valkey", "CPU, ShardKV / it", "p50, ShardKV / it"
 KILL, SILENCE, STALL = "^a process is killed", "^a host (hangs|vanishes)", "^a host stalls"
 ETCD_LEADER = "^the host of etcd's leader"
 FAILURES = "|".join([KILL, SILENCE, ETCD_LEADER])
+SHEDDING = "^(native|gRPC)"
 ELSEWHERE = ".*(native|follower)"
 """The clients of `pauses` that can read at a healthy node."""
 
@@ -65,6 +67,14 @@ MEASURED = {
     "strain": [
         Target("Healthy nodes dropped, with a third of a core", "^measured", "nodes dropped", 0),
         Target("Failed calls, with a third of a core", "^measured", "failed", 0),
+    ],
+    "overload": [
+        Target("Native and gRPC goodput at twice the capacity, %", f"{SHEDDING}.* 2 times", "goodput, %", 70, True),
+        Target("The same at four times the capacity, %", f"{SHEDDING}.* 4 times", "goodput, %", 50, True),
+        Target("Their recovery from that overload, s", SHEDDING, "recovery, s", 8),
+        Target("Errors of a million piped commands on slowed nodes", r"^\d", "errors", 0),
+        Target("Errors that the metrics miscount", "", "miscounted", 0),
+        Target("Factor between the p99 of the metrics and of a client", "", "factor", 2),
     ],
     "data": [
         Target("Bytes for a key of 16 B with a value of 32 B", "", "ShardKV, bytes for a key", 95),

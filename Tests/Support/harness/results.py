@@ -16,6 +16,7 @@ PAGES = {
     "pauses": ("Pauses, beside etcd and Valkey", ["pauses-summary", "pauses", "pauses-etcd", "pauses-valkey"]),
     "faults": ("Faults under load", ["faults"]),
     "strain": ("Nodes with a third of a core, beside busy loops", ["strain"]),
+    "overload": ("Overload, and what the metrics show", ["overload"]),
     "capacity": ("Memory, restarts and growth", ["data", "nodes", "disk-writes"]),
     "experiments": ("Stress experiments", ["experiments"]),
     "drill": ("The disaster drill", ["drill"]),
