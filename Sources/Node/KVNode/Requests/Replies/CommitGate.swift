@@ -303,13 +303,14 @@ final class CommitGate {
         takeovers.visit(shard, now: now)
         if !watchers.isEmpty { releaseWatchers(of: shard, by: progress, wake) }
         guard held.pointee.isHolding(for: shard) else { return }
-        held.pointee.release(shard, by: progress, now: now) { released, ending in
+        let nextDeadline = held.pointee.release(shard, by: progress, now: now) { released, ending in
             observe(released)
             let answer = released.held
             guard case .ready = ending else { return fail(answer, of: shard, released.request, now: now) }
             channel.meter.endIfNative(answer.call, frame: released.frame.baseAddress.unsafelyUnwrapped, now: stopwatch)
             answers.sendFromLoop(released.frame, to: answer.call.connection)
         }
+        deadlineCheckAt = min(deadlineCheckAt, nextDeadline)
     }
 
     private func releaseWatchers(of shard: Int, by progress: ReplicaProgress, _ wake: (Int) -> Void) {

@@ -26,6 +26,8 @@ struct HeldAnswers: ~Copyable {
         var method: UInt16
         var redis: CallSubject.RedisCommand?
         var keyBytes: UInt16 = 0
+        /// Whether it was abandoned while others were ahead of it, and only waits to be removed.
+        var isAbandoned = false
         var frameBytes = 0
         var requestBytes = 0
         /// The size of the entry that a write has added to the write-ahead log.
@@ -67,6 +69,8 @@ struct HeldAnswers: ~Copyable {
         var firstOpen: UInt64 = 0
         /// Since when the first response's entry has been replicated and waiting only for disks, or `.max` before that.
         var replicatedAt = MonotonicTime.max
+        /// When to look for responses whose deadlines have passed before the first one's.
+        var searchAt = MonotonicTime.max
     }
 
     private(set) var count = 0
@@ -80,6 +84,8 @@ struct HeldAnswers: ~Copyable {
     private static var needCount: Int { 3 }
     /// Once a shard has been unable to commit for this long, reads stop waiting, so that their callers learn the cause.
     private static var blockedMilliseconds: UInt64 { 500 }
+    /// The least interval between two searches of a queue.
+    private static var searchMilliseconds: UInt64 { 10 }
 
     /// - Parameter client: a random number from which the loop derives three client ids, for writes that arrive without
     ///   an id.
@@ -136,6 +142,7 @@ struct HeldAnswers: ~Copyable {
         let queue = queue(shard, need)
         let capacity = queue.pointee.bytes.capacity
         defer { book(queue, since: capacity) }
+        queue.pointee.searchAt = min(queue.pointee.searchAt, held.deadline)
         let start = queue.pointee.bytes.append(count: held.bytes)
         start.storeBytes(of: held, as: Held.self)
         let text = start + MemoryLayout<Held>.size
@@ -155,13 +162,15 @@ struct HeldAnswers: ~Copyable {
 
     /// Removes the responses that need not wait any longer from the front of a shard's queues, and passes each to
     /// `body`.
+    /// - Returns: the next deadline of those that remain.
     @inline(__always)
     mutating func release(
         _ shard: Int,
         by progress: ReplicaProgress,
         now: MonotonicTime,
         _ body: (Released, Ending) -> Void
-    ) {
+    ) -> MonotonicTime {
+        var nextDeadline = MonotonicTime.max
         for index in 0..<Self.needCount {
             let need = Dependency.Need(rawValue: index).unsafelyUnwrapped
             let queue = queue(shard, need)
@@ -179,7 +188,7 @@ struct HeldAnswers: ~Copyable {
                 }
                 queue.pointee.replicatedAt = .max
                 let diskWait = progress.isDurable ? now.milliseconds(since: replicatedAt) : nil
-                body(Released(start: start, diskWaitMilliseconds: diskWait), ending)
+                if !held.isAbandoned { body(Released(start: start, diskWaitMilliseconds: diskWait), ending) }
                 if !held.assignedID.isNone {
                     queue.pointee.heldAssignedCount -= 1
                     queue.pointee.firstOpen = held.assignedID.number + 1
@@ -188,7 +197,34 @@ struct HeldAnswers: ~Copyable {
                 count -= 1
                 loggedBytes -= held.loggedBytes
             }
+            if queue.pointee.bytes.isEmpty { queue.pointee.searchAt = .max }
+            if now >= queue.pointee.searchAt { Self.abandonLate(in: queue, now: now, body) }
+            nextDeadline = min(nextDeadline, queue.pointee.searchAt)
         }
+        return nextDeadline
+    }
+
+    /// Lets no caller with a short timeout wait for one with a long timeout.
+    @inline(never)
+    private static func abandonLate(
+        in queue: UnsafeMutablePointer<Queue>,
+        now: MonotonicTime,
+        _ body: (Released, Ending) -> Void
+    ) {
+        var next = MonotonicTime.max
+        var offset = 0
+        while offset < queue.pointee.bytes.count {
+            let start = queue.pointee.bytes.address(of: queue.pointee.bytes.start + offset)
+            var held = start.loadUnaligned(as: Held.self)
+            offset += held.bytes
+            if now < held.deadline {
+                next = min(next, held.deadline)
+            } else if !exchange(&held.isAbandoned, with: true) {
+                start.storeBytes(of: held, as: Held.self)
+                body(Released(start: start, diskWaitMilliseconds: nil), .abandoned)
+            }
+        }
+        queue.pointee.searchAt = max(next, now + searchMilliseconds)
     }
 
     /// Returns the ending of a held response, or nil if it must keep waiting.
