@@ -15,6 +15,8 @@ struct LoadObserver {
     private var schedule: SamplingSchedule
     /// The connection that has brought the executor's current Run.
     private var runConnection: UInt64?
+    /// The connection that has last asked for these samples. `top` would otherwise lead its own list.
+    private var topConnection: UInt64?
     /// When a request has last kept the loop busy for long.
     private var busyPeriod = MonotonicTime.zero...MonotonicTime.zero
 
@@ -52,6 +54,9 @@ struct LoadObserver {
         now: MonotonicTime
     ) {
         if request.pointee.method == .run { runConnection = request.pointee.connection }
+        if request.pointee.method == .getTop, access.verdict(on: .getTop, of: request.pointee.connection) == .allowed {
+            topConnection = request.pointee.connection
+        }
         guard nanoseconds >= SlowLog.thresholdMilliseconds * 1_000_000 else { return }
         let endedAt = now + nanoseconds / 1_000_000
         busyPeriod = now...endedAt
@@ -59,6 +64,7 @@ struct LoadObserver {
     }
 
     func charge(nanoseconds: UInt64, to connection: UInt64) {
+        if connection == topConnection { return }
         samples.add(nanoseconds: nanoseconds, for: client(on: connection), now: node.environment.now)
     }
 
