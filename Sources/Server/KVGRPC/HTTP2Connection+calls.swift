@@ -55,6 +55,7 @@ extension HTTP2Connection {
                 continue
             }
             if Overload.isRefusal(header, payload) {
+                lastRead.refused += 1
                 fail(call, Overload.error, response: .overloaded)
                 continue
             }
@@ -109,6 +110,7 @@ extension HTTP2Connection {
             return fail(call, RPCError(.invalidArgument, "the request is not one whole message"))
         }
         if endpoint.method != nil {
+            lastRead.refused += 1
             fail(call, .lateCall, response: .late)
         } else {
             answerHealth(message, call)

@@ -43,6 +43,11 @@ final class HTTP2Connection: PortSession {
     @exclusivity(unchecked) var calls: [Int32: Call] = [:]
     /// The calls that are ready to execute, in arrival order.
     @exclusivity(unchecked) var ready: [Call] = []
+    /// How many calls the last read has brought, and how many were refused since, as overload or too late.
+    @exclusivity(unchecked) var lastRead = (count: 0, refused: 0)
+    private let throttle: StreamThrottle
+    @exclusivity(unchecked) private var standing = StreamThrottle.Standing()
+    private var nextStallCheck = MonotonicTime.zero
     /// The ids of streams that were closed while the node was executing their requests.
     @exclusivity(unchecked) private var cancelled: [UInt32] = []
     /// The memory that all calls hold, in bytes.
@@ -77,7 +82,8 @@ final class HTTP2Connection: PortSession {
     @exclusivity(unchecked) var knownCall: Call?
     var isAnonymous: Bool { !isEstablished || needsTLS || authenticator != nil && knownCall == nil }
 
-    init(_ context: SessionContext, limits: Limits) {
+    init(_ context: SessionContext, limits: Limits, throttle: StreamThrottle = StreamThrottle()) {
+        self.throttle = throttle
         number = context.connection
         meter = context.meter
         self.limits = limits
@@ -108,11 +114,32 @@ final class HTTP2Connection: PortSession {
         if headerBlocks.follow(bytes, limit: limits.maxHeaderBytes * 3 / 2),
             nghttp2_session_mem_recv(session, start, bytes.count) == bytes.count
         {
+            // In an overload only the first calls of a read get a turn. The newest have the most time left.
+            if lastRead.refused > 0 {
+                ready.reverse()
+                throttleIfFlooded(now: now)
+            }
+            lastRead = (ready.count, 0)
             return
         }
         isBroken = true
         ready = []
     }
+
+    private func throttleIfFlooded(now: MonotonicTime) {
+        guard throttle.throttles(number, &standing, refused: lastRead.refused, of: lastRead.count, now: now) else {
+            return
+        }
+        limitCalls(to: 0)
+    }
+
+    private func limitCalls(to count: Int) {
+        let id = Int32(NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS.rawValue)
+        var setting = nghttp2_settings_entry(settings_id: id, value: UInt32(count))
+        nghttp2_submit_settings(session, UInt8(NGHTTP2_FLAG_NONE.rawValue), &setting, 1)
+    }
+
+    var needsTimer: Bool { standing.isThrottled }
 
     func write(to output: OutputBuffer, limit: Int) -> Bool {
         if arrivedAt == nil { return false }
@@ -139,6 +166,10 @@ final class HTTP2Connection: PortSession {
     /// stalled if it has transferred none since the last check. On a slow connection, it is also stalled if it already
     /// had bytes left at the last check, unless it is a reflection call.
     func endStalledCalls(now: MonotonicTime) -> MonotonicTime {
+        if standing.isThrottled {
+            if throttle.releases(&standing, now: now) { limitCalls(to: limits.maxCalls) }
+            if now < nextStallCheck { return nextStallCheck }
+        }
         let isSlow = exchange(&movedBytes, with: 0) < limits.leastMovedBytes
         for call in calls.values {
             let isMidway = !call.isRequestComplete || !call.output.isEmpty
@@ -151,7 +182,8 @@ final class HTTP2Connection: PortSession {
         // Round up to a multiple of the period, so that all connections are checked together. The next check is at
         // least three quarters of a period away.
         let period = limits.stallMilliseconds
-        return MonotonicTime(milliseconds: ((now.milliseconds + period * 3 / 4) / period + 1) * period)
+        nextStallCheck = MonotonicTime(milliseconds: ((now.milliseconds + period * 3 / 4) / period + 1) * period)
+        return nextStallCheck
     }
 
     func reset(_ call: Call, _ code: nghttp2_error_code) {
@@ -163,6 +195,13 @@ final class HTTP2Connection: PortSession {
         let held = call.heldBytes
         call.input.consume(count)
         heldBytes += call.heldBytes - held
+    }
+
+    /// Counts a call that nghttp2 has refused unread, because it came just after a throttling.
+    func countRefusedStream() {
+        var call = ClientCall(port: .grpc, command: ClientCall.unknownCommand, connection: number)
+        call.outcome = CallOutcome(.unavailable)
+        meter.end(call, now: meter.now)
     }
 
     /// Leaving is the usual end of a stream of changes.

@@ -52,6 +52,12 @@ struct SessionCallbacks: @unchecked Sendable {
             }
             return 0
         }
+        nghttp2_session_callbacks_set_on_invalid_frame_recv_callback(callbacks) { _, _, error, user in
+            if error == NGHTTP2_ERR_REFUSED_STREAM.rawValue {
+                HTTP2Connection.of(user).takeUnretainedValue().countRefusedStream()
+            }
+            return 0
+        }
         nghttp2_session_callbacks_set_on_stream_close_callback(callbacks) { _, stream, _, user in
             HTTP2Connection.of(user)._withUnsafeGuaranteedRef { $0.closed(stream) }
             return 0

@@ -62,7 +62,7 @@ struct LoadShedder {
         guard isOverloaded, creditNanoseconds > 0 || isUnderWay else {
             return Shedding(timeouts: waited)
         }
-        let allSimple = counted >= maxWaitMilliseconds && !isForwarded && creditNanoseconds > 0
+        let allSimple = counted >= maxWaitMilliseconds && !isForwarded
         let factor = isForwarded ? Self.forwardedTimeoutFactor : Self.timeoutFactor
         return Shedding(timeouts: max(waited, counted * factor), allSimple: allSimple)
     }
