@@ -97,6 +97,51 @@ void   kv__get_status_response__free_unpacked
   assert(message->base.descriptor == &kv__get_status_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__cross_slot_use__init
+                     (Kv__CrossSlotUse         *message)
+{
+  static const Kv__CrossSlotUse init_value = KV__CROSS_SLOT_USE__INIT;
+  *message = init_value;
+}
+size_t kv__cross_slot_use__get_packed_size
+                     (const Kv__CrossSlotUse *message)
+{
+  assert(message->base.descriptor == &kv__cross_slot_use__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__cross_slot_use__pack
+                     (const Kv__CrossSlotUse *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__cross_slot_use__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__cross_slot_use__pack_to_buffer
+                     (const Kv__CrossSlotUse *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__cross_slot_use__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__CrossSlotUse *
+       kv__cross_slot_use__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__CrossSlotUse *)
+     protobuf_c_message_unpack (&kv__cross_slot_use__descriptor,
+                                allocator, len, data);
+}
+void   kv__cross_slot_use__free_unpacked
+                     (Kv__CrossSlotUse *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__cross_slot_use__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__etcd_member__init
                      (Kv__EtcdMember         *message)
 {
@@ -1348,7 +1393,7 @@ const ProtobufCMessageDescriptor kv__get_status_request__descriptor =
   (ProtobufCMessageInit) kv__get_status_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[23] =
+static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[25] =
 {
   {
     "node",
@@ -1626,10 +1671,35 @@ static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "serves_changes",
+    27,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetStatusResponse, serves_changes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "cross_slot_uses",
+    28,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetStatusResponse, n_cross_slot_uses),
+    offsetof(Kv__GetStatusResponse, cross_slot_uses),
+    &kv__cross_slot_use__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_status_response__field_indices_by_name[] = {
   10,   /* field[10] = cluster */
   12,   /* field[12] = connections */
+  24,   /* field[24] = cross_slot_uses */
   22,   /* field[22] = databases */
   9,   /* field[9] = draining */
   21,   /* field[21] = etcd_members */
@@ -1648,6 +1718,7 @@ static const unsigned kv__get_status_response__field_indices_by_name[] = {
   13,   /* field[13] = problems */
   11,   /* field[11] = registry */
   1,   /* field[1] = server_version */
+  23,   /* field[23] = serves_changes */
   16,   /* field[16] = settings */
   7,   /* field[7] = shards */
   4,   /* field[4] = uptime_ms */
@@ -1658,7 +1729,7 @@ static const ProtobufCIntRange kv__get_status_response__number_ranges[4 + 1] =
   { 12, 10 },
   { 15, 12 },
   { 17, 13 },
-  { 0, 23 }
+  { 0, 25 }
 };
 const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
 {
@@ -1668,11 +1739,88 @@ const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
   "Kv__GetStatusResponse",
   "kv",
   sizeof(Kv__GetStatusResponse),
-  23,
+  25,
   kv__get_status_response__field_descriptors,
   kv__get_status_response__field_indices_by_name,
   4,  kv__get_status_response__number_ranges,
   (ProtobufCMessageInit) kv__get_status_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__cross_slot_use__field_descriptors[4] =
+{
+  {
+    "database",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__CrossSlotUse, database),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "count",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__CrossSlotUse, count),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "command",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__CrossSlotUse, command),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "age_ms",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__CrossSlotUse, age_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__cross_slot_use__field_indices_by_name[] = {
+  3,   /* field[3] = age_ms */
+  2,   /* field[2] = command */
+  1,   /* field[1] = count */
+  0,   /* field[0] = database */
+};
+static const ProtobufCIntRange kv__cross_slot_use__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor kv__cross_slot_use__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.CrossSlotUse",
+  "CrossSlotUse",
+  "Kv__CrossSlotUse",
+  "kv",
+  sizeof(Kv__CrossSlotUse),
+  4,
+  kv__cross_slot_use__field_descriptors,
+  kv__cross_slot_use__field_indices_by_name,
+  1,  kv__cross_slot_use__number_ranges,
+  (ProtobufCMessageInit) kv__cross_slot_use__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__etcd_member__field_descriptors[5] =
@@ -3131,7 +3279,7 @@ const ProtobufCMessageDescriptor kv__get_top_response__descriptor =
   (ProtobufCMessageInit) kv__get_top_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__settings__field_descriptors[7] =
+static const ProtobufCFieldDescriptor kv__settings__field_descriptors[9] =
 {
   {
     "durability",
@@ -3217,20 +3365,46 @@ static const ProtobufCFieldDescriptor kv__settings__field_descriptors[7] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "protected_databases",
+    8,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Kv__Settings, n_protected_databases),
+    offsetof(Kv__Settings, protected_databases),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "continuous_backups",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Settings, continuous_backups),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__settings__field_indices_by_name[] = {
+  8,   /* field[8] = continuous_backups */
   6,   /* field[6] = database_limits */
   0,   /* field[0] = durability */
   5,   /* field[5] = format */
   4,   /* field[4] = last_backup_ms */
   1,   /* field[1] = max_key_bytes */
   2,   /* field[2] = max_value_bytes */
+  7,   /* field[7] = protected_databases */
   3,   /* field[3] = revision */
 };
 static const ProtobufCIntRange kv__settings__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor kv__settings__descriptor =
 {
@@ -3240,7 +3414,7 @@ const ProtobufCMessageDescriptor kv__settings__descriptor =
   "Kv__Settings",
   "kv",
   sizeof(Kv__Settings),
-  7,
+  9,
   kv__settings__field_descriptors,
   kv__settings__field_indices_by_name,
   1,  kv__settings__number_ranges,
@@ -3298,7 +3472,7 @@ const ProtobufCMessageDescriptor kv__database_limit__descriptor =
   (ProtobufCMessageInit) kv__database_limit__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__change_settings_request__field_descriptors[6] =
+static const ProtobufCFieldDescriptor kv__change_settings_request__field_descriptors[10] =
 {
   {
     "durability",
@@ -3372,19 +3546,71 @@ static const ProtobufCFieldDescriptor kv__change_settings_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "protect",
+    7,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Kv__ChangeSettingsRequest, n_protect),
+    offsetof(Kv__ChangeSettingsRequest, protect),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unprotect",
+    8,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Kv__ChangeSettingsRequest, n_unprotect),
+    offsetof(Kv__ChangeSettingsRequest, unprotect),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "continuous_backups",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ChangeSettingsRequest, continuous_backups),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "continuous_backups_ended",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ChangeSettingsRequest, continuous_backups_ended),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__change_settings_request__field_indices_by_name[] = {
+  8,   /* field[8] = continuous_backups */
+  9,   /* field[9] = continuous_backups_ended */
   5,   /* field[5] = database_limits */
   0,   /* field[0] = durability */
   4,   /* field[4] = format */
   3,   /* field[3] = last_backup_ms */
   1,   /* field[1] = max_key_bytes */
   2,   /* field[2] = max_value_bytes */
+  6,   /* field[6] = protect */
+  7,   /* field[7] = unprotect */
 };
 static const ProtobufCIntRange kv__change_settings_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
 {
@@ -3394,7 +3620,7 @@ const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
   "Kv__ChangeSettingsRequest",
   "kv",
   sizeof(Kv__ChangeSettingsRequest),
-  6,
+  10,
   kv__change_settings_request__field_descriptors,
   kv__change_settings_request__field_indices_by_name,
   1,  kv__change_settings_request__number_ranges,

@@ -4008,7 +4008,7 @@ const ProtobufCMessageDescriptor kv__watch_response__descriptor =
   (ProtobufCMessageInit) kv__watch_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_shard_contents_request__field_descriptors[6] =
+static const ProtobufCFieldDescriptor kv__get_shard_contents_request__field_descriptors[7] =
 {
   {
     "shard",
@@ -4082,19 +4082,32 @@ static const ProtobufCFieldDescriptor kv__get_shard_contents_request__field_desc
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "since",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetShardContentsRequest, since),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_shard_contents_request__field_indices_by_name[] = {
   3,   /* field[3] = copy */
   2,   /* field[2] = max_page_bytes */
   1,   /* field[1] = page_token */
   0,   /* field[0] = shard */
+  6,   /* field[6] = since */
   4,   /* field[4] = snapshot */
   5,   /* field[5] = stale_allowed */
 };
 static const ProtobufCIntRange kv__get_shard_contents_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor kv__get_shard_contents_request__descriptor =
 {
@@ -4104,7 +4117,7 @@ const ProtobufCMessageDescriptor kv__get_shard_contents_request__descriptor =
   "Kv__GetShardContentsRequest",
   "kv",
   sizeof(Kv__GetShardContentsRequest),
-  6,
+  7,
   kv__get_shard_contents_request__field_descriptors,
   kv__get_shard_contents_request__field_indices_by_name,
   1,  kv__get_shard_contents_request__number_ranges,
@@ -4347,7 +4360,7 @@ const ProtobufCMessageDescriptor kv__get_shard_contents_response__get_shard_valu
   (ProtobufCMessageInit) kv__get_shard_contents_response__get_shard_value__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_shard_contents_response__field_descriptors[7] =
+static const ProtobufCFieldDescriptor kv__get_shard_contents_response__field_descriptors[9] =
 {
   {
     "values",
@@ -4433,12 +4446,38 @@ static const ProtobufCFieldDescriptor kv__get_shard_contents_response__field_des
     0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "position",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetShardContentsResponse, position),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "gap",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetShardContentsResponse, gap),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_shard_contents_response__field_indices_by_name[] = {
   4,   /* field[4] = calls */
   3,   /* field[3] = digests */
+  8,   /* field[8] = gap */
   2,   /* field[2] = horizon */
   1,   /* field[1] = next_page_token */
+  7,   /* field[7] = position */
   6,   /* field[6] = summaries */
   0,   /* field[0] = values */
   5,   /* field[5] = wall_ms */
@@ -4446,7 +4485,7 @@ static const unsigned kv__get_shard_contents_response__field_indices_by_name[] =
 static const ProtobufCIntRange kv__get_shard_contents_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor kv__get_shard_contents_response__descriptor =
 {
@@ -4456,7 +4495,7 @@ const ProtobufCMessageDescriptor kv__get_shard_contents_response__descriptor =
   "Kv__GetShardContentsResponse",
   "kv",
   sizeof(Kv__GetShardContentsResponse),
-  7,
+  9,
   kv__get_shard_contents_response__field_descriptors,
   kv__get_shard_contents_response__field_indices_by_name,
   1,  kv__get_shard_contents_response__number_ranges,

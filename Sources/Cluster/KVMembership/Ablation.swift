@@ -191,6 +191,18 @@ public enum Ablation: String, Sendable, CaseIterable {
     case writeAge = "write-age"
     /// S11: bytes that arrive after a node was cut off count as newly sent.
     case absences
+    /// C1: a snapshot does not save the records that are replaced while it is read.
+    case savedRecords = "saved-records"
+    /// C2: the changes since a position lack the deleted keys.
+    case deletedChanges = "deleted-changes"
+    /// C2: the changes since a position lack the values that have expired.
+    case expiredChanges = "expired-changes"
+    /// C3: a replica reports changes although it cannot know all of them.
+    case changeGaps = "change-gaps"
+    /// A2: no full backup follows a gap.
+    case backupAfterGap = "backup-after-gap"
+    /// A3: a restore applies rounds although an earlier one is missing.
+    case unbrokenChain = "unbroken-chain"
 }
 
 /// The rules that are disabled on a node. Only a test build, which defines `ABLATIONS`, can disable any.

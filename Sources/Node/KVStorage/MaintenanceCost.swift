@@ -6,6 +6,8 @@ enum MaintenanceCost {
     static let slot = 2
     /// Reading the digest of a bucket.
     static let bucket = 2
+    /// Reading only the version of a record.
+    static let version = 15
     /// Reading a record.
     static let record = 60
     /// Freeing one record while its whole segment is being freed.

@@ -10,26 +10,31 @@ extension ShardStore {
     /// returns whether it included the record; only included records count towards `maxBytes`.
     ///
     /// The scan skips each segment (a part of a table) that has no version above `since`, so its cost depends on the
-    /// number of changes. In the other segments it visits all records, including older ones.
+    /// number of changes. In the other segments it visits all records, including older ones, unless `skipsOlder` is
+    /// set. It then leaves out most of those, without hashing their keys.
     package func scan(
         from cursor: ScanCursor,
         since: Version = .none,
+        skipsOlder: Bool = false,
         maxBytes: Int,
         budget: Int,
         choosing visit: (RecordView) -> Bool
     ) -> ScanCursor? {
-        scanStored(from: cursor, since: since, maxBytes: maxBytes, budget: budget) { visit($0.view) }
+        scanStored(from: cursor, since: since, skipsOlder: skipsOlder, maxBytes: maxBytes, budget: budget) {
+            visit($0.view)
+        }
     }
 
     @inline(__always)
     func scanStored(
         from cursor: ScanCursor,
         since: Version = .none,
+        skipsOlder: Bool = false,
         maxBytes: Int,
         budget: Int,
         choosing visit: (StoredRecord) -> Bool
     ) -> ScanCursor? {
-        var page = ScanPage(maxBytes: maxBytes, budget: budget)
+        var page = ScanPage(maxBytes: maxBytes, budget: budget, skipsOlder: skipsOlder && !since.isNone)
         var cursor = cursor
         while cursor.stripe < stripeCount {
             if page.isFull { return cursor }
@@ -57,6 +62,7 @@ struct ScanPage: ~Copyable {
 
     private let maxBytes: Int
     private let budget: Int
+    private let skipsOlder: Bool
     private var bytes = 0
     private var cost = 0
     /// The value of `bytes` at which the current step ends.
@@ -70,7 +76,8 @@ struct ScanPage: ~Copyable {
     /// copied.
     private static let stepBytes = 128 << 10
 
-    init(maxBytes: Int, budget: Int) {
+    init(maxBytes: Int, budget: Int, skipsOlder: Bool = false) {
+        self.skipsOlder = skipsOlder
         self.maxBytes = maxBytes
         self.budget = budget
         candidates = .allocate(capacity: candidateCapacity)
@@ -103,6 +110,11 @@ struct ScanPage: ~Copyable {
             candidateCount = 0
             while index < segment.capacity, !segment.slots[index].isEmpty {
                 segment.prefetchEntry(at: index + Segment.prefetchDistance)
+                if skipsOlder, segment.slots[index].entry.header.pointee.version <= since {
+                    cost += MaintenanceCost.version
+                    index += 1
+                    continue
+                }
                 let candidate = candidate(segment.slots[index], keyHash)
                 // Records from the segment's end may have wrapped around to its first slots. They are visited last.
                 if candidate.hash >= position, reference.home(candidate.hash) <= index { append(candidate) }

@@ -18,6 +18,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 typedef struct Kv__GetStatusRequest Kv__GetStatusRequest;
 typedef struct Kv__GetStatusResponse Kv__GetStatusResponse;
+typedef struct Kv__CrossSlotUse Kv__CrossSlotUse;
 typedef struct Kv__EtcdMember Kv__EtcdMember;
 typedef struct Kv__ProblemReport Kv__ProblemReport;
 typedef struct Kv__PeerStatus Kv__PeerStatus;
@@ -229,10 +230,38 @@ struct  Kv__GetStatusResponse
    */
   size_t n_databases;
   Kv__DatabaseMemory **databases;
+  /*
+   * The node answers snapshots with `since`, and knows protected databases. A node of 0.3.0 does neither.
+   */
+  protobuf_c_boolean serves_changes;
+  /*
+   * The ordinary Redis databases in which this node has executed commands that a sharded one would refuse.
+   */
+  size_t n_cross_slot_uses;
+  Kv__CrossSlotUse **cross_slot_uses;
 };
 #define KV__GET_STATUS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_response__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL }
+
+
+/*
+ * The commands, transactions and scripts with keys of several hash slots, since the node's start.
+ */
+struct  Kv__CrossSlotUse
+{
+  ProtobufCMessage base;
+  uint32_t database;
+  uint64_t count;
+  /*
+   * The last one's name in lowercase, which is "multi" for a transaction, and how long ago it ran.
+   */
+  char *command;
+  uint64_t age_ms;
+};
+#define KV__CROSS_SLOT_USE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__cross_slot_use__descriptor) \
+    , 0, 0, (char *)protobuf_c_empty_string, 0 }
 
 
 struct  Kv__EtcdMember
@@ -640,7 +669,7 @@ struct  Kv__Settings
    */
   uint64_t revision;
   /*
-   * When the last good backup began, in milliseconds since 1970, or 0 if none was recorded.
+   * The time up to which backups can restore all shards, in milliseconds since 1970, or 0 if none was recorded.
    */
   uint64_t last_backup_ms;
   /*
@@ -652,10 +681,19 @@ struct  Kv__Settings
    */
   size_t n_database_limits;
   Kv__DatabaseLimit **database_limits;
+  /*
+   * The Redis databases that refuse FLUSHDB and FLUSHALL.
+   */
+  size_t n_protected_databases;
+  uint32_t *protected_databases;
+  /*
+   * Backups are continuous, so last_backup_ms should be under five minutes old.
+   */
+  protobuf_c_boolean continuous_backups;
 };
 #define KV__SETTINGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__settings__descriptor) \
-    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0, 0,NULL }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0, 0,NULL, 0,NULL, 0 }
 
 
 /*
@@ -705,10 +743,23 @@ struct  Kv__ChangeSettingsRequest
    */
   size_t n_database_limits;
   Kv__DatabaseLimit **database_limits;
+  /*
+   * The Redis databases that are to refuse flushes, and those that are to allow them again.
+   */
+  size_t n_protect;
+  uint32_t *protect;
+  size_t n_unprotect;
+  uint32_t *unprotect;
+  /*
+   * last_backup_ms comes from continuous backups, and 0 says that they can restore nothing. From now on the times of
+   * other backups are ignored, until a request has continuous_backups_ended.
+   */
+  protobuf_c_boolean continuous_backups;
+  protobuf_c_boolean continuous_backups_ended;
 };
 #define KV__CHANGE_SETTINGS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__change_settings_request__descriptor) \
-    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0,NULL }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0 }
 
 
 /*
@@ -1131,6 +1182,25 @@ Kv__GetStatusResponse *
                       const uint8_t       *data);
 void   kv__get_status_response__free_unpacked
                      (Kv__GetStatusResponse *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__CrossSlotUse methods */
+void   kv__cross_slot_use__init
+                     (Kv__CrossSlotUse         *message);
+size_t kv__cross_slot_use__get_packed_size
+                     (const Kv__CrossSlotUse   *message);
+size_t kv__cross_slot_use__pack
+                     (const Kv__CrossSlotUse   *message,
+                      uint8_t             *out);
+size_t kv__cross_slot_use__pack_to_buffer
+                     (const Kv__CrossSlotUse   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__CrossSlotUse *
+       kv__cross_slot_use__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__cross_slot_use__free_unpacked
+                     (Kv__CrossSlotUse *message,
                       ProtobufCAllocator *allocator);
 /* Kv__EtcdMember methods */
 void   kv__etcd_member__init
@@ -1649,6 +1719,9 @@ typedef void (*Kv__GetStatusRequest_Closure)
 typedef void (*Kv__GetStatusResponse_Closure)
                  (const Kv__GetStatusResponse *message,
                   void *closure_data);
+typedef void (*Kv__CrossSlotUse_Closure)
+                 (const Kv__CrossSlotUse *message,
+                  void *closure_data);
 typedef void (*Kv__EtcdMember_Closure)
                  (const Kv__EtcdMember *message,
                   void *closure_data);
@@ -1847,6 +1920,7 @@ extern const ProtobufCEnumDescriptor    kv__placement_mode__descriptor;
 extern const ProtobufCEnumDescriptor    kv__recovery_outcome__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__cross_slot_use__descriptor;
 extern const ProtobufCMessageDescriptor kv__etcd_member__descriptor;
 extern const ProtobufCMessageDescriptor kv__problem_report__descriptor;
 extern const ProtobufCMessageDescriptor kv__peer_status__descriptor;

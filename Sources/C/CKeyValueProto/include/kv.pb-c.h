@@ -975,10 +975,16 @@ struct  Kv__GetShardContentsRequest
    * were never acknowledged, or lack the latest ones if the member is cut off.
    */
   protobuf_c_boolean stale_allowed;
+  /*
+   * With `snapshot`: only the changes after this `position` of an earlier snapshot, which any member may have given.
+   * Keys that were deleted since, or were written and have expired, come with `deleted`. Ask within a minute, or the
+   * answer may be a `gap`. It cannot be combined with stale_allowed.
+   */
+  uint64_t since;
 };
 #define KV__GET_SHARD_CONTENTS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_shard_contents_request__descriptor) \
-    , 0, {0,NULL}, 0, NULL, 0, 0 }
+    , 0, {0,NULL}, 0, NULL, 0, 0, 0 }
 
 
 /*
@@ -1032,7 +1038,7 @@ struct  Kv__GetShardContentsResponse__GetShardValue
   int64_t ttl_ms_remaining;
   uint64_t version;
   /*
-   * A tombstone. Only servers get them.
+   * A tombstone. Only servers get them, and snapshots with `since`.
    */
   protobuf_c_boolean deleted;
 };
@@ -1051,7 +1057,7 @@ struct  Kv__GetShardContentsResponse
    */
   ProtobufCBinaryData next_page_token;
   /*
-   * The fields below are for servers.
+   * The next three fields are for servers.
    * The version of the shard's newest removed tombstone.
    */
   uint64_t horizon;
@@ -1074,10 +1080,19 @@ struct  Kv__GetShardContentsResponse
    */
   size_t n_summaries;
   uint64_t *summaries;
+  /*
+   * With `snapshot`: the committed version at which the pages show the shard. It is 0 with stale_allowed, and from a
+   * node of 0.3.0, which also ignores `since`.
+   */
+  uint64_t position;
+  /*
+   * This member no longer knows all that was deleted after `since`. Discard the pages; this one is the last.
+   */
+  protobuf_c_boolean gap;
 };
 #define KV__GET_SHARD_CONTENTS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_shard_contents_response__descriptor) \
-    , 0,NULL, {0,NULL}, 0, 0,NULL, {0,NULL}, 0, 0,NULL }
+    , 0,NULL, {0,NULL}, 0, 0,NULL, {0,NULL}, 0, 0,NULL, 0, 0 }
 
 
 /*

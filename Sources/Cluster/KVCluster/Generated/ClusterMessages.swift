@@ -89,6 +89,10 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     package var etcdMembers: [EtcdMember]
     /// The Redis databases that have records at this node.
     package var databases: [DatabaseMemory]
+    /// The node answers snapshots with `since`, and knows protected databases. A node of 0.3.0 does neither.
+    package var servesChanges: Bool
+    /// The ordinary Redis databases in which this node has executed commands that a sharded one would refuse.
+    package var crossSlotUses: [CrossSlotUse]
 
     package init(
         node: String = "",
@@ -113,7 +117,9 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         isPlanned: Bool = false,
         hasDisk: Bool = false,
         etcdMembers: [EtcdMember] = [],
-        databases: [DatabaseMemory] = []
+        databases: [DatabaseMemory] = [],
+        servesChanges: Bool = false,
+        crossSlotUses: [CrossSlotUse] = []
     ) {
         self.node = node
         self.serverVersion = serverVersion
@@ -138,6 +144,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.hasDisk = hasDisk
         self.etcdMembers = etcdMembers
         self.databases = databases
+        self.servesChanges = servesChanges
+        self.crossSlotUses = crossSlotUses
     }
 
     package init(_ message: Kv__GetStatusResponse) {
@@ -164,10 +172,12 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.hasDisk = message.has_disk != 0
         self.etcdMembers = UnsafeBufferPointer(start: message.etcd_members, count: message.n_etcd_members).map { EtcdMember($0!.pointee) }
         self.databases = UnsafeBufferPointer(start: message.databases, count: message.n_databases).map { DatabaseMemory($0!.pointee) }
+        self.servesChanges = message.serves_changes != 0
+        self.crossSlotUses = UnsafeBufferPointer(start: message.cross_slot_uses, count: message.n_cross_slot_uses).map { CrossSlotUse($0!.pointee) }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 169
+        var count = 179
         count += self.node.utf8.count
         count += self.serverVersion.utf8.count
         count += 7 * self.shards.count
@@ -189,6 +199,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         for element in self.etcdMembers { count += element.maxEncodedBytes }
         count += 7 * self.databases.count
         for element in self.databases { count += element.maxEncodedBytes }
+        count += 7 * self.crossSlotUses.count
+        for element in self.crossSlotUses { count += element.maxEncodedBytes }
         return count
     }
 
@@ -234,6 +246,62 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         message.etcd_members = arena.list(self.etcdMembers) { element, arena in element.stored(in: &arena) }
         message.n_databases = self.databases.count
         message.databases = arena.list(self.databases) { element, arena in element.stored(in: &arena) }
+        message.serves_changes = self.servesChanges ? 1 : 0
+        message.n_cross_slot_uses = self.crossSlotUses.count
+        message.cross_slot_uses = arena.list(self.crossSlotUses) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+/// The commands, transactions and scripts with keys of several hash slots, since the node's start.
+package struct CrossSlotUse: GeneratedMessage, Hashable {
+    package var database: Int
+    package var count: UInt64
+    /// The last one's name in lowercase, which is "multi" for a transaction, and how long ago it ran.
+    package var command: String
+    package var ageMilliseconds: UInt64
+
+    package init(
+        database: Int = 0,
+        count: UInt64 = 0,
+        command: String = "",
+        ageMilliseconds: UInt64 = 0
+    ) {
+        self.database = database
+        self.count = count
+        self.command = command
+        self.ageMilliseconds = ageMilliseconds
+    }
+
+    package init(_ message: Kv__CrossSlotUse) {
+        self.database = Int(clamping: message.database)
+        self.count = message.count
+        self.command = String(cString: message.command!)
+        self.ageMilliseconds = message.age_ms
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 34
+        count += self.command.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__CrossSlotUse {
+        var message = Kv__CrossSlotUse()
+        kv__cross_slot_use__init(&message)
+        return message
+    }
+
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__CrossSlotUse {
+        var message = Self.blank
+        message.database = UInt32(clamping: self.database)
+        message.count = self.count
+        message.command = arena.text(self.command)
+        message.age_ms = self.ageMilliseconds
         return message
     }
 }
@@ -1228,12 +1296,16 @@ package struct SettingsReport: GeneratedMessage, Hashable {
     package var maxValueBytes: Int
     /// Of two answers, the one with the greater revision is newer.
     package var revision: UInt64
-    /// When the last good backup began, in milliseconds since 1970, or 0 if none was recorded.
+    /// The time up to which backups can restore all shards, in milliseconds since 1970, or 0 if none was recorded.
     package var lastBackupMilliseconds: UInt64
     /// The format of all that the nodes store and send to each other.
     package var format: Int
     /// The Redis databases that have a memory limit.
     package var databaseLimits: [DatabaseLimit]
+    /// The Redis databases that refuse FLUSHDB and FLUSHALL.
+    package var protectedDatabases: [Int]
+    /// Backups are continuous, so last_backup_ms should be under five minutes old.
+    package var continuousBackups: Bool
 
     package init(
         durability: DurabilityLevel = .sameLevel,
@@ -1242,7 +1314,9 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         revision: UInt64 = 0,
         lastBackupMilliseconds: UInt64 = 0,
         format: Int = 0,
-        databaseLimits: [DatabaseLimit] = []
+        databaseLimits: [DatabaseLimit] = [],
+        protectedDatabases: [Int] = [],
+        continuousBackups: Bool = false
     ) {
         self.durability = durability
         self.maxKeyBytes = maxKeyBytes
@@ -1251,6 +1325,8 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         self.lastBackupMilliseconds = lastBackupMilliseconds
         self.format = format
         self.databaseLimits = databaseLimits
+        self.protectedDatabases = protectedDatabases
+        self.continuousBackups = continuousBackups
     }
 
     package init(_ message: Kv__Settings) {
@@ -1261,12 +1337,15 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         self.lastBackupMilliseconds = message.last_backup_ms
         self.format = Int(clamping: message.format)
         self.databaseLimits = UnsafeBufferPointer(start: message.database_limits, count: message.n_database_limits).map { DatabaseLimit($0!.pointee) }
+        self.protectedDatabases = UnsafeBufferPointer(start: message.protected_databases, count: message.n_protected_databases).map { Int(clamping: $0) }
+        self.continuousBackups = message.continuous_backups != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 52
+        var count = 62
         count += 7 * self.databaseLimits.count
         for element in self.databaseLimits { count += element.maxEncodedBytes }
+        count += 7 * self.protectedDatabases.count
         return count
     }
 
@@ -1290,6 +1369,9 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         message.format = UInt32(clamping: self.format)
         message.n_database_limits = self.databaseLimits.count
         message.database_limits = arena.list(self.databaseLimits) { element, arena in element.stored(in: &arena) }
+        message.n_protected_databases = self.protectedDatabases.count
+        message.protected_databases = arena.list(self.protectedDatabases) { element, arena in UInt32(clamping: element) }
+        message.continuous_backups = self.continuousBackups ? 1 : 0
         return message
     }
 }
@@ -1350,6 +1432,13 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
     package var format: Int
     /// The other databases keep their limits.
     package var databaseLimits: [DatabaseLimit]
+    /// The Redis databases that are to refuse flushes, and those that are to allow them again.
+    package var protect: [Int]
+    package var unprotect: [Int]
+    /// last_backup_ms comes from continuous backups, and 0 says that they can restore nothing. From now on the times of
+    /// other backups are ignored, until a request has continuous_backups_ended.
+    package var continuousBackups: Bool
+    package var continuousBackupsEnded: Bool
 
     package init(
         durability: DurabilityLevel = .sameLevel,
@@ -1357,7 +1446,11 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         maxValueBytes: Int = 0,
         lastBackupMilliseconds: UInt64 = 0,
         format: Int = 0,
-        databaseLimits: [DatabaseLimit] = []
+        databaseLimits: [DatabaseLimit] = [],
+        protect: [Int] = [],
+        unprotect: [Int] = [],
+        continuousBackups: Bool = false,
+        continuousBackupsEnded: Bool = false
     ) {
         self.durability = durability
         self.maxKeyBytes = maxKeyBytes
@@ -1365,6 +1458,10 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         self.lastBackupMilliseconds = lastBackupMilliseconds
         self.format = format
         self.databaseLimits = databaseLimits
+        self.protect = protect
+        self.unprotect = unprotect
+        self.continuousBackups = continuousBackups
+        self.continuousBackupsEnded = continuousBackupsEnded
     }
 
     package init(_ message: Kv__ChangeSettingsRequest) {
@@ -1374,12 +1471,18 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         self.lastBackupMilliseconds = message.last_backup_ms
         self.format = Int(clamping: message.format)
         self.databaseLimits = UnsafeBufferPointer(start: message.database_limits, count: message.n_database_limits).map { DatabaseLimit($0!.pointee) }
+        self.protect = UnsafeBufferPointer(start: message.protect, count: message.n_protect).map { Int(clamping: $0) }
+        self.unprotect = UnsafeBufferPointer(start: message.unprotect, count: message.n_unprotect).map { Int(clamping: $0) }
+        self.continuousBackups = message.continuous_backups != 0
+        self.continuousBackupsEnded = message.continuous_backups_ended != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 42
+        var count = 62
         count += 7 * self.databaseLimits.count
         for element in self.databaseLimits { count += element.maxEncodedBytes }
+        count += 7 * self.protect.count
+        count += 7 * self.unprotect.count
         return count
     }
 
@@ -1402,6 +1505,12 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         message.format = UInt32(clamping: self.format)
         message.n_database_limits = self.databaseLimits.count
         message.database_limits = arena.list(self.databaseLimits) { element, arena in element.stored(in: &arena) }
+        message.n_protect = self.protect.count
+        message.protect = arena.list(self.protect) { element, arena in UInt32(clamping: element) }
+        message.n_unprotect = self.unprotect.count
+        message.unprotect = arena.list(self.unprotect) { element, arena in UInt32(clamping: element) }
+        message.continuous_backups = self.continuousBackups ? 1 : 0
+        message.continuous_backups_ended = self.continuousBackupsEnded ? 1 : 0
         return message
     }
 }

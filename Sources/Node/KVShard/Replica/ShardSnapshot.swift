@@ -1,4 +1,5 @@
 package import KVCore
+import KVMembership
 import KVStorage
 package import KVWire
 import Synchronization
@@ -9,6 +10,8 @@ import Synchronization
 /// It is copy-on-write. A scan takes the records that are unchanged since that entry. Before a write replaces a record
 /// that the scan has not reached, the snapshot saves the old one for the next page. So the reader gets each key once,
 /// and the snapshot never grows beyond the shard's size at that entry, however fast the writes come.
+///
+/// With `since` it has only the changes after that version, including deletes (rules C1 to C4 of docs/replication.md).
 package final class ShardSnapshot {
     private struct Saved {
         var value: ShardValue
@@ -22,8 +25,8 @@ package final class ShardSnapshot {
     /// discarded.
     static let maxCount = 4
     static let idleMilliseconds: UInt64 = 60_000
-    private static let maxPageBytes = 1 << 20
-    /// The limit on the estimated time of one page's scan, in nanoseconds. Writes to the shard wait during the scan.
+    package static let maxPageBytes = 1 << 20
+    /// The limit on the estimated time of one step's scan, in nanoseconds. Writes to the shard wait during the scan.
     private static let scanBudget = 16_000
 
     /// Identifies the snapshot in page tokens.
@@ -32,6 +35,8 @@ package final class ShardSnapshot {
     let owner: CallerID
     /// The version of the last write that the snapshot includes.
     package let version: Version
+    /// The version after which it has all changes, or `.none` if it has all values.
+    package let since: Version
     private let store: ShardStore
     private let settings: ReplicaSettings
     /// The position of the scan, or nil once it has finished.
@@ -49,12 +54,14 @@ package final class ShardSnapshot {
         owner: CallerID,
         of store: ShardStore,
         at version: Version,
+        since: Version,
         settings: ReplicaSettings,
         now: MonotonicTime
     ) {
         self.id = id
         self.owner = owner
         self.version = version
+        self.since = since
         self.store = store
         self.settings = settings
         readAt = now
@@ -65,9 +72,11 @@ package final class ShardSnapshot {
     /// Whether the reader has received all records.
     package var isComplete: Bool { cursor == nil && saved.isEmpty }
 
+    package var hasSavedRecords: Bool { !saved.isEmpty }
+
     /// Saves a record that a write is about to replace, if the snapshot still needs it.
     func willReplace(_ record: RecordView, hash: UInt64, now: MonotonicTime) {
-        guard isAhead(hash), shows(record, now: now) else { return }
+        guard isAhead(hash), shows(record, now: now), !settings.ablations.contains(.savedRecords) else { return }
         guard settings.hasRoomForSnapshots else {
             count(bytes: -savedBytes)
             saved = []
@@ -87,25 +96,42 @@ package final class ShardSnapshot {
         }
     }
 
-    /// Returns the next page, which may be empty. Its size is at most `maxBytes`, unless it has only one value.
-    package func nextPage(maxBytes: Int, now: MonotonicTime) -> [ShardValue] {
+    /// Begins the next page, which makes the last page's token invalid.
+    package func beginPage(now: MonotonicTime) {
         pageCount += 1
         readAt = now
-        let maxBytes = min(maxBytes, Self.maxPageBytes)
-        if let start = cursor, savedBytes < maxBytes {
-            let budget = settings.slices.scanBudget(Self.scanBudget)
-            cursor = store.scan(from: start, maxBytes: maxBytes - savedBytes, budget: budget) { record in
-                guard shows(record, now: now) else { return false }
-                save(record, now: now)
-                return true
-            }
+    }
+
+    /// Scans and saves a few more records, unless `maxBytes` are saved already.
+    package func scan(maxBytes: Int, now: MonotonicTime) {
+        guard let start = cursor, savedBytes < maxBytes else { return }
+        let budget = settings.slices.scanBudget(Self.scanBudget)
+        cursor = store.scan(
+            from: start,
+            since: since,
+            skipsOlder: true,
+            maxBytes: maxBytes - savedBytes,
+            budget: budget
+        ) {
+            guard shows($0, now: now) else { return false }
+            save($0, now: now)
+            return true
         }
+    }
+
+    /// Removes and returns saved records of at most `maxBytes`.
+    /// - Parameter isPageEmpty: whether one record is returned even if it is larger.
+    package func take(maxBytes: Int, isPageEmpty: Bool, now: MonotonicTime) -> (values: [ShardValue], bytes: Int) {
         var values = [ShardValue]()
         var bytes = 0
-        while var next = saved.last, bytes == 0 || bytes + next.bytes <= maxBytes {
+        while var next = saved.last, isPageEmpty && bytes == 0 || bytes + next.bytes <= maxBytes {
             saved.removeLast()
             bytes += next.bytes
-            if TimeToLive.isExpired(deadline: next.deadline, now: now.milliseconds) { continue }
+            if TimeToLive.isExpired(deadline: next.deadline, now: now.milliseconds) {
+                if since.isNone || settings.ablations.contains(.expiredChanges) { continue }
+                values.append(ShardValue(key: next.value.key, version: next.value.version, deleted: true))
+                continue
+            }
             next.value.ttlMillisecondsRemaining = TimeToLive.remainingMilliseconds(
                 deadline: next.deadline,
                 now: now.milliseconds
@@ -113,13 +139,15 @@ package final class ShardSnapshot {
             values.append(next.value)
         }
         count(bytes: -bytes)
-        return values
+        return (values, bytes)
     }
 
     private func isAhead(_ hash: UInt64) -> Bool { cursor.map { !store.isScanned(hash, at: $0) } ?? false }
 
     private func shows(_ record: RecordView, now: MonotonicTime) -> Bool {
-        record.version <= version && record.hasValue(at: now)
+        guard record.version <= version else { return false }
+        if since.isNone { return record.hasValue(at: now) }
+        return record.version > since && (record.kind == .live || !settings.ablations.contains(.deletedChanges))
     }
 
     private func save(_ record: RecordView, now: MonotonicTime) {
@@ -136,7 +164,7 @@ package final class ShardSnapshot {
 
 extension ShardReplica {
     /// Begins a snapshot of the newest records. At the limit, it evicts that caller's least recently read snapshot.
-    package mutating func beginSnapshot(for owner: CallerID, now: MonotonicTime) -> ShardSnapshot? {
+    package mutating func beginSnapshot(for owner: CallerID, since: Version, now: MonotonicTime) -> ShardSnapshot? {
         guard let store else { return nil }
         let own = snapshots.filter { $0.owner == owner }
         if own.count >= ShardSnapshot.maxCount, let idle = own.min(by: { $0.readAt < $1.readAt }) {
@@ -145,8 +173,19 @@ extension ShardReplica {
         // Set the top bit to distinguish the id from a replica's id, which other page tokens store in the same
         // field.
         let id = settings.snapshotCount.add(1, ordering: .relaxed).newValue | 1 << 63
-        snapshots.append(ShardSnapshot(id: id, owner: owner, of: store, at: lastChange, settings: settings, now: now))
+        // Another member may have known of a later commit, of entries without records.
+        let version = max(lastChange, start, since <= last ? since : .none)
+        snapshots.append(
+            ShardSnapshot(id: id, owner: owner, of: store, at: version, since: since, settings: settings, now: now)
+        )
         return snapshots.last
+    }
+
+    /// Whether a snapshot may lack changes: tombstones were removed, the shard was recovered, or it has forgotten the
+    /// version at which they begin (C3).
+    package func hasGap(_ snapshot: ShardSnapshot) -> Bool {
+        guard !snapshot.since.isNone, let store, keeps(.changeGaps) else { return false }
+        return snapshot.since < max(start, store.purgeVersion) || snapshot.since > snapshot.version
     }
 
     /// Returns the caller's open snapshot with this id, if it still exists.

@@ -1618,6 +1618,10 @@ package struct GetShardContentsRequest: GeneratedMessage, Hashable {
     /// Any member may answer from its own records, even while the shard cannot commit. The pages may then have writes that
     /// were never acknowledged, or lack the latest ones if the member is cut off.
     package var staleAllowed: Bool
+    /// With `snapshot`: only the changes after this `position` of an earlier snapshot, which any member may have given.
+    /// Keys that were deleted since, or were written and have expired, come with `deleted`. Ask within a minute, or the
+    /// answer may be a `gap`. It cannot be combined with stale_allowed.
+    package var since: Version
 
     package init(
         shard: Int = 0,
@@ -1625,7 +1629,8 @@ package struct GetShardContentsRequest: GeneratedMessage, Hashable {
         maxPageBytes: Int = 0,
         copy: ShardCopy? = nil,
         snapshot: Bool = false,
-        staleAllowed: Bool = false
+        staleAllowed: Bool = false,
+        since: Version = .none
     ) {
         self.shard = shard
         self.pageToken = pageToken
@@ -1633,6 +1638,7 @@ package struct GetShardContentsRequest: GeneratedMessage, Hashable {
         self.copy = copy
         self.snapshot = snapshot
         self.staleAllowed = staleAllowed
+        self.since = since
     }
 
     package init(_ message: Kv__GetShardContentsRequest) {
@@ -1642,10 +1648,11 @@ package struct GetShardContentsRequest: GeneratedMessage, Hashable {
         self.copy = message.copy == nil ? nil : ShardCopy(message.copy!.pointee)
         self.snapshot = message.snapshot != 0
         self.staleAllowed = message.stale_allowed != 0
+        self.since = Version(rawValue: message.since)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 39
+        var count = 49
         count += self.pageToken.count
         count += self.copy?.maxEncodedBytes ?? 0
         return count
@@ -1669,6 +1676,7 @@ package struct GetShardContentsRequest: GeneratedMessage, Hashable {
         message.copy = self.copy?.stored(in: &arena)
         message.snapshot = self.snapshot ? 1 : 0
         message.stale_allowed = self.staleAllowed ? 1 : 0
+        message.since = self.since.rawValue
         return message
     }
 }
@@ -1754,7 +1762,7 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
     package var values: [ShardValue]
     /// The token for the next request. It is empty on the last page.
     package var nextPageToken: [UInt8]
-    /// The fields below are for servers.
+    /// The next three fields are for servers.
     /// The version of the shard's newest removed tombstone.
     package var purgeVersion: Version
     /// A hash for each bucket of keys. Replicas with the same values in a bucket have the same hash.
@@ -1766,6 +1774,11 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
     /// With ShardCopy.summarize, two numbers for each record: the hash of its key, and its version, which is complemented
     /// for a tombstone.
     package var summaries: [UInt64]
+    /// With `snapshot`: the committed version at which the pages show the shard. It is 0 with stale_allowed, and from a
+    /// node of 0.3.0, which also ignores `since`.
+    package var position: Version
+    /// This member no longer knows all that was deleted after `since`. Discard the pages; this one is the last.
+    package var isGap: Bool
 
     package init(
         values: [ShardValue] = [],
@@ -1774,7 +1787,9 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
         digests: [UInt64] = [],
         calls: [UInt8] = [],
         wallMilliseconds: UInt64 = 0,
-        summaries: [UInt64] = []
+        summaries: [UInt64] = [],
+        position: Version = .none,
+        isGap: Bool = false
     ) {
         self.values = values
         self.nextPageToken = nextPageToken
@@ -1783,6 +1798,8 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
         self.calls = calls
         self.wallMilliseconds = wallMilliseconds
         self.summaries = summaries
+        self.position = position
+        self.isGap = isGap
     }
 
     package init(_ message: Kv__GetShardContentsResponse) {
@@ -1793,10 +1810,12 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
         self.calls = [UInt8](message.calls.view)
         self.wallMilliseconds = message.wall_ms
         self.summaries = UnsafeBufferPointer(start: message.summaries, count: message.n_summaries).map { $0 }
+        self.position = Version(rawValue: message.position)
+        self.isGap = message.gap != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 55
+        var count = 68
         count += 7 * self.values.count
         for element in self.values { count += element.maxEncodedBytes }
         count += self.nextPageToken.count
@@ -1829,6 +1848,8 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
         message.wall_ms = self.wallMilliseconds
         message.n_summaries = self.summaries.count
         message.summaries = arena.list(self.summaries) { element, arena in element }
+        message.position = self.position.rawValue
+        message.gap = self.isGap ? 1 : 0
         return message
     }
 }
@@ -1839,7 +1860,7 @@ package struct ShardValue: GeneratedMessage, Hashable {
     /// The remaining time to live, rounded up, or 0 if the key never expires.
     package var ttlMillisecondsRemaining: Int64
     package var version: Version
-    /// A tombstone. Only servers get them.
+    /// A tombstone. Only servers get them, and snapshots with `since`.
     package var deleted: Bool
 
     package init(

@@ -53,20 +53,28 @@ class ChangePolicyRequest(_message.Message):
     def __init__(self, mode: _Optional[_Union[PlacementMode, str]] = ..., replicas: _Optional[int] = ..., min_members: _Optional[int] = ..., replace_after_ms: _Optional[int] = ..., pause_ms: _Optional[int] = ..., remove: _Optional[_Iterable[str]] = ..., add: _Optional[_Iterable[str]] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., shard_map: _Optional[str] = ..., dry_run: bool = ...) -> None: ...
 
 class ChangeSettingsRequest(_message.Message):
-    __slots__ = ["database_limits", "durability", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes"]
+    __slots__ = ["continuous_backups", "continuous_backups_ended", "database_limits", "durability", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "protect", "unprotect"]
+    CONTINUOUS_BACKUPS_ENDED_FIELD_NUMBER: _ClassVar[int]
+    CONTINUOUS_BACKUPS_FIELD_NUMBER: _ClassVar[int]
     DATABASE_LIMITS_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
     FORMAT_FIELD_NUMBER: _ClassVar[int]
     LAST_BACKUP_MS_FIELD_NUMBER: _ClassVar[int]
     MAX_KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    PROTECT_FIELD_NUMBER: _ClassVar[int]
+    UNPROTECT_FIELD_NUMBER: _ClassVar[int]
+    continuous_backups: bool
+    continuous_backups_ended: bool
     database_limits: _containers.RepeatedCompositeFieldContainer[DatabaseLimit]
     durability: Durability
     format: int
     last_backup_ms: int
     max_key_bytes: int
     max_value_bytes: int
-    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ...) -> None: ...
+    protect: _containers.RepeatedScalarFieldContainer[int]
+    unprotect: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protect: _Optional[_Iterable[int]] = ..., unprotect: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ..., continuous_backups_ended: bool = ...) -> None: ...
 
 class ConnectionUsage(_message.Message):
     __slots__ = ["bytes", "count", "ended_for_memory", "limit", "limit_bytes", "reserved", "turned_away"]
@@ -85,6 +93,18 @@ class ConnectionUsage(_message.Message):
     reserved: int
     turned_away: int
     def __init__(self, count: _Optional[int] = ..., limit: _Optional[int] = ..., reserved: _Optional[int] = ..., bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., ended_for_memory: _Optional[int] = ..., turned_away: _Optional[int] = ...) -> None: ...
+
+class CrossSlotUse(_message.Message):
+    __slots__ = ["age_ms", "command", "count", "database"]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    COMMAND_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    DATABASE_FIELD_NUMBER: _ClassVar[int]
+    age_ms: int
+    command: str
+    count: int
+    database: int
+    def __init__(self, database: _Optional[int] = ..., count: _Optional[int] = ..., command: _Optional[str] = ..., age_ms: _Optional[int] = ...) -> None: ...
 
 class DatabaseLimit(_message.Message):
     __slots__ = ["bytes", "database"]
@@ -169,9 +189,10 @@ class GetStatusRequest(_message.Message):
     def __init__(self, with_load: bool = ..., node: _Optional[str] = ...) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ["cluster", "connections", "databases", "draining", "etcd_members", "has_disk", "is_planned", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "server_version", "settings", "shards", "uptime_ms"]
+    __slots__ = ["cluster", "connections", "cross_slot_uses", "databases", "draining", "etcd_members", "has_disk", "is_planned", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "server_version", "serves_changes", "settings", "shards", "uptime_ms"]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
+    CROSS_SLOT_USES_FIELD_NUMBER: _ClassVar[int]
     DATABASES_FIELD_NUMBER: _ClassVar[int]
     DRAINING_FIELD_NUMBER: _ClassVar[int]
     ETCD_MEMBERS_FIELD_NUMBER: _ClassVar[int]
@@ -190,11 +211,13 @@ class GetStatusResponse(_message.Message):
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     REGISTRY_FIELD_NUMBER: _ClassVar[int]
     SERVER_VERSION_FIELD_NUMBER: _ClassVar[int]
+    SERVES_CHANGES_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
     UPTIME_MS_FIELD_NUMBER: _ClassVar[int]
     cluster: str
     connections: ConnectionUsage
+    cross_slot_uses: _containers.RepeatedCompositeFieldContainer[CrossSlotUse]
     databases: _containers.RepeatedCompositeFieldContainer[DatabaseMemory]
     draining: bool
     etcd_members: _containers.RepeatedCompositeFieldContainer[EtcdMember]
@@ -213,10 +236,11 @@ class GetStatusResponse(_message.Message):
     problems: _containers.RepeatedCompositeFieldContainer[ProblemReport]
     registry: str
     server_version: str
+    serves_changes: bool
     settings: Settings
     shards: _containers.RepeatedCompositeFieldContainer[ShardStatus]
     uptime_ms: int
-    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ..., is_planned: bool = ..., has_disk: bool = ..., etcd_members: _Optional[_Iterable[_Union[EtcdMember, _Mapping]]] = ..., databases: _Optional[_Iterable[_Union[DatabaseMemory, _Mapping]]] = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ..., is_planned: bool = ..., has_disk: bool = ..., etcd_members: _Optional[_Iterable[_Union[EtcdMember, _Mapping]]] = ..., databases: _Optional[_Iterable[_Union[DatabaseMemory, _Mapping]]] = ..., serves_changes: bool = ..., cross_slot_uses: _Optional[_Iterable[_Union[CrossSlotUse, _Mapping]]] = ...) -> None: ...
 
 class GetTopRequest(_message.Message):
     __slots__ = ["node"]
@@ -460,22 +484,26 @@ class ReplicaMove(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., source: _Optional[str] = ..., target: _Optional[str] = ...) -> None: ...
 
 class Settings(_message.Message):
-    __slots__ = ["database_limits", "durability", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "revision"]
+    __slots__ = ["continuous_backups", "database_limits", "durability", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "protected_databases", "revision"]
+    CONTINUOUS_BACKUPS_FIELD_NUMBER: _ClassVar[int]
     DATABASE_LIMITS_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
     FORMAT_FIELD_NUMBER: _ClassVar[int]
     LAST_BACKUP_MS_FIELD_NUMBER: _ClassVar[int]
     MAX_KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    PROTECTED_DATABASES_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    continuous_backups: bool
     database_limits: _containers.RepeatedCompositeFieldContainer[DatabaseLimit]
     durability: Durability
     format: int
     last_backup_ms: int
     max_key_bytes: int
     max_value_bytes: int
+    protected_databases: _containers.RepeatedScalarFieldContainer[int]
     revision: int
-    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ...) -> None: ...
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protected_databases: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ...) -> None: ...
 
 class ShardStatus(_message.Message):
     __slots__ = ["awaited", "bytes", "copied_bytes", "copied_keys", "copy_elapsed_ms", "copy_remaining_ms", "digest", "epoch", "ids_refused_ms", "joining", "keys", "last_version", "members", "shard", "source", "state", "tombstones"]

@@ -111,23 +111,25 @@ class GetResponse(_message.Message):
     def __init__(self, value: _Optional[bytes] = ..., was_found: bool = ..., ttl_ms_remaining: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
 
 class GetShardContentsRequest(_message.Message):
-    __slots__ = ["copy", "max_page_bytes", "page_token", "shard", "snapshot", "stale_allowed"]
+    __slots__ = ["copy", "max_page_bytes", "page_token", "shard", "since", "snapshot", "stale_allowed"]
     COPY_FIELD_NUMBER: _ClassVar[int]
     MAX_PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
+    SINCE_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
     STALE_ALLOWED_FIELD_NUMBER: _ClassVar[int]
     copy: ShardCopy
     max_page_bytes: int
     page_token: bytes
     shard: int
+    since: int
     snapshot: bool
     stale_allowed: bool
-    def __init__(self, shard: _Optional[int] = ..., page_token: _Optional[bytes] = ..., max_page_bytes: _Optional[int] = ..., copy: _Optional[_Union[ShardCopy, _Mapping]] = ..., snapshot: bool = ..., stale_allowed: bool = ...) -> None: ...
+    def __init__(self, shard: _Optional[int] = ..., page_token: _Optional[bytes] = ..., max_page_bytes: _Optional[int] = ..., copy: _Optional[_Union[ShardCopy, _Mapping]] = ..., snapshot: bool = ..., stale_allowed: bool = ..., since: _Optional[int] = ...) -> None: ...
 
 class GetShardContentsResponse(_message.Message):
-    __slots__ = ["calls", "digests", "horizon", "next_page_token", "summaries", "values", "wall_ms"]
+    __slots__ = ["calls", "digests", "gap", "horizon", "next_page_token", "position", "summaries", "values", "wall_ms"]
     class GetShardValue(_message.Message):
         __slots__ = ["deleted", "key", "ttl_ms_remaining", "value", "version"]
         DELETED_FIELD_NUMBER: _ClassVar[int]
@@ -143,19 +145,23 @@ class GetShardContentsResponse(_message.Message):
         def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl_ms_remaining: _Optional[int] = ..., version: _Optional[int] = ..., deleted: bool = ...) -> None: ...
     CALLS_FIELD_NUMBER: _ClassVar[int]
     DIGESTS_FIELD_NUMBER: _ClassVar[int]
+    GAP_FIELD_NUMBER: _ClassVar[int]
     HORIZON_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    POSITION_FIELD_NUMBER: _ClassVar[int]
     SUMMARIES_FIELD_NUMBER: _ClassVar[int]
     VALUES_FIELD_NUMBER: _ClassVar[int]
     WALL_MS_FIELD_NUMBER: _ClassVar[int]
     calls: bytes
     digests: _containers.RepeatedScalarFieldContainer[int]
+    gap: bool
     horizon: int
     next_page_token: bytes
+    position: int
     summaries: _containers.RepeatedScalarFieldContainer[int]
     values: _containers.RepeatedCompositeFieldContainer[GetShardContentsResponse.GetShardValue]
     wall_ms: int
-    def __init__(self, values: _Optional[_Iterable[_Union[GetShardContentsResponse.GetShardValue, _Mapping]]] = ..., next_page_token: _Optional[bytes] = ..., horizon: _Optional[int] = ..., digests: _Optional[_Iterable[int]] = ..., calls: _Optional[bytes] = ..., wall_ms: _Optional[int] = ..., summaries: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, values: _Optional[_Iterable[_Union[GetShardContentsResponse.GetShardValue, _Mapping]]] = ..., next_page_token: _Optional[bytes] = ..., horizon: _Optional[int] = ..., digests: _Optional[_Iterable[int]] = ..., calls: _Optional[bytes] = ..., wall_ms: _Optional[int] = ..., summaries: _Optional[_Iterable[int]] = ..., position: _Optional[int] = ..., gap: bool = ...) -> None: ...
 
 class GetShardMapRequest(_message.Message):
     __slots__ = []

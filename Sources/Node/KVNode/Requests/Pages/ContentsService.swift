@@ -21,7 +21,7 @@ struct ContentsService {
     }
 
     /// Returns the object that writes the page in steps, or nil if the request is answered or forwarded.
-    func contents(_ request: GetShardContentsRequest, _ exchange: Exchange) throws(RPCError) -> ContentsAnswer? {
+    func contents(_ request: GetShardContentsRequest, _ exchange: Exchange) throws(RPCError) -> LongReply? {
         let frame = exchange.request.pointee
         let now = exchange.now
         let shard = request.shard
@@ -33,6 +33,9 @@ struct ContentsService {
         }
         if request.copy != nil, loop.access.verdict(on: .appendEntries, of: frame.connection) != .allowed {
             throw loop.access.denial(ofNonMember: frame.connection, "\(frame.method.name) with the field copy")
+        }
+        guard request.since.isNone || request.snapshot && !request.staleAllowed else {
+            throw RPCError(.invalidArgument, "since needs snapshot, and cannot be combined with stale_allowed")
         }
         let (store, empty, view, role) = loop.withReplica(shard) {
             ($0.records, $0.dependencyOfEmptyPage(for: request), $0.view, $0.role)
@@ -59,8 +62,16 @@ struct ContentsService {
         }
         guard let store else { throw node.directory.notReady(shard) }
         if request.snapshot, request.copy == nil {
-            try answerFromSnapshot(request, after: dependency, exchange)
-            return nil
+            let token = try token(request.pageToken)
+            let page = try SnapshotAnswer(
+                loop,
+                request,
+                token: token,
+                owner: frame.caller.id,
+                after: dependency,
+                now: now
+            )
+            return gate.begin(page, exchange)
         }
         let cursor = try cursor(request.pageToken, of: shard, replicaID: dependency.replicaID)
         if request.copy?.part == .digests || request.copy?.part == .calls {
@@ -71,7 +82,15 @@ struct ContentsService {
             throw .shardTooLarge(shard, limit: maxBytes)
         }
         let expires = role.isPrimary && !request.staleAllowed
-        return ContentsAnswer(loop, request, store: store, dependency: dependency, from: cursor, expiresValues: expires)
+        let page = ContentsAnswer(
+            loop,
+            request,
+            store: store,
+            dependency: dependency,
+            from: cursor,
+            expiresValues: expires
+        )
+        return gate.begin(page, exchange)
     }
 
     /// Returns a version that a client's page must wait for besides its records, or nil if this replica must forward or
@@ -84,53 +103,6 @@ struct ContentsService {
             return request.staleAllowed && replica.role.isMember
                 ? Version.none : replica.confirmPage(now: now)
         }
-    }
-
-    /// Answers with a page of a snapshot. The page token has the snapshot's id and the number of pages so far. Each
-    /// token is valid only once, because the snapshot frees the records that it has returned.
-    private func answerFromSnapshot(_ request: GetShardContentsRequest, after empty: Dependency, _ exchange: Exchange)
-        throws(RPCError)
-    {
-        let now = exchange.now
-        let token = try token(request.pageToken)
-        let maxBytes = min(request.maxPageBytes == 0 ? .max : request.maxPageBytes, loop.settings.maxResponseBytes / 2)
-        var response = GetShardContentsResponse()
-        let dependency = try loop.withReplica(request.shard) { replica -> Result<Dependency, RPCError> in
-            guard replica.replicaID == empty.replicaID else { return .failure(.stalePage(of: request.shard)) }
-            if token == nil, !replica.settings.hasRoomForSnapshots { return .failure(Overload.error) }
-            let owner = exchange.request.pointee.caller.id
-            let found =
-                if let token { replica.snapshot(token.store, of: owner) } else {
-                    replica.beginSnapshot(for: owner, now: now)
-                }
-            guard let snapshot = found else { return .failure(.stalePage(of: request.shard)) }
-            var next: PageToken {
-                let cursor = ScanCursor(stripe: 0, position: snapshot.pageCount)
-                return PageToken(incarnation: node.process, store: snapshot.id, cursor: cursor)
-            }
-            guard token == nil || request.pageToken == next.bytes else {
-                return .failure(.stalePage(of: request.shard))
-            }
-            response.values = snapshot.nextPage(maxBytes: maxBytes, now: now)
-            if snapshot.isComplete {
-                replica.end(snapshot)
-            } else {
-                response.nextPageToken = next.bytes
-            }
-            if snapshot.hasOverflowed { return .failure(overflowed(request.shard)) }
-            var dependency = empty
-            dependency.include(snapshot.version)
-            return .success(dependency)
-        }.get()
-        gate.send(response, after: dependency, exchange)
-    }
-
-    private func overflowed(_ shard: Int) -> RPCError {
-        RPCError(
-            .failedPrecondition,
-            "writes change shard \(shard) faster than its snapshot is read: restart the copy over a faster link",
-            reason: .stalePage
-        )
     }
 
     /// Answers with the digests (hashes by which replicas compare their records), or with one part of the deduplication

@@ -25,8 +25,7 @@ struct ColdService {
         switch request {
         // Applications
         case .getShardContents(let request):
-            let page = try ContentsService(loop, gate: gate, router: handler.router).contents(request, exchange)
-            return page.map { gate.begin($0, exchange) }
+            return try ContentsService(loop, gate: gate, router: handler.router).contents(request, exchange)
         case .scan(let request):
             let page = try ScanService(loop, router: handler.router).scan(request, frame, now: now)
             return page.map { gate.begin($0, exchange) }

@@ -120,6 +120,7 @@ final class StatusReporter: Sendable {
         status.settings = node.settings.report
         status.memoryParts = node.budget.parts
         status.databases = replicas.table.settings.databases.usage
+        status.servesChanges = true
         status.memoryBudgetBytes = node.budget.totalBytes
         return status
     }
