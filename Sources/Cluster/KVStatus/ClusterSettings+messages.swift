@@ -34,7 +34,9 @@ extension SettingsReport {
             revision: revision,
             lastBackupMilliseconds: settings.lastBackupMilliseconds ?? 0,
             format: settings.format,
-            databaseLimits: DatabaseLimit.list(settings.databaseLimits)
+            databaseLimits: DatabaseLimit.list(settings.databaseLimits),
+            protectedDatabases: settings.protectedDatabases,
+            continuousBackups: settings.hasContinuousBackups
         )
     }
 
@@ -50,7 +52,10 @@ extension ChangeSettingsRequest {
             maxKeyBytes: change.maxKeyBytes ?? 0,
             maxValueBytes: change.maxValueBytes ?? 0,
             format: change.format ?? 0,
-            databaseLimits: DatabaseLimit.list(change.databaseLimits)
+            databaseLimits: DatabaseLimit.list(change.databaseLimits),
+            protect: change.protect,
+            unprotect: change.unprotect,
+            continuousBackupsEnded: change.hasContinuousBackups == false
         )
     }
 
@@ -63,6 +68,9 @@ extension ChangeSettingsRequest {
         )
         change.lastBackupMilliseconds = lastBackupMilliseconds == 0 ? nil : lastBackupMilliseconds
         for limit in databaseLimits { change.databaseLimits[limit.database] = limit.bytes }
+        change.protect = protect
+        change.unprotect = unprotect
+        if continuousBackups || continuousBackupsEnded { change.hasContinuousBackups = continuousBackups }
         return change
     }
 }

@@ -52,6 +52,8 @@ extension Problem {
         case noAgreedTime = "no_agreed_time"
         case redisLimit = "redis_limit"
         case scriptFails = "script_fails"
+        case shardingUnfinished = "sharding_unfinished"
+        case backupsBehind = "backups_behind"
 
         // Risks from a further failure, and the placement of replicas.
         case etcdMemberDown = "etcd_member_down"
@@ -134,8 +136,8 @@ extension Problem {
             nodes: [node],
             shards: shards,
             "\(node) has quarantined records that the cluster may lack",
-            remedy: "on its machine, shardkv restore --if-absent \(path)/set-aside-* brings them back, also deleted "
-                + "ones; then remove those directories"
+            remedy: "on its machine, shardkv restore --if-older \(path)/set-aside-* brings them back, also deleted "
+                + "ones; look at the newer keys that it leaves, and then remove those directories"
         )
     }
 
@@ -147,8 +149,28 @@ extension Problem {
             nodes: [node],
             shards: shards,
             "\(node) has saved the last writes on its disk, which a recovery without it has left out",
-            remedy: "if you need them, shardkv restore \(path)/set-aside-*-after-* on its machine writes them again, "
-                + "over newer values unless you add --if-absent; then remove those directories"
+            remedy: "if you need them, shardkv restore --if-older \(path)/set-aside-*-after-* on its machine writes "
+                + "them again; look at the newer keys that it leaves, and then remove those directories"
+        )
+    }
+
+    package static func shardingUnfinished(_ database: Int) -> Problem {
+        Problem(
+            .shardingUnfinished,
+            .notice,
+            "database \(database) is being sharded, and takes memory for both layouts",
+            remedy: "if that was interrupted, run shardkv redis shard \(database) again, or add --cancel"
+        )
+    }
+
+    /// - Parameter hasAny: whether an older state can be restored.
+    package static func backupsBehind(hasAny: Bool) -> Problem {
+        Problem(
+            .backupsBehind,
+            .warning,
+            "the continuous backups " + (hasAny ? "are over five minutes behind" : "can restore nothing"),
+            remedy: "read the log of shardkv backup --follow (journalctl -u shardkv-backup); if you have ended them, "
+                + "run shardkv settings --backups-ended"
         )
     }
 

@@ -12,6 +12,8 @@ package protocol RedisHost: Sendable {
     var subscribers: any SubscriberRegistry { get }
     /// The latest calls that have kept an event loop busy, oldest first.
     var expensiveCalls: [SlowCall] { get }
+    /// The databases that refuse flushes.
+    var protectedDatabases: [Int] { get }
 
     func shard(of key: [UInt8]) -> Int
     /// The nodes of the shard that has a key.

@@ -85,7 +85,14 @@ struct Scans {
 
     func flush(_ arguments: Arguments, all: Bool) throws(ErrorReply) {
         try Self.checkMode(arguments.dropFirst())
-        flush(all ? 0..<RedisPartition.databaseCount : client.database..<client.database + 1)
+        let numbers = all ? 0..<RedisPartition.databaseCount : client.database..<client.database + 1
+        if let number = client.port.host.protectedDatabases.first(where: numbers.contains) {
+            throw ErrorReply(
+                "ERR database \(number) is protected against flushes, so nothing was deleted: "
+                    + "an operator can allow them with shardkv redis protect \(number) --off"
+            )
+        }
+        flush(numbers)
     }
 
     private func flush(_ numbers: Range<Int>) {

@@ -51,6 +51,7 @@ private struct NodeAsRedisHost: RedisHost {
     var figures: RedisFigures { node.redisFigures }
     var subscribers: any SubscriberRegistry { node.redis.subscribers }
     var expensiveCalls: [SlowCall] { node.expensiveCalls }
+    var protectedDatabases: [Int] { node.protectedDatabases }
 
     func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes(node.cluster.routing.shard) }
     func noteExceeded(_ limit: ExceededLimit.Kind) { node.redis.noteExceeded(limit) }

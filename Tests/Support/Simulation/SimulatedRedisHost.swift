@@ -18,6 +18,7 @@ struct SimulatedRedisHost: RedisHost {
     var now: MonotonicTime { environment.now }
     var figures: RedisFigures { node.redisFigures }
     var subscribers: any SubscriberRegistry { node.redis.subscribers }
+    var protectedDatabases: [Int] { node.protectedDatabases }
 
     func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes(node.cluster.routing.shard) }
     func noteExceeded(_ limit: ExceededLimit.Kind) { node.redis.noteExceeded(limit) }

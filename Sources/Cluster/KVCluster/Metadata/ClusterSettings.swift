@@ -30,9 +30,13 @@ package struct ClusterSettings: Sendable, Hashable {
     package private(set) var format: Int
     /// The capacity that each node reported at its last start, ordered by node name.
     package private(set) var nodes: [NodeCapacity] = []
-    /// When the last good backup began, in milliseconds since 1970. It is kept here because every node follows this
-    /// value.
+    /// The time up to which backups can restore all shards, in milliseconds since 1970. It is kept here because every
+    /// node follows this value.
     package private(set) var lastBackupMilliseconds: UInt64?
+    /// Whether `shardkv backup --follow` keeps that time up to date.
+    package private(set) var hasContinuousBackups = false
+    /// The Redis databases that refuse flushes, in ascending order.
+    package private(set) var protectedDatabases: [Int] = []
     /// The most bytes that a Redis database may take at each node, for the databases that have a limit.
     package private(set) var databaseLimits: [Int: Int] = [:]
     package var unknownFields = UnknownFields()
@@ -52,7 +56,14 @@ package struct ClusterSettings: Sendable, Hashable {
         next.limits.maxValueBytes = change.maxValueBytes ?? limits.maxValueBytes
         next.storedLimits.maxKeyBytes = max(storedLimits.maxKeyBytes, next.limits.maxKeyBytes)
         next.storedLimits.maxValueBytes = max(storedLimits.maxValueBytes, next.limits.maxValueBytes)
-        next.lastBackupMilliseconds = change.lastBackupMilliseconds ?? lastBackupMilliseconds
+        next.hasContinuousBackups = change.hasContinuousBackups ?? hasContinuousBackups
+        // A backup by hand must not hide that the continuous ones fail.
+        if change.hasContinuousBackups == true {
+            next.lastBackupMilliseconds = change.lastBackupMilliseconds
+        } else if !next.hasContinuousBackups {
+            next.lastBackupMilliseconds = change.lastBackupMilliseconds ?? lastBackupMilliseconds
+        }
+        next.protectedDatabases = Set(protectedDatabases).subtracting(change.unprotect).union(change.protect).sorted()
         for (database, bytes) in change.databaseLimits { next.databaseLimits[database] = bytes == 0 ? nil : bytes }
         return next
     }
@@ -70,6 +81,9 @@ package struct ClusterSettings: Sendable, Hashable {
         let largest = Limits.largestPayloadBytes
         if databaseLimits.contains(where: { RedisPartition(database: $0.key, number: 0) == nil || $0.value < 0 }) {
             return "a memory limit needs a database from 0 to 15, and a size above 0"
+        }
+        if protectedDatabases.contains(where: { RedisPartition(database: $0, number: 0) == nil }) {
+            return "only the databases 0 to 15 can be protected"
         }
         if key < 1 { return "--max-key-bytes must be above 0" }
         if value < 1 { return "--max-value-bytes must be above 0" }
@@ -133,6 +147,10 @@ package struct SettingsChange: Sendable, Hashable {
     package var maxValueBytes: Int?
     /// Set only by `shardkv backup`, which has no other change.
     package var lastBackupMilliseconds: UInt64?
+    package var hasContinuousBackups: Bool?
+    /// The Redis databases that are to refuse flushes, and those that are to allow them again.
+    package var protect: [Int] = []
+    package var unprotect: [Int] = []
     /// Only `shardkv settings` sets it. A new cluster has the newest format of its first server.
     package var format: Int?
     /// Set only by `shardkv redis limit`. A size of 0 removes a database's limit.
@@ -159,6 +177,7 @@ package struct SettingsChange: Sendable, Hashable {
 
     package var isEmpty: Bool {
         durability == nil && maxKeyBytes == nil && maxValueBytes == nil && format == nil && databaseLimits.isEmpty
+            && hasContinuousBackups == nil && protect.isEmpty && unprotect.isEmpty
     }
 
     /// Explains why a cluster cannot have the level that this change names, or returns nil if it can.
@@ -207,6 +226,8 @@ extension ClusterSettings: RegistryValue {
         nodes = try fields.take("nodes")
         lastBackupMilliseconds = try fields.takeIfPresent("lastBackupMilliseconds")
         databaseLimits = try fields.takeIfPresent("databaseLimits") ?? [:]
+        hasContinuousBackups = try fields.takeIfPresent("continuousBackups") ?? false
+        protectedDatabases = try fields.takeIfPresent("protectedDatabases") ?? []
         if let fault { throw RegistryValueError(fault) }
         guard max(storedLimits.maxKeyBytes, storedLimits.maxValueBytes) <= Limits.largestPayloadBytes else {
             throw RegistryValueError("a stored size exceeds the largest request")
@@ -223,6 +244,8 @@ extension ClusterSettings: RegistryValue {
         fields.put("nodes", nodes)
         fields.put("lastBackupMilliseconds", lastBackupMilliseconds)
         fields.put("databaseLimits", databaseLimits.isEmpty ? nil : databaseLimits)
+        fields.put("continuousBackups", hasContinuousBackups ? true : nil)
+        fields.put("protectedDatabases", protectedDatabases.isEmpty ? nil : protectedDatabases)
     }
 }
 

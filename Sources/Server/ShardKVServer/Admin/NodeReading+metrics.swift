@@ -101,9 +101,10 @@ extension NodeReading {
         text.add("shardkv_value_limit_bytes", "The largest value of a new write.", Double(settings.maxValueBytes))
         text.add(
             "shardkv_last_backup_timestamp_seconds",
-            "When the cluster's last good backup began; 0 = none was recorded.",
+            "The time up to which backups can restore all shards; 0 = none was recorded.",
             Double(settings.lastBackupMilliseconds / 1000)
         )
+        text.add("shardkv_backups_continuous", "1 = backups are continuous.", settings.continuousBackups ? 1 : 0)
     }
 
     private func addCertificates(to text: inout MetricsText) {

@@ -223,7 +223,10 @@ final class AccessControl: Authenticator {
     /// the request only records a backup.
     private func isWithinLimits(_ request: ColdRequest, _ frame: NodeRequest) -> Bool {
         if case .changeSettings(let change) = request {
-            return change == ChangeSettingsRequest(lastBackupMilliseconds: change.lastBackupMilliseconds)
+            var recording = ChangeSettingsRequest(lastBackupMilliseconds: change.lastBackupMilliseconds)
+            recording.continuousBackups = change.continuousBackups
+            recording.continuousBackupsEnded = change.continuousBackupsEnded
+            return change == recording
         }
         if case .watch(let watch) = request, let feed = Feed(key: watch.key, isPrefix: watch.isPrefix) {
             return feed.databases.contains { frame.caller.mayFollow(feed, in: $0) }

@@ -178,10 +178,17 @@ final class StatusReporter: Sendable {
         {
             problems.append(.overloaded(at: node.name, largestPart: largest.name))
         }
-        problems += largeDatabases + stalledCopies
+        problems += largeDatabases + stalledCopies + lateBackups
         if !inputs.mapError.isEmpty { problems.append(.mapRefused(at: node.name, inputs.mapError)) }
         problems += MembershipProblems(node: node).find(in: membership, plannerOutcome: inputs.plannerOutcome)
         return problems.merged
+    }
+
+    private var lateBackups: [Problem] {
+        let settings = node.settings.value
+        let reached = WallTime(milliseconds: settings.lastBackupMilliseconds ?? 0)
+        guard settings.hasContinuousBackups, node.clock.wall.milliseconds(since: reached) > 300_000 else { return [] }
+        return [.backupsBehind(hasAny: settings.lastBackupMilliseconds != nil)]
     }
 
     private var stalledCopies: [Problem] {
