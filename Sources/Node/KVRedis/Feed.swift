@@ -81,6 +81,11 @@ package struct Feed: Sendable {
     /// The record whose values a feed of pushes reports.
     package var listKey: [UInt8] { tag + [UInt8(ascii: ":")] + name }
 
+    /// For a feed of an ordinary database, the key of the record that says when that has become sharded.
+    package var layoutKey: [UInt8]? {
+        database == nil || tag.contains(UInt8(ascii: ".")) ? nil : tag + "!layout".utf8
+    }
+
     /// For the feed of a channel: where a database has its messages if it is ordinary, and where if it is sharded.
     package func partitions(in database: Int) -> [RedisPartition] {
         let slot = name.dropLast().withUnsafeBytes { HashSlot.of(key: $0) }

@@ -27,6 +27,7 @@ package final class Interpreter {
 
     let scripts: (any ScriptRunner)?
     package let budget: WorkBudget
+    package let slots = SlotTracker()
     let clocks: RunClocks
     @exclusivity(unchecked) var publisher = Publisher()
     private let parser = CommandParser()
@@ -72,7 +73,8 @@ package final class Interpreter {
         var scriptNanoseconds: UInt64 = 0
         var greatestCost = -1
         while !rest.isEmpty {
-            if executed >= nextEnd {
+            let isFirstOfTransaction = executed >= nextEnd
+            if isFirstOfTransaction {
                 if executed > 0,
                     executed >= Self.maxCommands || reply.output.count >= usualLimit || budget.isLow
                         || keyspace.isFull || haveScriptsTakenLong || hasLostWorker || pages?.isFull == true
@@ -87,6 +89,7 @@ package final class Interpreter {
             }
             let arguments = try takeCommand(from: &rest)
             let info = CommandTable.find(name: arguments[0])
+            if isFirstOfTransaction { slots.begin(info, arguments, isTransaction: nextEnd > executed + 1) }
             do throws(RunFailure) {
                 let before = budget.steps + Int(scriptNanoseconds / 10)
                 defer {

@@ -53,12 +53,20 @@ package struct RecordGroup: Equatable {
         case structure
         case message
         case script
+        /// The record at `DatabaseLayout.markerKey`.
+        case marker
     }
+
+    /// The groups of keys have the numbers below this one.
+    package static var keyGroupCount: Int { 2 * RedisPartition.databaseCount }
 
     package let database: Int
     package let kind: Kind
+    /// Whether the record is in a hash slot, as those of a sharded database are.
+    package let isInSlot: Bool
 
-    package init(database: Int, kind: Kind) {
+    package init(database: Int, kind: Kind, isInSlot: Bool) {
+        self.isInSlot = isInSlot
         self.database = database
         self.kind = kind
     }
@@ -68,16 +76,18 @@ package struct RecordGroup: Equatable {
         guard let tag = DatabaseTag(of: key) else { return nil }
         func byte(_ offset: Int) -> UInt8 { tag.count + offset < key.count ? key[tag.count + offset] : 0 }
         database = tag.database
+        isInSlot = tag.slot != nil
         switch byte(0) {
         case UInt8(ascii: ":"): kind = .key
         case UInt8(ascii: "!") where byte(1) == UInt8(ascii: "m"): kind = .message
         case UInt8(ascii: "!") where byte(1) == UInt8(ascii: "s"): kind = .script
+        case UInt8(ascii: "!") where byte(1) == UInt8(ascii: "u") && !isInSlot: kind = .marker
         default: kind = .structure
         }
     }
 
-    /// A number below 64. For the keys of a database, it is that of the database.
-    package var number: Int { kind.rawValue * RedisPartition.databaseCount + database }
+    /// A number below 160. For the keys of an ordinary database, it is that of the database.
+    package var number: Int { (2 * kind.rawValue + (isInSlot ? 1 : 0)) * RedisPartition.databaseCount + database }
 }
 
 extension RedisPartition {
@@ -90,8 +100,19 @@ extension RedisPartition {
 
 /// The value of a database's `RecordSpace.layout` record.
 package enum DatabaseLayout: String, Sendable {
-    /// An operator is checking that the database is empty. Commands wait meanwhile.
+    /// `shardkv redis shard` is copying the last changes. Commands wait meanwhile.
     case changing
     /// The keys are distributed over all shards by their hash slots. This is permanent.
     case sharded
+
+    /// The key of the record that holds a database's layout.
+    package static func key(of database: Int) -> [UInt8] {
+        RecordSpace.layout.prefix(in: RedisPartition(whole: database))
+    }
+
+    /// The key of a record that exists while a database may have its keys in both layouts. It is in the shard of the
+    /// ordinary layout, so each node that has both knows why.
+    package static func markerKey(of database: Int) -> [UInt8] {
+        RedisPartition(whole: database).tag + "!unfinished".utf8
+    }
 }

@@ -6,14 +6,14 @@ import Synchronization
 package struct KeyGroups: Sendable {
     /// No key is in a group.
     package static let none = KeyGroups(counted: 0) { _ in nil }
-    static var maxCount: Int { 64 }
+    static var maxCount: Int { 160 }
 
     fileprivate let count: Int
     fileprivate let group: @Sendable (UnsafeRawBufferPointer) -> Int?
 
     /// - Parameters:
     ///   - counted: the number of groups whose records the store counts.
-    ///   - group: returns a key's group, which is below 64, or nil if it is in none. It must always give the same
+    ///   - group: returns a key's group, which is below 160, or nil if it is in none. It must always give the same
     ///     answer for a key, and be quick: it runs under a stripe's lock when a record is added, resized or removed.
     package init(counted: Int, group: @escaping @Sendable (_ key: UnsafeRawBufferPointer) -> Int?) {
         count = counted

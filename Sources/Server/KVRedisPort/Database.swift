@@ -101,9 +101,15 @@ final class Database {
     // MARK: Runs
 
     /// Runs the commands atomically, in one Run request.
-    /// - Parameter options: a request with only `watched` or `withVersion` set.
-    func run(_ commands: [Command], options: RunRequest = RunRequest(), then next: @escaping (MutationResponse) -> Void)
-    {
+    /// - Parameters:
+    ///   - options: a request with only `watched`, `withVersion` or `transactionSizes` set.
+    ///   - split: runs instead of `next` if the keys turn out to be in several slots of a sharded database.
+    func run(
+        _ commands: [Command],
+        options: RunRequest = RunRequest(),
+        split: (() -> Void)? = nil,
+        then next: @escaping (MutationResponse) -> Void
+    ) {
         var request = options
         request.database = number
         request.resp3 = client.resp3
@@ -114,7 +120,7 @@ final class Database {
             send(
                 request,
                 writes: !request.readOnly,
-                resend: { self.run(commands, options: options, then: next) },
+                resend: { self.run(commands, options: options, split: split, then: next) },
                 then: next
             )
         }
@@ -122,14 +128,17 @@ final class Database {
         let slots = (commands.map(\.slots) + options.watched.map { .one($0.key.hashSlot) }).reduce(Slots.none) {
             $0.union($1)
         }
+        if slots == .several, let split { return split() }
         guard slots != .several else { return fail(.crossSlot) }
         request.partition = partition(slot: slots.only).number
         slots == .none ? submit(commands) : resolveScripts(in: commands, then: submit)
     }
 
     /// Runs one command, and passes its reply to `next`. An error reply fails the client's command instead.
-    func run(_ command: Command, then next: @escaping (inout ReplyReader) -> Void) {
-        run([command]) { [self] response in
+    func run(_ command: Command, split: (() -> Void)? = nil, then next: @escaping (inout ReplyReader) -> Void) {
+        // The size tells the node's `SlotTracker` that the command stands alone.
+        run([command], options: RunRequest(transactionSizes: split == nil ? [] : [1]), split: split) {
+            [self] response in
             response.value.withUnsafeBytes { reply in
                 var reader = ReplyReader(reply)
                 var probe = ReplyReader(reply)
@@ -181,7 +190,9 @@ final class Database {
     ) {
         let groups = Dictionary(grouping: keys.indices) { isSharded ? keys[$0].hashSlot : 0 }
         func runGroup(_ indices: [Int], done: @escaping () -> Void) {
-            run(Command(name, indices.map { keys[$0] })) {
+            // Only the single group of an ordinary database can need a split, when that has just become sharded.
+            let split = { self.runByPartition(name, keys, collect, then: done) }
+            run(Command(name, indices.map { keys[$0] }), split: split) {
                 collect(indices, &$0)
                 done()
             }

@@ -33,7 +33,7 @@ final class KeyCensus {
             database.forEach(client.port.layouts.partitionOfEachShard(of: database.number, client.port.host)) {
                 partition,
                 done in
-                database.send(request(for: partition)) { response in
+                database.send(request(for: partition), resend: { replyWithSize(of: database) }) { response in
                     total = response.value.withUnsafeBytes(Count.init).flatMap { count in total.map { $0 + count.keys }
                     }
                     done()

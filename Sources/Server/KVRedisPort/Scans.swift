@@ -131,9 +131,10 @@ struct Scans {
         _ visit: @escaping (Page, _ readOn: @escaping () -> Void) -> Void
     ) {
         database.learnLayout {
+            let wasSharded = database.isSharded
             let whole = RedisPartition(whole: database.number)
             let prefix: [UInt8] =
-                database.isSharded
+                wasSharded
                 ? whole.tag.dropLast() + [UInt8(ascii: ".")]
                 : RecordSpace.key.prefix(in: whole) + (pattern?.literalPrefix ?? [])
             readRecords(prefix, from: cursor, pageBytes: pageBytes) { page, readOn in
@@ -141,7 +142,14 @@ struct Scans {
                     let rest = record.drop { $0 != UInt8(ascii: "}") }
                     return rest.starts(with: "}:".utf8) ? Array(rest.dropFirst(2)) : nil
                 }
-                visit((keys.filter { $0.withUnsafeBytes { pattern?.matches($0) ?? true } }, page.cursor), readOn)
+                let matching = keys.filter { $0.withUnsafeBytes { pattern?.matches($0) ?? true } }
+                if wasSharded { return visit((matching, page.cursor), readOn) }
+                // If the database has become sharded meanwhile, its old records may be stale or gone.
+                func goOn() {
+                    guard database.isSharded else { return visit((matching, page.cursor), readOn) }
+                    readKeys(matching: pattern, pageBytes: pageBytes, visit)
+                }
+                page.cursor == 0 ? database.learnLayout(then: goOn) : goOn()
             }
         }
     }

@@ -38,14 +38,27 @@ package struct DatabaseBudget {
     func messageAllowance(isNodeFull: Bool) -> Int { max(64 << 10, recordBytes / (isNodeFull ? 256 : 16)) }
 
     func bytes(of kind: RecordGroup.Kind, in database: Int, _ state: RecordKind = .live) -> Int {
-        pool.bytes(inGroup: RecordGroup(database: database, kind: kind).number, state)
+        bytes(of: kind, in: database, inSlots: false, state) + bytes(of: kind, in: database, inSlots: true, state)
     }
 
-    /// The bytes that count against a database's limit.
+    private func bytes(of kind: RecordGroup.Kind, in database: Int, inSlots: Bool, _ state: RecordKind = .live) -> Int {
+        pool.bytes(inGroup: RecordGroup(database: database, kind: kind, isInSlot: inSlots).number, state)
+    }
+
+    /// The bytes that count against a database's limit. While it is being sharded, its keys count only once (M6).
     func dataBytes(of database: Int) -> Int {
-        bytes(of: .key, in: database) + bytes(of: .structure, in: database)
+        func layoutBytes(inSlots: Bool) -> Int {
+            bytes(of: .key, in: database, inSlots: inSlots) + bytes(of: .structure, in: database, inSlots: inSlots)
+        }
+        let ordinary = layoutBytes(inSlots: false)
+        let sharded = layoutBytes(inSlots: true)
+        let marker = bytes(of: .marker, in: database, inSlots: false)
+        return (marker > 0 ? marker + max(ordinary, sharded) : ordinary + sharded)
             + max(0, bytes(of: .script, in: database) - scriptAllowance)
     }
+
+    /// The databases whose sharding has begun, and is not finished.
+    package var beingSharded: [Int] { Self.databases.filter { bytes(of: .marker, in: $0) > 0 } }
 
     /// Whether a full node can take so many more bytes. What the allowances hold does not count, so that no database
     /// can use up the headroom of the others.

@@ -37,6 +37,7 @@ final class DraftKeyspace: Keyspace {
     private let settings: ReplicaSettings
     private let support: RedisSupport
     private let budget: WorkBudget
+    private let slots: SlotTracker
     private let state = UnsafeMutablePointer<State>.allocate(capacity: 1)
     @exclusivity(unchecked) private var memory = RunMemory()
     @exclusivity(unchecked) private var index = ItemIndex()
@@ -49,7 +50,8 @@ final class DraftKeyspace: Keyspace {
     /// rounding causes, so that PEXPIRETIME returns what PEXPIREAT has set.
     @exclusivity(unchecked) private var wallOffset: UInt64 = 0
 
-    init(_ settings: ReplicaSettings, _ support: RedisSupport, budget: WorkBudget) {
+    init(_ settings: ReplicaSettings, _ support: RedisSupport, budget: WorkBudget, slots: SlotTracker) {
+        self.slots = slots
         self.settings = settings
         self.support = support
         self.budget = budget
@@ -122,7 +124,9 @@ final class DraftKeyspace: Keyspace {
             return .denied
         }
         if writing, isReadOnly { return .readOnly }
-        if state.pointee.partition.isSharded, state.pointee.partition.slot != HashSlot.of(key: key) {
+        if !state.pointee.partition.isSharded {
+            slots.note(key)
+        } else if state.pointee.partition.slot != HashSlot.of(key: key) {
             return .otherSlot
         }
         return writing && state.pointee.tag.count + 1 + key.count > settings.cluster.storedLimits.maxKeyBytes

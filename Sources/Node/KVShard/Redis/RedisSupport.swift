@@ -45,6 +45,7 @@ package final class RedisSupport: Sendable {
     private let options = Mutex(Options())
     private let exceeded = Mutex<[ExceededLimit.Kind: (count: Int, reportsUntil: MonotonicTime)]>([:])
     private let reports = Mutex<[Report]>([])
+    private let crossings = Mutex<[Int: (count: UInt64, command: StaticString, at: MonotonicTime)]>([:])
     private let log: @Sendable (ReplicationEvent) -> Void
 
     package init(
@@ -81,6 +82,19 @@ package final class RedisSupport: Sendable {
     func count(_ lookups: RedisFigures.Lookups) {
         if lookups.hits > 0 { hits.wrappingAdd(lookups.hits, ordering: .relaxed) }
         if lookups.misses > 0 { misses.wrappingAdd(lookups.misses, ordering: .relaxed) }
+    }
+
+    /// Counts a command of an ordinary database that would get CROSSSLOT in a sharded one.
+    func noteCrossSlot(_ command: StaticString, in database: Int) {
+        let now = host.now
+        crossings.withLock { $0[database] = (($0[database]?.count ?? 0) + 1, command, now) }
+    }
+
+    package var crossSlotUses: [CrossSlotUse] {
+        crossings.withLock { $0 }.sorted { $0.key < $1.key }.map { database, last in
+            let age = host.now.milliseconds(since: last.at)
+            return CrossSlotUse(database: database, count: last.count, command: "\(last.command)", ageMilliseconds: age)
+        }
     }
 
     package func noteUsedMemory(bytes: Int) { peakMemoryBytes.max(bytes, ordering: .relaxed) }

@@ -1,4 +1,4 @@
-import KVCore
+package import KVCore
 package import KVRedis
 import KVServing
 import KVSharding
@@ -48,6 +48,8 @@ package final class RunExecutor {
     @exclusivity(unchecked) private var current: RunRequest.Borrowed?
     @exclusivity(unchecked) private var caller: Caller?
     @exclusivity(unchecked) private var location: Location
+    /// Whether the current Run was refused because its database's layout is `changing`.
+    @exclusivity(unchecked) package private(set) var isBlocked = false
 
     package init(_ support: RedisSupport, _ table: ShardTable) {
         self.support = support
@@ -55,10 +57,11 @@ package final class RunExecutor {
         scripts = support.makeScriptRunner()
         let clocks = support.clocks
         interpreter = Interpreter(scripts: scripts, shape: support.shape, clocks: clocks)
-        keyspace = DraftKeyspace(table.settings, support, budget: interpreter.budget)
+        keyspace = DraftKeyspace(table.settings, support, budget: interpreter.budget, slots: interpreter.slots)
         wholeDatabases = (0..<RedisPartition.databaseCount).map { Location(RedisPartition(whole: $0), table.settings) }
         location = wholeDatabases[0]
         interpreter.onLimit = support.noteExceeded
+        interpreter.slots.onCrossing = { [unowned self] in support.noteCrossSlot($0, in: database) }
     }
 
     /// Makes a request the current Run.
@@ -117,6 +120,9 @@ package final class RunExecutor {
                         reply: ReplyWriter(replies, resp3: request.resp3)
                     )
                 )
+                if !request.watched.isEmpty, !location.partition.isSharded {
+                    for watched in request.watched { interpreter.slots.note(watched.key) }
+                }
             }
         } catch {
             // A keyspace that has failed finds nothing, which commands may have taken for damage.
@@ -179,7 +185,8 @@ package final class RunExecutor {
         let database = location.partition.database
         let aclPrefix = RecordSpace.aclPrefix(of: database)
         guard caller!.mayUse(.empty, in: aclPrefix, writing: false) else { return }
-        let count = store.keyCount(inGroup: database)
+        let group = RecordGroup(database: database, kind: .key, isInSlot: location.partition.isSharded)
+        let count = store.keyCount(inGroup: group.number)
         let reply = ReplyWriter(replies, resp3: false)
         reply.integer(count.keys)
         reply.integer(count.expiring)
@@ -187,6 +194,7 @@ package final class RunExecutor {
 
     private var hasChangedWatchedKey: Bool {
         request.watched.contains { watched in
+            interpreter.slots.end()
             guard keyspace.obstacle(to: watched.key, writing: false) == nil else { return true }
             return keyspace.hasChanged(watched.key, since: watched.version.rawValue)
         }
@@ -197,6 +205,7 @@ package final class RunExecutor {
     private func checkLayout(in store: ShardStore) throws(Refusal) {
         let hash = location.layoutPlace.hash
         guard let record = store.stripe(hash).find(location.layoutKey, hash: hash), record.kind == .live else { return }
+        isBlocked = record.expiresAt != 0
         let isCommitted = record.version.rawValue <= table.gate(shard).pointee.readable.load(ordering: .acquiring)
         throw isCommitted && record.value.elementsEqual(DatabaseLayout.sharded.rawValue.utf8)
             ? .shardedDatabase : .notReady(shard: shard)
@@ -213,6 +222,13 @@ package final class RunExecutor {
 
     /// The address of the client, if the Run has one. Only another node's word counts for that.
     package var clientHost: String { current?.clientHost ?? "" }
+
+    /// Deletes the `changing` record that has refused the current Run, if it has expired. The sweep might take longer
+    /// than the Redis port retries (M4).
+    package func removeExpiredBlock(in replica: inout ShardReplica, now: MonotonicTime) {
+        isBlocked = false
+        replica.expire([Array(location.layoutKey)], now: now)
+    }
 
     /// Calls `body` with the first key of each of the first 128 commands, for `shardkv top`.
     package func forEachCommand(_ body: (_ key: Bytes, _ isWrite: Bool) -> Void) {

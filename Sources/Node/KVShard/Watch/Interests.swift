@@ -157,6 +157,8 @@ package final class Interests: @unchecked Sendable {
     ) {
         var entry: Journal.Entry { .init(key: Array(record.key), version: version, isTombstone: record.kind != .live) }
         if mayMatch(record.key, hash: hash, lengths) { notify(record.key, hash: hash, of: entry, shard) }
+        // Hardly any record but "!layout" with the value "sharded" passes this test.
+        if record.value.count == 7, record.key.last == UInt8(ascii: "t") { ringIfSharded(by: record) }
         guard spanningFeeds.load(ordering: .relaxed) != 0 else { return }
         Feed.alias(ofMessage: record.key, inAllDatabases: true)?.withUnsafeBytes { notify($0, of: entry, shard) }
         Feed.alias(ofMessage: record.key, inAllDatabases: false)?.withUnsafeBytes { notify($0, of: entry, shard) }
@@ -198,6 +200,21 @@ package final class Interests: @unchecked Sendable {
             }
             if state.journalBytes > budget.maxJournalBytes { Self.halveJournals(&state) }
             budget.journals.store(state.journalBytes, ordering: .relaxed)
+        }
+    }
+
+    /// Wakes the waiters of an ordinary database if the record has made it sharded, so that they move at once.
+    @inline(never)
+    private func ringIfSharded(by record: ReplicationEntry.Record) {
+        guard record.value.elementsEqual(DatabaseLayout.sharded.rawValue.utf8), let tag = DatabaseTag(of: record.key),
+            record.key.elementsEqual(DatabaseLayout.key(of: tag.database))
+        else { return }
+        state.withLock { state in
+            for hash in state.examinations {
+                for interest in state.interests[hash] ?? [] where interest.key.starts(with: record.key[..<tag.count]) {
+                    ring(interest)
+                }
+            }
         }
     }
 

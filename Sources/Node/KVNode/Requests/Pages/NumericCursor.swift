@@ -1,21 +1,46 @@
+import KVRedis
 import KVShard
 import KVStorage
+import KVWire
 
 /// The form of a `ScanToken` for Redis' SCAN: a number of 53 bits, which a double can hold. 0 is the start.
 ///
 /// From the most significant bit down, it has 16 bits that identify the replica's hash table, 6 bits for the stripe (a
 /// part of that table), and 31 bits shared by the shard and the upper bits of the position in the stripe. As a page
 /// token it is a little-endian 64-bit integer, whose top bit is `isForwarded`.
+///
+/// A database may become sharded between two pages, and its scan must then begin again (M6). So the cursor of a single
+/// shard leaves the bits of the shard zero, and names its table differently. To a scan of all slots it then is a
+/// position in an unknown table of the first shard. Only the table's own node converts that form.
 struct NumericCursor {
     private let firstShard: Int
     private let positionBits: Int
+    /// How many of the `positionBits` stay zero.
+    private let spareBits: Int
+    private let isOfSlots: Bool
 
-    /// Returns nil unless `token` is a numeric cursor, which is 8 bytes long.
+    /// Returns nil unless the request's token is a numeric cursor, which is 8 bytes long.
     /// - Parameter shards: the shards that the scan covers.
-    init?(likeToken token: [UInt8], shards: ClosedRange<Int>) {
-        guard token.count == 8 else { return nil }
+    init?(for request: ScanRequest, shards: ClosedRange<Int>, of shardCount: Int) {
+        guard request.pageToken.count == 8 else { return nil }
         firstShard = shards.lowerBound
         positionBits = 31 - (Int.bitWidth - (shards.count - 1).leadingZeroBitCount)
+        spareBits = (shards.count - 1).leadingZeroBitCount - (shardCount - 1).leadingZeroBitCount
+        isOfSlots = DatabaseTag.database(ofSlotPrefix: request.prefix) != nil
+    }
+
+    /// Converts a position in one of this node's tables to the form that `encode` takes.
+    func issue(_ token: ScanToken) -> ScanToken { convert(token, shift: spareBits) }
+
+    /// The reverse of `issue`.
+    func redeem(_ token: ScanToken) -> ScanToken { convert(token, shift: -spareBits) }
+
+    private func convert(_ token: ScanToken, shift: Int) -> ScanToken {
+        guard !isOfSlots, let page = token.page else { return token }
+        let cursor = ScanCursor(stripe: page.cursor.stripe, position: page.cursor.position >> shift)
+        var token = token
+        token.page = PageToken(incarnation: 0x10000 - page.incarnation, store: 0, cursor: cursor)
+        return token
     }
 
     /// Decodes a numeric cursor. It has no room for full ids, so the result's `page.incarnation` holds the table's
@@ -47,7 +72,7 @@ struct NumericCursor {
     /// those bits, which would otherwise move the cursor back and return keys twice.
     /// - Returns: the rounded position, or nil at the end of the store.
     func advance(_ cursor: ScanCursor, in store: ShardRecords, _ visit: (RecordView) -> Bool) -> ScanCursor? {
-        let lowBits = UInt64.max >> positionBits
+        let lowBits = UInt64.max >> (positionBits - spareBits)
         let (sum, overflow) = cursor.position.addingReportingOverflow(lowBits)
         let end = ScanCursor(stripe: cursor.stripe + (overflow ? 1 : 0), position: sum & ~lowBits)
         // Only a record beyond `end` returns true, which uses up `maxBytes` and stops the scan.

@@ -94,7 +94,7 @@ final class ScanAnswer: ShardPage {
         self.place = place
         expiry = PageExpiry(loop)
         lastShard = shards.upperBound
-        numeric = NumericCursor(likeToken: request.pageToken, shards: shards)
+        numeric = NumericCursor(for: request, shards: shards, of: loop.node.shardCount)
         endAt = now + Self.maxMilliseconds
     }
 
@@ -193,7 +193,8 @@ final class ScanAnswer: ShardPage {
             next = ScanToken(shard: place.shard, page: page)
         }
         if let next {
-            parts.append(ScanResponse(nextPageToken: numeric?.encode(next) ?? next.bytes, nextShard: next.shard))
+            let token = numeric.map { $0.encode($0.issue(next)) } ?? next.bytes
+            parts.append(ScanResponse(nextPageToken: token, nextShard: next.shard))
         }
     }
 }

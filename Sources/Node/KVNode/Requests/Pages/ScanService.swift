@@ -20,7 +20,7 @@ struct ScanService {
     func scan(_ request: ScanRequest, _ frame: NodeRequest, now: MonotonicTime) throws(RPCError) -> ScanAnswer? {
         var request = request
         let shards = try loop.shards(of: request.prefix, isPrefix: true, for: .scan)
-        let numeric = NumericCursor(likeToken: request.pageToken, shards: shards)
+        let numeric = NumericCursor(for: request, shards: shards, of: node.shardCount)
         let given = numeric?.decode(request.pageToken) ?? ScanToken(request.pageToken)
         guard var token = request.pageToken.isEmpty ? ScanToken(shard: shards.lowerBound) : given,
             shards.contains(token.shard)
@@ -29,7 +29,7 @@ struct ScanService {
         }
         let asked = request.maxPageBytes == 0 ? 256 << 10 : request.maxPageBytes
         request.maxPageBytes = min(asked, ContentsAnswer.maxPageBytes)
-        if let place = scanPlace(token, now: now) {
+        if let place = scanPlace(numeric?.redeem(token) ?? token, now: now) {
             return ScanAnswer(loop, service: self, request, at: place, shards: shards, now: now)
         }
         if token.isForwarded { throw node.directory.notReady(token.shard) }

@@ -29,6 +29,9 @@ final class RunService {
         guard loop.table.hasReplica(runs.shard) || exchange.request.pointee.isRouted else {
             return .notHosted(shard: runs.shard)
         }
+        defer {
+            if runs.isBlocked { loop.withReplica(runs.shard) { runs.removeExpiredBlock(in: &$0, now: exchange.now) } }
+        }
         guard runs.mayWrite else { return read(mutation.options, exchange) }
         if exchange.request.pointee.hasExpired { return .expired(shard: runs.shard) }
         return gate.execute(mutation, at: .unknown, of: runs.shard, exchange)

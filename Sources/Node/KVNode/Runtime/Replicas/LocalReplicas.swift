@@ -217,7 +217,7 @@ extension ShardStore {
     convenience init(pool: MemoryPool, shardCount: Int, bucketCount: Int) {
         var stripeCount = min(8, pool.shape.maxStripeCount)
         while stripeCount < pool.shape.maxStripeCount && stripeCount * shardCount < 512 { stripeCount *= 2 }
-        let databases = KeyGroups(counted: RedisPartition.databaseCount) { RecordGroup(ofRecord: $0)?.number }
+        let databases = KeyGroups(counted: RecordGroup.keyGroupCount) { RecordGroup(ofRecord: $0)?.number }
         self.init(pool: pool, stripeCount: stripeCount, bucketCount: bucketCount, counting: databases)
     }
 

@@ -121,6 +121,7 @@ final class StatusReporter: Sendable {
         status.memoryParts = node.budget.parts
         status.databases = replicas.table.settings.databases.usage
         status.servesChanges = true
+        status.crossSlotUses = redis.crossSlotUses
         status.memoryBudgetBytes = node.budget.totalBytes
         return status
     }
@@ -172,6 +173,7 @@ final class StatusReporter: Sendable {
         let inputs = inputs.withLock { $0 }
         var problems = inputs.problems.sorted { $0.key < $1.key }.flatMap(\.value)
         problems += [disk.problem, memoryProblem, probe.problem].compactMap(\.self) + quarantine.problems
+        problems += replicas.table.settings.databases.beingSharded.map(Problem.shardingUnfinished)
         problems += fullDatabases + redis.problems
         problems += [damage.problem, replicas.deadlines.problem].compactMap(\.self) + node.clock.problems
         if node.budget.hasLastingRefusals, let largest = node.budget.parts.dropFirst(2).max(by: { $0.bytes < $1.bytes })

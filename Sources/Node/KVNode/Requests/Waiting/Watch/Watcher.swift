@@ -319,11 +319,20 @@ final class Watcher: Waiter {
         case .unavailable:
             room.noteLostLease(of: shard)
             needsRound = true
+        case .read where isOfFormerLayout(shard): isLost = true
         case .read(let found):
             take(found, for: index, now: now)
             return found.cost
         }
         return 300
+    }
+
+    /// Whether the feed's database has become sharded. Its old records then say nothing about its keys (M6).
+    private func isOfFormerLayout(_ shard: Int) -> Bool {
+        guard let key = feed?.layoutKey else { return false }
+        return room.loop.withReplica(shard) {
+            $0.records?.value(of: key)?.elementsEqual(DatabaseLayout.sharded.rawValue.utf8) == true
+        }
     }
 
     private func take(_ found: ShardChanges, for index: Int, now: MonotonicTime) {
