@@ -660,7 +660,7 @@ extension Problem {
             nodes: [node],
             "Redis database \(database) (db\(database)) takes over \(percent / 10 * 10) % of the memory for records, and "
                 + "cannot outgrow one node",
-            remedy: "raise --max-memory, or follow \"Shard a full database\" in docs/redis.md, which stops its writers"
+            remedy: "raise --max-memory, or follow \"Shard a full database\" in docs/redis.md"
         )
     }
 

@@ -12,6 +12,11 @@ package final class FileDisk: Disk {
         try self.init(path: path, creates: creates, locks: true)
     }
 
+    /// Opens a directory without its lock, to read files that never change.
+    package convenience init(reading path: String) throws(DiskError) {
+        try self.init(path: path, creates: false, locks: false)
+    }
+
     /// Returns whose data a directory holds, or nil if it has no readable manifest. It takes no lock, so it does not
     /// disturb a server that uses the directory.
     package static func owner(of path: String) -> LogIdentity? {
