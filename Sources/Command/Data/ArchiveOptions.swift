@@ -23,10 +23,23 @@ struct ArchiveOptions: ParsableArguments {
     )
     var databases: [Int] = []
 
-    @Flag(help: "Use what is left of a damaged directory, or of a backup that was not finished.")
+    @Option(
+        help: ArgumentHelp(
+            "For a series of backups: the last state before this time, such as 2027-03-01T14:02:00Z.",
+            valueName: "time"
+        )
+    )
+    var at: String?
+
+    @Flag(help: "Use what is left of a damaged directory, of an unfinished backup, or of a series with a gap.")
     var allowDamage = false
 
+    private var time: CalendarTime? { at.flatMap { CalendarTime(parsing: $0) } }
+
     func validate() throws {
+        if at != nil, time == nil {
+            throw ValidationError("--at must be a time with its zone, such as 2027-03-01T14:02:00Z")
+        }
         if prefixes.contains("") { throw ValidationError("The prefix is empty; for all keys, leave out --prefix") }
         guard databases.allSatisfy((0..<RedisPartition.databaseCount).contains) else {
             throw ValidationError("--database must be a number from 0 to 15")
@@ -37,10 +50,11 @@ struct ArchiveOptions: ParsableArguments {
     /// - Throws: if a directory is damaged without `--allow-damage`, or the options select no key.
     func open() throws(CommandFailure) -> SurveyedArchive {
         let selection = KeySelection(prefixes: prefixes.map(RawArgument.bytes), inDatabases: databases)
-        let archive = try SurveyedArchive(directories, selecting: selection, allowsDamage: allowDamage) {
+        let archive = try SurveyedArchive(directories, at: time, selecting: selection, allowsDamage: allowDamage) {
             StandardStream.note("warning: \($0)")
         }
         for (path, label) in archive.backups { StandardStream.note("\(path): \(label)") }
+        if let reach = archive.reach { StandardStream.note("it has every write that returned before \(reach.text)") }
         if !selection.isEverything, !archive.hasSelectedKeys {
             let advice = databases.isEmpty ? "--prefix; for Redis keys, add --database" : "--database and --prefix"
             throw CommandFailure("no key matches: check \(advice)", exitCode: 1)

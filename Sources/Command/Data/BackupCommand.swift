@@ -2,6 +2,7 @@ import ArgumentParser
 import KVBackup
 import KVOperations
 import KVShard
+import KVStatus
 
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -18,10 +19,13 @@ struct BackupCommand: AsyncParsableCommand {
             The command adapts to the network's speed, and retries through pauses and failovers. After an \
             interruption, run it again: it replaces an unfinished backup of the same cluster.
 
+            With --follow it runs until it is stopped. It writes the changes of all shards into a file every 10 s, \
+            takes full backups beside those, and runs --copy for each. shardkv restore --at then goes back to any time.
+
             EXAMPLES
               shardkv backup /backups/monday
               shardkv log check /backups/monday
-              shardkv backup /backups --keep 7 --copy 'rclone copy "$BACKUP" "offsite:kv/$BACKUP_NAME"'
+              shardkv backup /backups --follow --keep 8 --copy 'rclone copyto "$BACKUP" "offsite:kv/$BACKUP_NAME"'
             """
     )
 
@@ -36,6 +40,12 @@ struct BackupCommand: AsyncParsableCommand {
         )
     )
     var keep: Int?
+
+    @Flag(help: "Take backups continuously. --keep counts the scheduled full ones, and is 7 by default.")
+    var follow = false
+
+    @Option(parsing: .unconditional, help: "With --follow: how often a full backup is scheduled. (default: 6h)")
+    var every: Duration?
 
     @Option(
         name: .customLong("copy"),
@@ -69,16 +79,20 @@ struct BackupCommand: AsyncParsableCommand {
 
     func validate() throws {
         if let keep, keep < 1 { throw ValidationError("--keep must be 1 or more") }
+        if every != nil, !follow { throw ValidationError("--every needs --follow") }
+        if let every, every < .seconds(10) { throw ValidationError("--every must be at least 10s") }
+        if follow, stale || json.isOn { throw ValidationError("--follow takes neither --stale nor --json") }
     }
 
     func run() async throws {
         guard !directory.isRemotePath else {
             throw CommandFailure(
                 "\(directory) is not a directory: back up to a local one, and upload it with --copy, such as "
-                    + #"--copy 'rclone copy "$BACKUP" "REMOTE:BUCKET/$BACKUP_NAME"'. "#
+                    + #"--copy 'rclone copyto "$BACKUP" "REMOTE:BUCKET/$BACKUP_NAME"'. "#
                     + "For a local name with a colon, put ./ before it"
             )
         }
+        if follow { return try await runContinuously() }
         let backup = try await options.withSession { session throws(CommandFailure) in
             try await transferOptions.withTransfer { transfer throws(CommandFailure) in
                 try await Backup(session, transfer, staleAllowed: stale).take(into: directory, keeping: keep)
@@ -95,6 +109,23 @@ struct BackupCommand: AsyncParsableCommand {
         // A failure is only a warning, because a backup is most needed when the registry has failed.
         do throws(CommandFailure) { try await backup.recordIfGood(through: options.connector()) } catch {
             StandardStream.note("warning: the backup is good, but shardkv status does not know of it: \(error.message)")
+        }
+    }
+
+    private func runContinuously() async throws {
+        let schedule = ContinuousBackups.Options(
+            every: every ?? .seconds(6 * 3600),
+            keep: keep ?? 7,
+            copyCommand: copyCommand
+        )
+        try await options.withSession { session throws(CommandFailure) in
+            guard session.node == nil else { throw CommandFailure("--follow needs all nodes: leave out --node") }
+            let backups = try await transferOptions.withTransfer { transfer throws(CommandFailure) in
+                try await ContinuousBackups(in: directory, session, transfer, schedule) {
+                    StandardStream.note($0.onOneLine)
+                }
+            }
+            await backups.run()
         }
     }
 }

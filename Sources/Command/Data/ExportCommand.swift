@@ -11,6 +11,7 @@ struct ExportCommand: AsyncParsableCommand {
 
             EXAMPLES
               shardkv export /backups/monday --prefix session: >sessions.jsonl
+              shardkv export /backups --at 2027-03-01T14:02:00Z --database 0
               shardkv export /backups/monday --format redis | redis-cli --pipe
             """
     )

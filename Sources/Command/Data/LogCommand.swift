@@ -20,7 +20,8 @@ struct LogCommand: ParsableCommand {
             abstract: "Read a data directory or a backup, and report its contents and any damage.",
             discussion: """
                 The command is read-only, and the node must be stopped. The exit code is 0 if nothing is missing or \
-                damaged. Otherwise it is 2, with one line for each fault on standard error. A backup shows its date.
+                damaged. Otherwise it is 2, with one line for each fault on standard error. A backup shows its date. \
+                The folder of shardkv backup --follow shows the times that it covers, its gaps, and bursts of deletes.
 
                 EXAMPLES
                   $ shardkv log check /var/lib/shardkv/n1
@@ -40,10 +41,18 @@ struct LogCommand: ParsableCommand {
         @OptionGroup var json: JSONOption
 
         func run() throws {
+            if let series = SeriesReport(directory) {
+                try json.print(series, or: series.text)
+                return try Self.fail(with: series.faults)
+            }
             let (report, label) = try Self.read(directory)
             try json.print(Document(report, label), or: report.text + (label.map { "\($0)\n" } ?? ""))
-            for fault in report.faults { StandardStream.note(CommandFailure("\(fault)").line) }
-            if !report.faults.isEmpty { throw ExitCode(2) }
+            try Self.fail(with: report.faults.map { "\($0)" })
+        }
+
+        private static func fail(with faults: [String]) throws {
+            for fault in faults { StandardStream.note(CommandFailure(fault).line) }
+            if !faults.isEmpty { throw ExitCode(2) }
         }
 
         static func read(_ directory: String) throws(CommandFailure) -> (report: ReplayReport, label: BackupLabel?) {
@@ -95,5 +104,14 @@ extension ReplayReport {
         let state = faults.isEmpty ? "intact" : "incomplete"
         let end = wasClosed ? "closed cleanly" : "not closed cleanly, so unflushed writes are missing"
         return table.text + "node \(identity.node) of cluster \(identity.cluster): \(state), \(end)\n"
+    }
+}
+
+extension SeriesReport {
+    fileprivate var text: String {
+        var table = TextTable(header: ["BACKUP", "CLUSTER", "FROM", "THROUGH"])
+        for span in spans { table.append([span.backup, span.cluster, span.from, span.through]) }
+        let lines = gaps + bursts.map { "\($0.deletes) keys were deleted right after \($0.after)" }
+        return table.text + lines.map { $0 + "\n" }.joined()
     }
 }

@@ -3,6 +3,7 @@ import KVBackup
 import KVOperations
 import KVStatus
 import KVWire
+import Synchronization
 
 struct RestoreCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -12,9 +13,11 @@ struct RestoreCommand: AsyncParsableCommand {
             The cluster may have any number of nodes and shards. If several directories have a key, the newest value \
             wins. A directory that is over a minute older than the others may bring deleted keys back. Values keep \
             their expiry times. They get new versions, above all versions in the directories, so fencing tokens keep \
-            growing. Existing keys are overwritten, unless you add --if-absent. Keys that were deleted since the \
+            growing. Existing keys are overwritten, unless you add --if-older. Keys that were deleted since the \
             backup come back, so restore only what was lost, with --prefix or --database. If the cluster has keys, the \
             command asks before it writes.
+
+            The folder of shardkv backup --follow is restored to its newest state, or to the last one before --at.
 
             Redis keys are written in the layout that their database has in the cluster, ordinary or sharded. An empty \
             database becomes sharded if it is so in the backup, unless --into names it.
@@ -27,12 +30,15 @@ struct RestoreCommand: AsyncParsableCommand {
 
             EXAMPLES
               shardkv restore /backups/monday
-              shardkv restore /backups/monday --prefix order: --if-absent --dry-run
+              shardkv restore /backups/monday --prefix order: --if-older --dry-run
+              shardkv restore /backups --at 2027-03-01T14:02:00Z --database 0 --if-older
               shardkv restore /backups/monday --database 2 --yes
               shardkv restore /backups/monday --database 2 --into 3
               shardkv restore /var/lib/shardkv/n1 /var/lib/shardkv/n2 --shardmap other-cluster.json
             """
     )
+
+    private static let listedByDefault = 20
 
     @OptionGroup var source: ArchiveOptions
 
@@ -43,6 +49,17 @@ struct RestoreCommand: AsyncParsableCommand {
         )
     )
     var into: Int?
+
+    @Flag(
+        help: ArgumentHelp(
+            "Write only the keys that are absent, or older than the backup's.",
+            discussion: "In another cluster, layout or database, each existing key counts as newer."
+        )
+    )
+    var ifOlder = false
+
+    @Flag(help: "With --if-older: list all newer keys that stay, and not only the first \(listedByDefault).")
+    var listNewer = false
 
     @Flag(help: "Skip keys that already have a value.")
     var ifAbsent = false
@@ -59,7 +76,17 @@ struct RestoreCommand: AsyncParsableCommand {
 
     @OptionGroup var transferOptions: TransferOptions
 
+    private var rule: RestoreRule { ifOlder ? .ifOlder : ifAbsent ? .ifAbsent : .overwrite }
+
+    /// What the restore may do to the writes since the backup.
+    private var caution: String {
+        "keys that were deleted since the backup come back"
+            + (rule == .overwrite ? ", and newer values are overwritten (--if-older keeps them)" : "")
+    }
+
     func validate() throws {
+        if ifOlder, ifAbsent { throw ValidationError("Give either --if-older or --if-absent") }
+        if listNewer, !ifOlder { throw ValidationError("--list-newer needs --if-older") }
         guard let into else { return }
         if source.databases.count != 1 { throw ValidationError("--into needs exactly one --database") }
         guard (0..<RedisPartition.databaseCount).contains(into) else {
@@ -70,11 +97,26 @@ struct RestoreCommand: AsyncParsableCommand {
     func run() async throws {
         let archive = try source.open()
         let counts = try await options.withSession { session throws(CommandFailure) in
-            let restore = Restore(archive, into: session, ifAbsent: ifAbsent, database: into) {
+            var restore = Restore(archive, into: session, rule: rule, database: into) {
                 StandardStream.note("cannot restore: \($0.onOneLine)")
             }
+            if yes || dryRun {
+                StandardStream.note("note: \(caution)")
+            } else if try await transferOptions.withTransfer(restore.clusterHasKeys) {
+                try await confirm(restore)
+            } else if rule == .overwrite {
+                // Nobody was asked, so a client that begins to write meanwhile must keep its values.
+                restore.rule = .ifAbsent
+            }
+            // Restored keys are newer too, so a second run could not tell which ones the first has left.
+            let listedCount = Atomic(0)
+            restore.onNewer = { [listNewer] key in
+                guard listNewer || listedCount.add(1, ordering: .relaxed).newValue <= Self.listedByDefault else {
+                    return
+                }
+                StandardStream.note("newer: \(String(decoding: Quoting.quoted(key), as: UTF8.self))")
+            }
             if dryRun { return try await transferOptions.withTransfer(restore.forecast) }
-            if !yes, try await transferOptions.withTransfer(restore.clusterHasKeys) { try await confirm(restore) }
             return try await transferOptions.withTransfer(restore.run)
         }
         try json.print(counts, or: summary(counts) + "\n")
@@ -84,8 +126,9 @@ struct RestoreCommand: AsyncParsableCommand {
     }
 
     private func summary(_ counts: Restore.Counts) -> String {
-        let reason = ifAbsent ? "they have expired, or have a value" : "they have expired"
-        let left = counts.skipped > 0 ? ", \(counts.skipped) left out: \(reason)" : ""
+        let other = ifOlder ? ", or are unchanged" : rule == .overwrite && (yes || dryRun) ? "" : ", or have a value"
+        var left = counts.newer.map { ", \($0) newer keys kept" } ?? ""
+        if counts.skipped > 0 { left += ", \(counts.skipped) left out: they have expired\(other)" }
         guard let overwritten = counts.overwritten else { return "\(counts.restored) records restored\(left)" }
         let parts = "\(counts.restored - overwritten) missing, \(overwritten) overwritten"
         return "\(counts.restored) records would be restored (\(parts))\(left)"
@@ -95,12 +138,13 @@ struct RestoreCommand: AsyncParsableCommand {
     private func confirm(_ restore: Restore) async throws(CommandFailure) {
         guard StandardStream.input.isTerminal else {
             throw CommandFailure(
-                "nothing was changed: the cluster has keys; see the counts with --dry-run, and add --yes to confirm"
+                "nothing was changed: the cluster has keys; \(caution); "
+                    + "see the counts with --dry-run, and add --yes to confirm"
             )
         }
         let counts = try await transferOptions.withTransfer(restore.forecast)
         try StandardStream.error.write(
-            "The cluster has keys, and those that were deleted since the backup come back.\n"
+            "The cluster has keys: \(caution).\n"
                 + "\(summary(counts))\nContinue? Type yes: "
         )
         guard readLine()?.split(separator: " ") == ["yes"] else { throw CommandFailure("nothing was changed") }

@@ -1,4 +1,5 @@
 import KVCluster
+package import KVCore
 package import KVDiskLog
 package import KVOperations
 import KVSharding
@@ -8,6 +9,12 @@ import ShardKV
 
 /// Copies a snapshot of each shard of a running cluster into a directory.
 package struct Backup {
+    /// Returns the positions that the rounds have reached. A member may give a later snapshot a lower position if no
+    /// record lies between the two, and the next round would then not seem to continue this backup.
+    package var earlierPositions: @Sendable () -> [Version] = { [] }
+    /// How many bytes of the volume must stay free.
+    var reservedBytes = 0
+
     private let session: any TransferSession
     private let transfer: Transfer
     private let stale: Bool
@@ -23,10 +30,15 @@ package struct Backup {
     /// - Parameter keep: if it is set, the directory holds a `BackupSeries`, in which so many backups stay.
     package func take(into directory: String, keeping keep: Int?) async throws(CommandFailure) -> FinishedBackup {
         guard let keep else { return try await write(to: directory) }
-        let series = try BackupSeries(directory)
+        return try await add(to: BackupSeries(directory), as: .scheduled, keeping: keep)
+    }
+
+    func add(to series: BackupSeries, as kind: BackupSeries.Kind, keeping keep: Int) async throws(CommandFailure)
+        -> FinishedBackup
+    {
         do throws(CommandFailure) {
             var backup = try await write(to: series.unfinishedPath)
-            backup.path = try series.add(backup.label, isDoubtful: backup.doubt != nil, keeping: keep)
+            backup.path = try series.add(backup.label, as: backup.doubt == nil ? kind : .doubtful, keeping: keep)
             return backup
         } catch {
             // The failed backup may have filled a disk that a node shares.
@@ -43,14 +55,57 @@ package struct Backup {
     package func write(to path: String, open: () throws -> any Disk) async throws(CommandFailure) -> FinishedBackup {
         let (map, cluster) = try await transfer.persist { _ throws(CommandFailure) in
             let reader = try await ShardReader(session)
-            return (reader.map, try await clusterName(reader))
+            return (reader.map, try await reader.clusterName())
         }
         let time = await ClusterTime(session)
-        let label = BackupLabel(cluster: cluster, takenAt: CalendarTime(milliseconds: time.milliseconds))
+        var label = BackupLabel(cluster: cluster, takenAt: CalendarTime(milliseconds: time.milliseconds))
+        let earlier = earlierPositions()
         let backup = try BackupWriter(path, label: label, routing: map.routing, time: time, open: open)
-        var count = 0
+        backup.reservedBytes = reservedBytes
+        let copies = try await copyWithStableLayouts(map, to: backup)
+        label.positions = copies.map(\.position)
+        for (index, position) in zip(copies.indices, earlier) where !copies[index].position.isNone {
+            label.positions[index] = max(position, copies[index].position)
+        }
+        label.endedAt = CalendarTime(milliseconds: time.milliseconds)
+        try backup.finish(label)
+        let count = copies.reduce(0) { $0 + $1.recordCount }
+        return FinishedBackup(path: path, label: label, recordCount: count, doubt: await doubt(map))
+    }
+
+    private func doubt(_ map: ShardMap) async -> FinishedBackup.Doubt? {
+        if stale { return .staleReads }
+        return await session.status(of: map).reportsLoss ? .reportedLoss : nil
+    }
+
+    private struct CopiedShard {
+        var recordCount = 0
+        var position = Version.none
+        /// The version of the newest record that makes a Redis database sharded.
+        var layoutVersion = Version.none
+    }
+
+    /// Copies all shards, and does so again if a database has become sharded meanwhile. The shards that were read first
+    /// could lack its keys (rule M5 of docs/changes.md).
+    private func copyWithStableLayouts(_ map: ShardMap, to backup: BackupWriter) async throws(CommandFailure)
+        -> [CopiedShard]
+    {
+        let reports = await session.status(of: map).statuses.flatMap(\.shards)
+        let newest = Dictionary(reports.map { ($0.shard, $0.lastVersion) }, uniquingKeysWith: max)
+        var known = map.shards.map { newest[$0] ?? .none }
+        while true {
+            let copies = try await copyAll(map, to: backup)
+            if zip(copies, known).allSatisfy({ $0.layoutVersion <= $1 }) { return copies }
+            known = copies.map(\.layoutVersion)
+            map.shards.forEach(backup.erase)
+        }
+    }
+
+    private func copyAll(_ map: ShardMap, to backup: BackupWriter) async throws(CommandFailure) -> [CopiedShard] {
+        var copies = map.shards.map { _ in CopiedShard() }
         for shard in map.shards where !map.members(of: shard).isEmpty {
-            do throws(CommandFailure) { count += try await copy(shard, to: backup) } catch {
+            do throws(CommandFailure) { copies[shard - 1] = try await copy(shard, to: backup) } catch {
+                if backup.hasFailed { throw error }
                 let advice =
                     stale
                     ? ". If the shard has no member, stop a node and copy its data directory instead"
@@ -59,38 +114,32 @@ package struct Backup {
             }
             transfer.reach(Double(shard) / Double(map.numShards))
         }
-        try backup.finish()
-        return FinishedBackup(path: path, label: label, recordCount: count, doubt: await doubt(map))
-    }
-
-    private func doubt(_ map: ShardMap) async -> FinishedBackup.Doubt? {
-        if stale { return .staleReads }
-        let status = await session.status(of: map)
-        let problems = status.statuses.flatMap(\.problems)
-        return problems.contains { $0.kind == Problem.Kind.recordsLost.rawValue } ? .reportedLoss : nil
+        return copies
     }
 
     /// Copies one shard. If the shard moves or its node exits midway, the copy restarts from a new snapshot.
-    /// - Returns: the number of records copied.
-    private func copy(_ shard: Int, to backup: BackupWriter) async throws(CommandFailure) -> Int {
+    private func copy(_ shard: Int, to backup: BackupWriter) async throws(CommandFailure) -> CopiedShard {
         var mostRead = 0
         return try await transfer.persist { factor throws(CommandFailure) in
             var session = session
             session.timeouts.chosen = session.timeouts.read * factor
             var count = 0
+            var layoutVersion = Version.none
             var hasBegun = false
             do throws(CommandFailure) {
                 let reader = try await ShardReader(session)
-                try await reader.read(shard, asSnapshot: true, staleAllowed: stale) { records throws(CommandFailure) in
+                let position = try await reader.read(shard, asSnapshot: true, staleAllowed: stale) {
+                    records throws(CommandFailure) in
                     hasBegun = true
                     try backup.append(records)
                     count += records.count
+                    layoutVersion = max(layoutVersion, records.layoutVersion)
                     // Records that an earlier attempt had already read do not count as progress.
                     guard count > mostRead || mostRead == 0 else { return }
                     let bytes = records.reduce(0) { $0 + $1.key.count + $1.value.count }
                     transfer.advance(records: count - exchange(&mostRead, with: count), bytes: bytes)
                 }
-                return count
+                return CopiedShard(recordCount: count, position: position, layoutVersion: layoutVersion)
             } catch {
                 guard hasBegun, !backup.hasFailed else { throw error }
                 // The node failed midway, so it may have lost the shard or its snapshot. Discard the partial copy, and
@@ -102,15 +151,12 @@ package struct Backup {
             }
         }
     }
+}
 
-    private func clusterName(_ reader: ShardReader) async throws(CommandFailure) -> String {
-        var failure = CommandFailure("UNAVAILABLE: the shard map has no node")
-        let timeout = session.timeouts.plain
-        for node in reader.map.nodeNames {
-            do throws(ShardKVError) {
-                return try await session.send(GetStatusRequest(), to: node, timeout: timeout).cluster
-            } catch { failure = CommandFailure(error) }
-        }
-        throw failure
-    }
+extension ClusterStatus {
+    /// The nodes that have answered, and run release 0.3.0.
+    var oldNodes: [String] { statuses.filter { !$0.servesChanges }.map(\.node) }
+
+    /// Whether the cluster reports a loss that no operator has acknowledged.
+    var reportsLoss: Bool { statuses.flatMap(\.problems).contains { $0.kind == Problem.Kind.recordsLost.rawValue } }
 }

@@ -13,16 +13,64 @@ import KVOperations
 /// A backup is written and removed under the name `shardkv-unfinished`. So whatever is interrupted, every directory
 /// with a date is a whole backup. A *doubtful* backup may lack acknowledged writes. Its name says so, and it never
 /// displaces another kind, so a schedule that goes on after a loss cannot rotate out the backups from before.
-struct BackupSeries {
+///
+/// With `--follow`, the folder also has the files of a `RoundFolder`.
+struct BackupSeries: Sendable {
+    /// The raw value ends the backup's name.
+    enum Kind: String {
+        case scheduled = ""
+        /// Taken after a gap, or because the rounds had grown large. `--keep` does not count it.
+        case extra = "-extra"
+        case doubtful = "-doubtful"
+    }
+
+    /// A full backup in the folder.
+    struct Entry {
+        let name: String
+        let path: String
+        let kind: Kind
+        /// The time in the name, in milliseconds since 1970. It may be a few seconds after the backup's beginning.
+        let time: UInt64
+
+        /// Nil for an unreadable directory.
+        var cluster: String? { FileDisk.owner(of: path)?.cluster }
+
+        /// Reads only the last file. It is nil if that is damaged, or the backup is unfinished.
+        var label: BackupLabel? {
+            guard let replay = try? LogReplay(disk: FileDisk(reading: path), identity: nil), replay.report.wasClosed
+            else { return nil }
+            let notes = replay.peekAtNotes()
+            guard notes[RecordArchive.distinctKeysNote] != nil else { return nil }
+            return BackupLabel(cluster: replay.report.identity.cluster, notes: notes)
+        }
+
+        /// The size of the files.
+        var bytes: Int {
+            guard let disk = try? FileDisk(reading: path), let names = try? disk.names() else { return 0 }
+            return names.reduce(0) { $0 + ((try? disk.open($1, room: nil).size()) ?? 0) }
+        }
+
+        /// Reads all files.
+        /// - Throws: if one is missing or damaged.
+        func verifiedLabel() throws(CommandFailure) -> BackupLabel {
+            do {
+                let replay = try LogReplay(disk: FileDisk(reading: path), identity: nil)
+                while replay.loadNext({ _ in }) {}
+                if let fault = replay.report.faults.first { throw CommandFailure("\(fault)") }
+                guard let label = BackupLabel(replay) else { throw CommandFailure("it has no date") }
+                return label
+            } catch { throw CommandFailure("\(path): \(error)") }
+        }
+    }
+
     private static let nameFormat = "%Y-%m-%dT%H-%M-%SZ"
     /// The form of a name, with a zero for each digit.
     private static let namePattern = "0000-00-00T00-00-00Z"
-    private static let doubtfulSuffix = "-doubtful"
     private static let unfinishedName = "shardkv-unfinished"
 
-    private let path: String
+    let path: String
     /// Its lock keeps a second `shardkv backup` out of the folder.
-    private let folder: FileDisk
+    let folder: FileDisk
 
     /// Where to write the next backup.
     var unfinishedPath: String { "\(path)/\(Self.unfinishedName)" }
@@ -39,36 +87,45 @@ struct BackupSeries {
         try discardUnfinished()
     }
 
-    /// The names of the backups in a folder, the oldest first. The list is empty if the folder cannot be read.
-    static func names(in path: String) -> [String] {
-        guard let stream = opendir(path) else { return [] }
-        defer { closedir(stream) }
-        var names: [String] = []
-        while let entry = readdir(stream) {
-            let name = withUnsafeBytes(of: &entry.pointee.d_name) {
-                String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self)
-            }
-            let pattern = String(name.map { $0.isNumber ? "0" : $0 })
-            if pattern == namePattern || pattern == namePattern + doubtfulSuffix { names.append(name) }
+    /// The backups in a folder, the oldest first. The list is empty if the folder cannot be read.
+    static func entries(in path: String) -> [Entry] {
+        let names = (try? FileDisk(reading: path).names()) ?? []
+        let entries = names.compactMap { name -> Entry? in
+            guard let kind = Kind(rawValue: String(name.dropFirst(namePattern.count))),
+                let time = CalendarTime(parsing: name.prefix(namePattern.count))
+            else { return nil }
+            return Entry(name: name, path: "\(path)/\(name)", kind: kind, time: time.milliseconds)
         }
-        return names.sorted()
+        return entries.sorted { $0.name < $1.name }
     }
 
-    /// Gives the finished backup its name, and then removes the oldest backups of the same cluster.
-    /// - Parameter count: how many backups of that cluster stay, including the new one.
+    func entries(of cluster: String) -> [Entry] { Self.entries(in: path).filter { $0.cluster == cluster } }
+
+    /// How many bytes continuous backups leave free, because a node may share the volume: a tenth, and at most 4 GiB.
+    var reservedBytes: Int {
+        var system = statvfs()
+        return statvfs(path, &system) == 0
+            ? min(4 << 30, Int(clamping: system.f_blocks) / 10 * Int(system.f_frsize)) : 0
+    }
+
+    /// Gives the finished backup its name, and only then removes old ones (rule A4 of docs/changes.md). Those of
+    /// other clusters stay, so that an empty successor cannot rotate out the backups of a lost cluster.
+    /// - Parameter count: how many backups of this kind stay, including the new one.
     /// - Returns: the new backup's path.
-    func add(_ label: BackupLabel, isDoubtful: Bool, keeping count: Int) throws(CommandFailure) -> String {
-        let older = Self.names(in: path)
-        let name = Self.name(for: label.takenAt, beside: older) + (isDoubtful ? Self.doubtfulSuffix : "")
+    func add(_ label: BackupLabel, as kind: Kind, keeping count: Int) throws(CommandFailure) -> String {
+        let older = entries(of: label.cluster)
+        let name = Self.name(for: label.takenAt, beside: Self.entries(in: path).map(\.name)) + kind.rawValue
         try rename(Self.unfinishedName, to: name)
-        // Backups of other clusters stay, so that an empty successor cannot rotate out those of a lost cluster.
-        let identity = LogIdentity(cluster: label.cluster, node: LogIdentity.backupNode)
-        let rivals = older.filter {
-            (!isDoubtful || $0.hasSuffix(Self.doubtfulSuffix)) && self.identity(of: $0) == identity
-        }
-        for old in rivals.dropLast(count - 1) {
-            try rename(old, to: Self.unfinishedName)
+        let rivals = older.filter { $0.kind == kind }
+        guard kind != .extra, rivals.count >= count else { return "\(path)/\(name)" }
+        let oldestKept = rivals.suffix(count - 1).first?.name ?? name
+        for old in kind == .doubtful ? rivals : older where old.name < oldestKept && isRemovable(old) {
+            try rename(old.name, to: Self.unfinishedName)
             try discardUnfinished()
+        }
+        let rounds = RoundFolder(folder)
+        if !rounds.times.isEmpty, let oldest = entries(of: label.cluster).lazy.compactMap(\.label).first {
+            rounds.remove(endedBefore: oldest.takenAt.milliseconds, of: label.cluster)
         }
         return "\(path)/\(name)"
     }
@@ -92,12 +149,12 @@ struct BackupSeries {
         return name(after: lastTaken.map { $0 + 1 } ?? 0)
     }
 
-    /// Returns nil for a link to a backup that is kept elsewhere, for an unreadable directory, and for one that another
-    /// command such as `restore` is reading.
-    private func identity(of name: String) -> LogIdentity? {
-        var entry = stat()
-        guard lstat("\(path)/\(name)", &entry) == 0, entry.st_mode & S_IFMT == S_IFDIR else { return nil }
-        return try? LogReplay(disk: FileDisk(path: "\(path)/\(name)", creates: false), identity: nil).report.identity
+    /// False for a link to a backup that is kept elsewhere, and for one that a command such as `restore` is reading.
+    private func isRemovable(_ entry: Entry) -> Bool {
+        var file = stat()
+        guard lstat(entry.path, &file) == 0, file.st_mode & S_IFMT == S_IFDIR else { return false }
+        return FileDisk.owner(of: entry.path)?.node == LogIdentity.backupNode
+            && (try? FileDisk(path: entry.path, creates: false)) != nil
     }
 
     private func rename(_ name: String, to newName: String) throws(CommandFailure) {

@@ -14,6 +14,8 @@ final class BackupWriter {
     private let log: RecordLog
     private let appender: LogAppender
     private(set) var hasFailed = false
+    /// How many bytes of the volume must stay free.
+    var reservedBytes = 0
 
     init(_ directory: String, label: BackupLabel, routing: KeyRouting, time: ClusterTime, open: () throws -> any Disk)
         throws(CommandFailure)
@@ -50,17 +52,7 @@ final class BackupWriter {
 
     func append(_ records: [ShardValue]) throws(CommandFailure) {
         let now = time.milliseconds
-        for record in records {
-            record.key.withUnsafeBytes { key in
-                record.value.withUnsafeBytes { value in
-                    let ttl = record.ttlMillisecondsRemaining
-                    let deadline = TimeToLive.deadline(ttlMilliseconds: ttl, now: now)
-                    appender.append(
-                        LogRecord(key: key, value: value, version: record.version, deadline: deadline, kind: .live)
-                    )
-                }
-            }
-        }
+        for record in records { record.withLogRecord(now: now) { appender.append($0) } }
         if log.backlog(now: 0).bytes >= Self.flushBytes { try flush() }
     }
 
@@ -68,16 +60,34 @@ final class BackupWriter {
     func erase(_ shard: Int) { appender.append(.isErased, of: shard) }
 
     private func flush() throws(CommandFailure) {
+        if disk.freeBytes ?? .max < reservedBytes {
+            hasFailed = true
+            throw CommandFailure("the backup is not complete: its volume is nearly full")
+        }
         if !log.flush(now: 0) || log.state != .healthy {
             hasFailed = true
             throw CommandFailure("the backup is not complete: \(log.state.reason ?? "the disk fails")")
         }
     }
 
-    func finish() throws(CommandFailure) {
+    func finish(_ label: BackupLabel) throws(CommandFailure) {
+        let end = [label.endedAt?.milliseconds ?? 0] + label.positions.map(\.rawValue)
+        log.setNote(BackupLabel.endNote, to: NodeNote.bytes(end))
         log.setNote(RecordArchive.distinctKeysNote, to: [1])
         try flush()
         do { try log.close() } catch { throw CommandFailure("the backup is not complete: \(error)") }
         log.giveBackRoom()
+    }
+}
+
+extension ShardValue {
+    /// - Parameter now: when the value has arrived, in milliseconds since 1970.
+    func withLogRecord(now: UInt64, _ body: (LogRecord) throws -> Void) rethrows {
+        let deadline = TimeToLive.deadline(ttlMilliseconds: ttlMillisecondsRemaining, now: now)
+        try key.withUnsafeBytes { key in
+            try value.withUnsafeBytes {
+                try body(LogRecord(key: key, value: $0, version: version, deadline: deadline, kind: kind))
+            }
+        }
     }
 }

@@ -5,16 +5,45 @@ import KVSharding
 import KVStatus
 import KVWire
 
-/// Tells before a restore or an import whether its records can fit a cluster. It refuses only what cannot fit even an
-/// empty cluster, because the records may replace existing ones.
+/// Tells before a restore or an import whether its records can fit a cluster. The records may replace those that
+/// their databases have, but must leave the other databases their memory.
 package struct ClusterCapacity: Sendable {
+    /// The memory of one node's records, in bytes.
+    struct Memory: Sendable {
+        let node: String
+        /// From this size on, the node refuses writes.
+        let limit: Int
+        let used: Int
+        /// The part of each Redis database, and under nil that of the native keys.
+        private(set) var parts: [Int?: Int] = [:]
+
+        /// Returns nil if the node has no limit.
+        init?(_ status: GetStatusResponse) {
+            guard status.memoryLimitBytes > 0 else { return nil }
+            node = status.node
+            limit = Int(clamping: status.memoryLimitBytes - status.memoryLimitBytes / 64)
+            let live = status.shards.reduce(0) { $0 + Int($1.bytes) + Int($1.keys) * bytesOfRecord(key: 0, value: 0) }
+            // The memory of deleted records comes back when it is needed.
+            used = min(Int(clamping: status.memoryBytes), live + live / 4)
+            for usage in status.databases {
+                parts[usage.database] = usage.bytes + usage.messageBytes + usage.scriptBytes
+            }
+            parts[nil] = max(0, live - parts.values.reduce(0, +))
+        }
+
+        /// The memory in use after records of so many bytes were added. The allocator rounds their sizes up.
+        func used(adding bytes: Int) -> Int { used + bytes + bytes / 8 }
+    }
+
     private let map: ShardMap
     /// Nil if no node has answered.
     private let settings: SettingsReport?
-    /// The bytes that records may use at each node that has answered, and has a limit.
-    private let memory: [(node: String, bytes: Int)]
+    /// The nodes that have answered, and have a limit.
+    private let memory: [Memory]
     private let nodes: [String]
-    private var bytesByShard: [Int: Int] = [:]
+    private var bytesByShard: [Int: (least: Int, usual: Int)] = [:]
+    /// The Redis databases that get records. Nil stands for the native keys.
+    private var targets: Set<Int?> = []
     /// For each Redis database, the bytes in each shard that count against its limit.
     private var bytesByDatabase: [Int: [Int: Int]] = [:]
 
@@ -23,9 +52,7 @@ package struct ClusterCapacity: Sendable {
         let status = await session.status(of: map)
         settings = status.settings
         nodes = status.statuses.map(\.node)
-        memory = status.statuses.filter { $0.memoryLimitBytes > 0 }.map {
-            ($0.node, Int(clamping: $0.memoryLimitBytes))
-        }
+        memory = status.statuses.compactMap(Memory.init)
     }
 
     /// A lower bound on the memory that a record takes.
@@ -44,24 +71,35 @@ package struct ClusterCapacity: Sendable {
 
     /// Whether so many bytes fit each node and each database.
     func fitsAnywhere(_ bytes: Int) -> Bool {
-        memory.allSatisfy { bytes <= $0.bytes } && (settings?.databaseLimits ?? []).allSatisfy { bytes <= $0.bytes }
+        memory.allSatisfy { $0.used(adding: bytes) <= $0.limit }
+            && (settings?.databaseLimits ?? []).allSatisfy { bytes <= $0.bytes }
     }
 
     /// Counts a record that is going to be written.
     package mutating func add(key: [UInt8], valueBytes: Int) {
         let shard = key.withUnsafeBytes(map.routing.shard(of:))
-        bytesByShard[shard, default: 0] += Self.leastBytes(key: key.count, value: valueBytes)
-        guard let group = key.withUnsafeBytes(RecordGroup.init(ofRecord:)), group.kind == .key else { return }
         let bytes = Self.bytesOfRecord(key: key.count, value: valueBytes)
+        bytesByShard[shard, default: (0, 0)].least += Self.leastBytes(key: key.count, value: valueBytes)
+        bytesByShard[shard, default: (0, 0)].usual += bytes
+        let group = key.withUnsafeBytes(RecordGroup.init(ofRecord:))
+        targets.insert(group?.database)
+        guard let group, group.kind == .key else { return }
         bytesByDatabase[group.database, default: [:]][shard, default: 0] += bytes
     }
 
     /// Says which node or database is too small for the records that were added, if any.
     package var shortage: String? {
-        for (node, limit) in memory {
-            let needed = map.shards(of: node).reduce(0) { $0 + bytesByShard[$1, default: 0] }
-            guard needed > limit else { continue }
-            return "the keys need over \(needed >> 20) MiB at \(node), whose records may use \(limit >> 20) MiB; "
+        for room in memory {
+            let shards = map.shards(of: room.node).compactMap { bytesByShard[$0] }
+            let needed = shards.reduce(0) { $0 + $1.least }
+            let replaced = targets.reduce(0) { $0 + room.parts[$1, default: 0] }
+            let others = room.parts.values.reduce(0, +) - replaced
+            let growth = shards.reduce(0) { $0 + $1.usual } - replaced
+            guard needed > room.limit || others > 0 && growth > 0 && room.used(adding: growth) > room.limit else {
+                continue
+            }
+            return "the keys need over \(needed >> 20) MiB at \(room.node), whose records may use "
+                + "\(room.limit >> 20) MiB, of which other databases have \(others >> 20) MiB; "
                 + "raise --max-memory, or add nodes and shard the large Redis databases"
         }
         for limit in settings?.databaseLimits ?? [] {

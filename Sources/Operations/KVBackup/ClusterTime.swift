@@ -14,6 +14,9 @@ package struct ClusterTime: Sendable {
     /// How far the cluster's time is ahead of `ownMilliseconds`, in milliseconds.
     package private(set) var offset: Int64 = 0
 
+    /// Whether a node has told its time.
+    private(set) var isKnown = false
+
     /// Reads the time from a page of a shard. If no node tells it, this host's clock counts.
     package init(_ session: any TransferSession) async {
         clock = session.clock
@@ -30,6 +33,7 @@ package struct ClusterTime: Sendable {
             // This is 0 if the round trip explains the difference.
             let time = Int64(clamping: min(page.wallMilliseconds, TimeToLive.latest))
             offset = min(max(0, time - ownMilliseconds), time - askedAt)
+            isKnown = true
             return
         }
     }
@@ -40,5 +44,5 @@ package struct ClusterTime: Sendable {
     }
 
     /// The time since 1970.
-    var milliseconds: UInt64 { UInt64(clamping: ownMilliseconds + offset) }
+    package var milliseconds: UInt64 { UInt64(clamping: ownMilliseconds + offset) }
 }

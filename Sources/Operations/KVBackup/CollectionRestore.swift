@@ -1,3 +1,4 @@
+import KVCore
 import KVOperations
 import KVRedis
 import KVWire
@@ -14,51 +15,39 @@ struct CollectionRestore {
     /// The collection in the form of one record.
     let value: [UInt8]
     let session: any TransferSession
-    let timeout: Duration
-    let random: (ClosedRange<Int>) -> Int
+    let transfer: Transfer
 
-    /// - Parameter remainingMilliseconds: returns the TTL at the end, or nil if the collection never expires.
-    /// - Returns: false if `ifAbsent` is set, and the key has a value.
-    func run(ifAbsent: Bool, remainingMilliseconds: () -> UInt64?) async throws(CommandFailure) -> Bool {
+    /// - Parameters:
+    ///   - version: the version that the key must still have at the end, `.none` if it must be absent, or nil for any.
+    ///   - remainingMilliseconds: returns the TTL at the end, or nil if the collection never expires.
+    /// - Returns: false if the key has another version.
+    func run(replacing version: Version?, remainingMilliseconds: () -> UInt64?) async throws -> Bool {
         let temporary = temporaryName()
-        do throws(CommandFailure) {
+        do {
             try await fill(temporary)
             let expiry = remainingMilliseconds().map { RedisKey.command("PEXPIRE", temporary, "\(max($0, 1))") }
-            let rename = RedisKey.command(ifAbsent ? "RENAMENX" : "RENAME", temporary) + [key.name]
-            let replies = try await send([
-                expiry ?? RedisKey.command("PERSIST", temporary), rename, RedisKey.command("DEL", temporary),
-            ])
-            return replies.last == Array("0".utf8)
+            let commands = [
+                expiry ?? RedisKey.command("PERSIST", temporary), RedisKey.command("RENAME", temporary) + [key.name],
+            ]
+            if try await !send(commands, ifKeyHas: version).isEmpty { return true }
+            _ = try await send([RedisKey.command("DEL", temporary)])
+            return false
         } catch {
             _ = try? await send([RedisKey.command("DEL", temporary)])
             throw error
         }
     }
 
-    /// How many pages an insertion writes depends on the collection, and the limit on the cluster's settings. So the
-    /// insertions become smaller whenever one is refused.
-    private func fill(_ temporary: [UInt8]) async throws(CommandFailure) {
-        var insertions = [RedisKey.Command]()
+    private func fill(_ temporary: [UInt8]) async throws {
+        var insertion = RedisKey.Command()
         var wordsPerItem = 1
         value.withUnsafeBytes { value in
             guard let collection = StoredCollection(decoding: value) else { return }
             if collection.type == .hash || collection.type == .zset { wordsPerItem = 2 }
-            RedisKey.insertions(of: collection, at: temporary) { insertions.append($0) }
+            RedisKey.insertions(of: collection, at: temporary) { insertion += $0.dropFirst(insertion.isEmpty ? 0 : 2) }
         }
-        var maxWords = Int.max
-        var isFirst = true
-        for insertion in insertions {
-            var rest = insertion.dropFirst(2)
-            while case let words = rest.prefix(maxWords), !words.isEmpty {
-                do throws(CommandFailure) {
-                    try await insert(Array(insertion.prefix(2) + words), into: temporary, isFirst: isFirst)
-                    rest = rest.dropFirst(words.count)
-                    isFirst = false
-                } catch {
-                    guard error.isTooLarge, words.count > wordsPerItem else { throw error }
-                    maxWords = words.count / wordsPerItem / 2 * wordsPerItem
-                }
-            }
+        try await BatchWriter.send(insertion.dropFirst(2), wordsPerItem: wordsPerItem) { words in
+            try await insert(Array(insertion.prefix(2) + words), into: temporary, isFirst: words.startIndex == 2)
         }
     }
 
@@ -74,18 +63,27 @@ struct CollectionRestore {
         }
     }
 
-    private func send(_ commands: [RedisKey.Command]) async throws(CommandFailure) -> [[UInt8]] {
-        try await key.run(commands) { request throws(ShardKVError) in try await session.write(request, timeout: timeout)
+    /// - Returns: the replies, of which there are none if the key lacks the version.
+    private func send(_ commands: [RedisKey.Command], ifKeyHas version: Version? = nil) async throws(CommandFailure)
+        -> [[UInt8]]
+    {
+        try await key.run(commands) { request throws(ShardKVError) in
+            var request = request
+            if let version { request.watched = [.init(key: key.name, version: version)] }
+            return try await session.write(request, timeout: session.timeouts.read)
         }
     }
 
     /// A name that begins as the key does, so that a token for the key can write it, and that has the key's hash slot.
     private func temporaryName() -> [UInt8] {
         let start = Array(key.name.prefix(1024)) + ":restoring:".utf8
-        // If the start has a hash tag, any ending has the right slot. Otherwise one in 16,384 has.
+        let slot = key.name.withUnsafeBytes(HashSlot.of(key:))
+        let canBeTag = (1...128).contains(key.name.count) && !key.name.contains { "{}".utf8.contains($0) }
+        let tag: [UInt8] = canBeTag ? [UInt8(ascii: "{")] + key.name + [UInt8(ascii: "}")] : []
+        // With a hash tag, any number gives the right slot. Otherwise one in 16,384 does.
         for _ in 0..<1_000_000 {
-            let name = start + String(random(0 ... .max), radix: 16).utf8
-            if key.partition.slot.map({ name.withUnsafeBytes(HashSlot.of(key:)) == $0 }) ?? true { return name }
+            let name = start + Array(String(transfer.random(0 ... .max), radix: 16).utf8) + tag
+            if !key.partition.isSharded || name.withUnsafeBytes(HashSlot.of(key:)) == slot { return name }
         }
         return start
     }

@@ -1,4 +1,3 @@
-import Glibc
 import KVAdmin
 package import KVCluster
 package import KVOperations
@@ -14,27 +13,14 @@ package struct FinishedBackup: Sendable {
     }
 
     package internal(set) var path: String
-    let label: BackupLabel
+    package let label: BackupLabel
     package let recordCount: Int
     /// Nil for a good backup.
     package let doubt: Doubt?
 
     /// Runs a shell command with the variables `BACKUP` and `BACKUP_NAME`. Throws if any step of it fails.
     package func copyOffSite(by command: String) throws(CommandFailure) {
-        // The absolute path stays valid if the command changes its directory.
-        let resolved = realpath(path, nil)
-        defer { free(resolved) }
-        let absolute = resolved.map { String(cString: $0) } ?? path
-        // Standard output is kept for the result, which may be JSON. Any step that fails is a failure of the copy, as
-        // in `tar … | ssh …`. Debian's sh cannot notice that in a pipeline.
-        let script = """
-            export BACKUP=\(absolute.quotedForShell); export BACKUP_NAME="${BACKUP##*/}"; exec >&2
-            set -- -e -c \(command.quotedForShell)
-            if command -v bash >/dev/null; then exec bash -o pipefail "$@"; else exec /bin/sh "$@"; fi
-            """
-        let code = Shell.exitCode(of: script)
-        guard code != 0 else { return }
-        let outcome = code.map { "exited with code \($0)" } ?? "was killed, or there is no /bin/sh"
+        guard let outcome = CopyCommand(text: command).run(on: path) else { return }
         throw CommandFailure("the backup in \(path) is complete, but was not copied: the command of --copy \(outcome)")
     }
 

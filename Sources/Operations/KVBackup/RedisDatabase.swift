@@ -37,50 +37,6 @@ package struct RedisDatabase: Sendable {
     }
 
     func hasOrdinaryKeys() async throws(CommandFailure) -> Bool {
-        do throws(ShardKVError) { return try await session.hasKeys(withPrefix: keyPrefix(isSharded: false)) } catch {
-            throw CommandFailure(error)
-        }
-    }
-
-    /// Marks an empty database as sharded in its layout record. The record is first set to `changing`, which blocks the
-    /// database, so that no write can follow the check that it is empty. That value has a TTL, in case this process
-    /// dies.
-    package func shard() async throws(CommandFailure) {
-        if (try? await isSharded()) == true { return }
-        // Check before blocking too, so that a database that is in use is not interrupted.
-        try await requireEmpty()
-        let key = RecordSpace.layout.prefix(in: RedisPartition(whole: number))
-        var change = SetRequest(key: key, value: Array(DatabaseLayout.changing.rawValue.utf8), ttlMilliseconds: 30_000)
-        change.condition = .absent
-        change.withVersion = true
-        let block = try await write(change, or: "another command is sharding database \(number): retry in 30 seconds")
-        do throws(CommandFailure) { try await requireEmpty() } catch {
-            var release = DeleteRequest(key: key)
-            release.condition = .version(block.version)
-            _ = try? await session.write(release, timeout: session.timeouts.plain)
-            throw error
-        }
-        change = SetRequest(key: key, value: Array(DatabaseLayout.sharded.rawValue.utf8))
-        change.condition = .version(block.version)
-        _ = try await write(change, or: "checking database \(number) took too long, so nothing has changed: retry")
-    }
-
-    private func write(_ request: SetRequest, or conflict: String) async throws(CommandFailure) -> MutationResponse {
-        let response: MutationResponse
-        do throws(ShardKVError) { response = try await session.write(request, timeout: session.timeouts.plain) } catch {
-            throw CommandFailure(error)
-        }
-        guard response.isConditionFailed else { return response }
-        var failure = CommandFailure(conflict)
-        failure.isTransient = true
-        throw failure
-    }
-
-    private func requireEmpty() async throws(CommandFailure) {
-        guard try await hasOrdinaryKeys() else { return }
-        throw CommandFailure(
-            "database \(number) has keys, so nothing has changed: restore a backup into an empty sharded one, "
-                + "as \"Shard a full database\" in docs/redis.md shows"
-        )
+        try await CommandFailure.catching { try await session.hasKeys(withPrefix: keyPrefix(isSharded: false)) }
     }
 }

@@ -11,25 +11,6 @@ import ShardKV
 /// What can be known in advance is checked before the first write. After that, a key that the cluster cannot take is
 /// reported, and does not stop the others.
 package struct Restore: Sendable {
-    private static let maxCallsInFlight = 512
-    private static let maxBytesInFlight = 16 << 20
-
-    /// What happens to a record, or would happen in a dry run.
-    fileprivate enum Fate: Equatable {
-        case written
-        /// Only a dry run tells this from `written`.
-        case overwrites
-        case leftOut
-        /// The cluster cannot take the record. The message names its key, and the reason.
-        case failed(String)
-    }
-
-    private struct Outcome: Sendable {
-        var fate: Fate
-        var bytes: Int
-        var time: Duration
-    }
-
     /// The numbers of records, as `--json` prints them.
     package struct Counts: Encodable, Sendable {
         package var restored = 0
@@ -38,38 +19,42 @@ package struct Restore: Sendable {
         package var overwritten: Int?
         /// How many keys could not be restored, or nil if there are none.
         package var failed: Int?
+        /// How many keys were left because they are newer than the archive's. Only `RestoreRule.ifOlder` has it.
+        package var newer: Int?
 
-        fileprivate mutating func add(_ fate: Fate) {
+        fileprivate mutating func add(_ fate: RecordWriter.Fate) {
             switch fate {
             case .written, .overwrites: restored += 1
             case .leftOut: skipped += 1
-            case .failed: failed = (failed ?? 0) + 1
+            case .newer: newer? += 1
             }
             if fate == .overwrites { overwritten? += 1 }
         }
     }
 
+    package var rule: RestoreRule
+    /// Is told of each key that `RestoreRule.ifOlder` leaves, by the name under which `--prefix` knows it.
+    package var onNewer: @Sendable ([UInt8]) -> Void = { _ in }
+
     private let archive: SurveyedArchive
     private let session: any TransferSession
-    private let ifAbsent: Bool
     private let database: Int?
     private let report: @Sendable (String) -> Void
 
     /// - Parameters:
-    ///   - ifAbsent: whether to skip keys that already have a value.
     ///   - database: the Redis database that gets all selected Redis keys, and keeps its layout. If it is nil, each key
     ///     goes into the database that it came from.
     ///   - report: is told of each key that cannot be restored.
     package init(
         _ archive: SurveyedArchive,
         into session: any TransferSession,
-        ifAbsent: Bool,
+        rule: RestoreRule,
         database: Int? = nil,
         report: @escaping @Sendable (String) -> Void = { _ in }
     ) {
         self.archive = archive
         self.session = session
-        self.ifAbsent = ifAbsent
+        self.rule = rule
         self.database = database
         self.report = report
     }
@@ -77,34 +62,34 @@ package struct Restore: Sendable {
     /// Restores the records. After a failure some may have been written, and it is safe to run it again.
     package func run(_ transfer: Transfer) async throws(CommandFailure) -> Counts {
         let layout = try await check(transfer)
-        try await raiseVersions(above: archive.survey.greatestVersion, transfer)
-        do throws(CommandFailure) {
+        try await CommandFailure.catching { try await raiseVersions(transfer) }
+        do {
             for database in layout.databasesToShard {
-                try await transfer.persist { _ throws(CommandFailure) in try await database.shard() }
+                _ = try await DatabaseSharding(database.number, in: session, transfer).run()
             }
-            return try await restoreAll(in: layout, isDryRun: false, transfer)
+            let counts = try await restoreAll(in: layout, isDryRun: false, transfer)
+            try await transfer.retry { try await layout.confirm(in: session) }
+            return counts
         } catch {
-            throw CommandFailure(
-                "\(error.message); the restore is unfinished: see shardkv status, and run it again with --yes"
-            )
+            throw CommandFailure("\(error); the restore is unfinished: see shardkv status, and run it again with --yes")
         }
     }
 
     /// A dry run: counts what `run` would do, and changes nothing.
     package func forecast(_ transfer: Transfer) async throws(CommandFailure) -> Counts {
-        try await restoreAll(in: check(transfer), isDryRun: true, transfer)
+        try await CommandFailure.catching { try await restoreAll(in: check(transfer), isDryRun: true, transfer) }
     }
 
     /// Whether the cluster has any key. Throws if the token may not look.
     package func clusterHasKeys(_ transfer: Transfer) async throws(CommandFailure) -> Bool {
-        try await transfer.persist { _ throws(CommandFailure) in
-            do throws(ShardKVError) {
+        try await transfer.retry {
+            do {
                 return try await session.hasKeys(withPrefix: [])
-            } catch  where error.code == .permissionDenied {
+            } catch let error as ShardKVError where error.code == .permissionDenied {
                 throw CommandFailure(
                     "nothing was changed: this token cannot see whether the cluster has keys; add --yes"
                 )
-            } catch { throw CommandFailure(error) }
+            }
         }
     }
 
@@ -147,152 +132,59 @@ package struct Restore: Sendable {
         return layout
     }
 
-    private func raiseVersions(above version: Version, _ transfer: Transfer) async throws(CommandFailure) {
-        let map = try await transfer.persist { _ throws(CommandFailure) in try await session.shardMap() }
+    private func raiseVersions(_ transfer: Transfer) async throws {
+        let map = try await transfer.retry { try await session.shardMap() }
         // The backup's cluster has gone on after the backup, but its views are no newer than the present time.
         let now = ShardView.leastNumber(wallMilliseconds: await ClusterTime(session).milliseconds)
-        let version = max(version, Version(view: now, count: 0))
-        for shard in map.shards where !map.members(of: shard).isEmpty {
-            try await transfer.persist { _ throws(CommandFailure) in
-                do throws(ShardKVError) {
-                    let request = RaiseVersionsRequest(shard: shard, above: version)
-                    _ = try await session.send(request, toShard: shard, timeout: session.timeouts.read)
-                } catch { throw CommandFailure(error) }
-            }
-            transfer.advance()
-        }
-    }
-
-    private func restoreAll(in layout: RestoreLayout, isDryRun: Bool, _ transfer: Transfer)
-        async throws(CommandFailure) -> Counts
-    {
-        let routing = try await transfer.persist { _ throws(CommandFailure) in try await session.shardMap() }.routing
-        let time = await ClusterTime(session)
-        do {
-            return try await withThrowingTaskGroup(of: Outcome.self) { group in
-                var batches = archive.batches()
-                var window = TransferWindow(mostBytes: Self.maxBytesInFlight)
-                var inFlight = (calls: 0, bytes: 0)
-                var counts = Counts(overwritten: isDryRun ? 0 : nil)
-                func count(_ fate: Fate) {
-                    if case .failed(let message) = fate { report(message) }
-                    counts.add(fate)
-                }
-                func note(_ outcome: Outcome) {
-                    inFlight = (inFlight.calls - 1, inFlight.bytes - outcome.bytes)
-                    window.note(outcome.bytes, took: outcome.time)
-                    count(outcome.fate)
-                }
-                while let batch = try await batches.next() {
-                    var records: [(shard: Int, record: RecordArchive.Record)] = []
-                    for var record in batch.records {
-                        switch layout.place(record) {
-                        case .key(let key):
-                            record.key = key
-                            records.append((key.withUnsafeBytes(routing.shard(of:)), record))
-                        case .nowhere: break
-                        case .refused(let reason): count(.failed("key \(Quoting.excerpt(record.key)): \(reason)"))
-                        }
-                    }
-                    // A shard replicates the writes that arrive together in one message.
-                    for (_, record) in records.sorted(by: { $0.shard < $1.shard }) {
-                        while inFlight.calls >= Self.maxCallsInFlight || inFlight.bytes + record.bytes > window.bytes,
-                            let outcome = try await group.next()
-                        {
-                            note(outcome)
-                        }
-                        inFlight = (inFlight.calls + 1, inFlight.bytes + record.bytes)
-                        group.addTask { try await restore(record, isDryRun: isDryRun, time, transfer) }
-                    }
-                    for fault in batch.faults { count(.failed(fault)) }
-                    transfer.reach(batch.fraction)
-                }
-                while let outcome = try await group.next() { note(outcome) }
-                return counts
-            }
-        } catch { throw error as? CommandFailure ?? CommandFailure("\(error)") }
-    }
-
-    private func restore(
-        _ record: RecordArchive.Record,
-        isDryRun: Bool,
-        _ time: ClusterTime,
-        _ transfer: Transfer
-    ) async throws(CommandFailure) -> Outcome {
-        let began = session.clock.now
-        let fate: Fate
-        do throws(CommandFailure) {
-            fate = try await transfer.persist { factor throws(CommandFailure) -> Fate in
-                var session = session
-                let valueBytes = min(record.value.count, record.isJoined ? 4 << 20 : .max)
-                session.timeouts.chosen = session.timeouts.write(valueBytes: valueBytes) * factor
-                if record.isJoined, !isDryRun {
-                    return try await write(collection: record, time, session, transfer)
-                }
-                do throws(ShardKVError) {
-                    if record.isDeleted { return try await delete(record.key, isDryRun: isDryRun, session) }
-                    // Read the time only now, because it has passed while earlier records were restored.
-                    let now = time.milliseconds
-                    if record.hasExpired(at: now) { return .leftOut }
-                    return isDryRun ? try await predict(record, session) : try await write(record, now: now, session)
-                } catch { throw CommandFailure(error) }
-            }
-        } catch {
-            guard error.isAboutKey else { throw error }
-            fate = .failed("key \(Quoting.excerpt(record.key)): \(error.message)")
-        }
-        transfer.advance(records: 1, bytes: record.key.count + record.value.count)
-        return Outcome(fate: fate, bytes: record.bytes, time: began.duration(to: session.clock.now))
-    }
-
-    /// Repeats a delete that a recovery has lost. That changes a key with a value, which `ifAbsent` forbids.
-    private func delete(_ key: [UInt8], isDryRun: Bool, _ session: any TransferSession) async throws(ShardKVError)
-        -> Fate
-    {
-        if ifAbsent { return .leftOut }
-        if isDryRun { return .overwrites }
-        _ = try await session.write(DeleteRequest(key: key), timeout: session.timeouts.write(valueBytes: 0))
-        return .written
-    }
-
-    /// Finds out what `write` would do with a record that has not expired.
-    private func predict(_ record: RecordArchive.Record, _ session: any TransferSession) async throws(ShardKVError)
-        -> Fate
-    {
-        guard try await session.hasValue(record.key) else { return .written }
-        return ifAbsent ? .leftOut : .overwrites
-    }
-
-    private func write(
-        collection record: RecordArchive.Record,
-        _ time: ClusterTime,
-        _ session: any TransferSession,
-        _ transfer: Transfer
-    ) async throws(CommandFailure) -> Fate {
-        guard !record.hasExpired(at: time.milliseconds), let key = RedisKey(record: record.key) else { return .leftOut }
-        do throws(ShardKVError) {
-            if ifAbsent, try await predict(record, session) == .leftOut { return .leftOut }
-        } catch { throw CommandFailure(error) }
-        let restore = CollectionRestore(
-            key: key,
-            value: record.value,
-            session: session,
-            timeout: session.timeouts.write(valueBytes: 0),
-            random: transfer.random
+        let version = max(archive.survey.greatestVersion, Version(view: now, count: 0))
+        try await session.raiseVersions(
+            of: map.shards.filter { !map.members(of: $0).isEmpty },
+            above: version,
+            transfer
         )
-        let isWritten = try await restore.run(ifAbsent: ifAbsent) {
-            record.deadline == 0 ? nil : record.deadline - min(record.deadline, time.milliseconds)
-        }
-        return isWritten ? .written : .leftOut
     }
 
-    /// Writes a record that has not expired, with its remaining TTL.
-    private func write(
-        _ record: RecordArchive.Record,
-        now: UInt64,
-        _ session: any TransferSession
-    ) async throws(ShardKVError) -> Fate {
-        let ttl = record.deadline == 0 ? nil : Duration.milliseconds(min(record.deadline - now, UInt64(Int64.max)))
-        return try await session.set(record.key, record.value, ttl: ttl, ifAbsent: ifAbsent) ? .written : .leftOut
+    private func restoreAll(in layout: RestoreLayout, isDryRun: Bool, _ transfer: Transfer) async throws -> Counts {
+        let reader = try await transfer.retry { try await ShardReader(session) }
+        let cluster = rule == .ifOlder ? try await transfer.retry { try await reader.clusterName() } : ""
+        let isOwn = archive.survey.clusters == [cluster]
+        let writer = await RecordWriter(session, transfer, rule: rule, routing: reader.map.routing)
+        var counts = Counts(overwritten: isDryRun ? 0 : nil, newer: rule == .ifOlder ? 0 : nil)
+        func fail(_ message: String) {
+            report(message)
+            counts.failed = (counts.failed ?? 0) + 1
+        }
+        var batches = archive.batches()
+        while let batch = try await batches.next() {
+            var records: [RecordArchive.Record] = []
+            for var record in batch.records {
+                switch layout.place(record) {
+                case .key(let key):
+                    // Versions can be compared only within one shard of one cluster.
+                    if !isOwn || key != record.key { record.version = .none }
+                    record.key = key
+                    records.append(record)
+                case .nowhere: break
+                case .refused(let reason): fail("key \(Quoting.excerpt(record.key)): \(reason)")
+                }
+            }
+            for (key, outcome) in isDryRun ? try await writer.predict(records) : try await writer.write(records) {
+                switch outcome {
+                case .failure(let failure): fail("key \(Quoting.excerpt(key)): \(failure.message)")
+                case .success(.newer):
+                    // A script is named after its content, so a newer one is no different.
+                    guard case .key(let userKey) = RecordRole(ofRecord: key) else {
+                        counts.add(.leftOut)
+                        continue
+                    }
+                    onNewer(userKey.qualifiedName)
+                    counts.add(.newer)
+                case .success(let fate): counts.add(fate)
+                }
+            }
+            batch.faults.forEach(fail)
+            transfer.reach(batch.fraction)
+        }
+        return counts
     }
 }

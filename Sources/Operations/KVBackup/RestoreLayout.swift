@@ -39,6 +39,14 @@ struct RestoreLayout: Sendable {
         }
     }
 
+    /// Throws if a database has become sharded, so that its clients may not see what was restored.
+    func confirm(in session: any TransferSession) async throws(CommandFailure) {
+        for number in targets.values.filter({ !$0.isSharded }).map(\.number).sorted()
+        where try await RedisDatabase(number, in: session).isSharded() == true {
+            throw CommandFailure("database \(number) was sharded meanwhile")
+        }
+    }
+
     func place(_ record: RecordArchive.Record) -> Place {
         switch RecordRole(ofRecord: record.key) {
         case .key(let key):
@@ -55,7 +63,7 @@ struct RestoreLayout: Sendable {
             guard let target = targets[number], target.number != number else { return .key(record.key) }
             return .key(RedisPartition(whole: target.number).tag + record.key.drop { $0 != UInt8(ascii: "!") })
         case .message, .tree: return .key(record.key)
-        case .layout, .importState: return .nowhere
+        case .layout, .procedureState: return .nowhere
         }
     }
 }

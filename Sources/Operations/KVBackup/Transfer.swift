@@ -1,5 +1,6 @@
 package import KVAdmin
 package import KVOperations
+import ShardKV
 import Synchronization
 
 /// A running backup, restore or import. It tracks the progress, and retries calls after transient failures.
@@ -14,7 +15,7 @@ package final class Transfer: Sendable {
         package var failure: String?
     }
 
-    private let giveUpAfter: Duration
+    let giveUpAfter: Duration
     private let clock: any TaskClock
     let random: @Sendable (ClosedRange<Int>) -> Int
     private let state: Mutex<Progress>
@@ -71,6 +72,20 @@ package final class Transfer: Sendable {
             // Raise the timeout only after a slow failure. A quick one was not caused by the timeout.
             if attemptBegan.duration(to: clock.now) > .milliseconds(500) { factor = min(2 * factor, 16) }
             try? await clock.sleep(for: .milliseconds(random(100...400)))
+        }
+    }
+
+    /// Like `persist`, for an attempt that throws any error.
+    package func retry<Value>(_ attempt: () async throws -> Value) async throws(CommandFailure) -> Value {
+        try await persist { _ throws(CommandFailure) in try await CommandFailure.catching(attempt) }
+    }
+}
+
+extension CommandFailure {
+    /// Runs `body`, and converts any error that it throws.
+    static func catching<Value>(_ body: () async throws -> Value) async throws(CommandFailure) -> Value {
+        do { return try await body() } catch {
+            throw (error as? ShardKVError).map { CommandFailure($0) } ?? CommandFailure(wrapping: error)
         }
     }
 }

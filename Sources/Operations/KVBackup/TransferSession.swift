@@ -1,5 +1,7 @@
 package import KVAdmin
 import KVClient
+import KVCluster
+import KVCore
 package import KVOperations
 package import KVSharding
 package import KVStatus
@@ -28,10 +30,47 @@ package protocol TransferSession: Sendable {
         async throws(ShardKVError) -> Request.Response
     func write(_ request: some MutationRequest, timeout: Duration) async throws(ShardKVError) -> MutationResponse
 
-    /// - Returns: false if `ifAbsent` is set, and the key has a value.
-    func set(_ key: [UInt8], _ value: [UInt8], ttl: Duration?, ifAbsent: Bool) async throws(ShardKVError) -> Bool
-    func hasValue(_ key: [UInt8]) async throws(ShardKVError) -> Bool
-    func hasKeys(withPrefix prefix: [UInt8]) async throws(ShardKVError) -> Bool
+    func get(_ request: GetRequest) async throws(ShardKVError) -> GetResponse
+    /// - Parameter shard: the last page's `nextShard`.
+    func scan(_ request: ScanRequest, shard: Int) async throws(ShardKVError) -> ScanResponse
+}
+
+extension TransferSession {
+    /// The version of the key's value, or `.none` if it has no value.
+    func version(of key: [UInt8]) async throws(ShardKVError) -> Version {
+        let response = try await get(GetRequest(key: key, metadataOnly: true))
+        return response.wasFound ? response.version : .none
+    }
+
+    /// Passes the keys with this prefix to `body`, page by page, until it returns false. A key may come twice.
+    func scan(prefix: [UInt8], _ body: ([ScanResponse.Item]) async throws -> Bool) async throws {
+        var request = ScanRequest(prefix: prefix, keysOnly: true)
+        var shard = 1
+        while true {
+            let page = try await scan(request, shard: shard)
+            guard try await body(page.items), !page.nextPageToken.isEmpty else { return }
+            request.pageToken = page.nextPageToken
+            shard = page.nextShard
+        }
+    }
+
+    func hasKeys(withPrefix prefix: [UInt8]) async throws -> Bool {
+        var isEmpty = true
+        try await scan(prefix: prefix) { items in
+            isEmpty = items.isEmpty
+            return isEmpty
+        }
+        return !isEmpty
+    }
+
+    /// Makes the future versions of these shards greater than `version`.
+    func raiseVersions(of shards: [Int], above version: Version, _ transfer: Transfer) async throws {
+        _ = try await shards.concurrentMap(limit: 8) { shard in
+            let request = RaiseVersionsRequest(shard: shard, above: version)
+            _ = try await transfer.retry { try await send(request, toShard: shard, timeout: timeouts.read) }
+            transfer.advance()
+        }
+    }
 }
 
 extension ClusterSession: TransferSession {
@@ -61,18 +100,41 @@ extension ClusterSession: TransferSession {
         try await client.write(request, timeout)
     }
 
-    package func set(_ key: [UInt8], _ value: [UInt8], ttl: Duration?, ifAbsent: Bool) async throws(ShardKVError)
-        -> Bool
-    {
-        try await KeyValueAccess(self).set(key, value, ttl: ttl, if: ifAbsent ? .absent : .none) != nil
+    package func get(_ request: GetRequest) async throws(ShardKVError) -> GetResponse {
+        do throws(CallFailure) {
+            return try await client.cluster.get(request, isHedged: false, timeoutMilliseconds: readMilliseconds)
+        } catch { throw ShardKVError(error) }
     }
 
-    package func hasValue(_ key: [UInt8]) async throws(ShardKVError) -> Bool {
-        try await KeyValueAccess(self).metadata(of: key) != nil
+    package func scan(_ request: ScanRequest, shard: Int) async throws(ShardKVError) -> ScanResponse {
+        do throws(CallFailure) {
+            return try await client.cluster.scan(request, shard: shard, timeoutMilliseconds: readMilliseconds)
+        } catch { throw ShardKVError(error) }
     }
 
-    package func hasKeys(withPrefix prefix: [UInt8]) async throws(ShardKVError) -> Bool {
-        var keys = try KeyValueAccess(self).keys(withPrefix: prefix).makeAsyncIterator()
-        return try await keys.next(isolation: #isolation) != nil
+    private var readMilliseconds: UInt64 { UInt64(max(1, timeouts.read / .milliseconds(1))) }
+}
+
+extension TransactRequest.Operation {
+    /// - Parameter ttlMilliseconds: 0 if the value never expires.
+    static func set(_ key: [UInt8], to value: [UInt8], ttlMilliseconds: Int64 = 0) -> Self {
+        Self(request: .set(SetRequest(key: key, value: value, ttlMilliseconds: ttlMilliseconds)))
+    }
+
+    static func delete(_ key: [UInt8]) -> Self { Self(request: .delete(DeleteRequest(key: key))) }
+
+    static func get(_ key: [UInt8], metadataOnly: Bool = false) -> Self {
+        Self(request: .get(GetRequest(key: key, metadataOnly: metadataOnly)))
+    }
+}
+
+extension TransactRequest.Check {
+    /// - Parameter version: `.none` if the key must have no value.
+    init(_ key: [UInt8], hasVersion version: Version) {
+        self.init(key: key, condition: version.isNone ? .absent : .version(version))
+    }
+
+    init(_ key: [UInt8], hasValue value: [UInt8]) {
+        self.init(key: key, condition: WriteCondition(test: .value(value)))
     }
 }

@@ -5,26 +5,21 @@ import KVRedis
 import KVWire
 import ShardKV
 
-/// Writes and reads whole values in one Redis database of the cluster. Keys of one partition share a Run, and many Runs
-/// are in flight, so all shards work at once.
+/// Writes and reads whole values in one Redis database of the cluster. Keys of one partition share a Run.
 struct TargetDatabase: Sendable {
     /// The commands for one key, which must stay in one Run.
-    private struct Step: Sendable {
+    private struct Step: BatchStep {
         let name: [UInt8]
         let commands: [Command]
         /// The size of the value that the commands write or return.
         var bytes = 0
+        var group = 0
     }
 
     private typealias Outcome = Result<[Reply], CommandFailure>
 
     /// How far two expiry times may differ, in milliseconds. Each replica in the cluster keeps them by its own clock.
     static let tolerance = 2000
-
-    private static let maxRunsInFlight = 512
-    private static let maxKeysPerRun = 128
-    private static let maxItemsPerRun = 500
-    private static let usualRunBytes = 128 << 10
 
     let number: Int
     let isSharded: Bool
@@ -103,7 +98,7 @@ struct TargetDatabase: Sendable {
     /// - Returns: the reason, if the cluster has refused an item.
     func write(large value: Value, at name: [UInt8], replacing known: Value?) async throws -> String? {
         var known = known
-        do {
+        do throws(CommandFailure) {
             try await transfer.retry {
                 // A failed attempt leaves the key in an unknown state.
                 var old = known.take()
@@ -114,7 +109,10 @@ struct TargetDatabase: Sendable {
                 for edit in value.edits(from: old) { try await apply(edit, at: name) }
             }
             return nil
-        } catch let failure as CommandFailure where failure.isAboutKey { return failure.message }
+        } catch {
+            guard error.isAboutKey else { throw error }
+            return error.message
+        }
     }
 
     func expire(_ deadlines: [(name: [UInt8], deadline: Int)]) async throws {
@@ -124,30 +122,16 @@ struct TargetDatabase: Sendable {
         for (_, outcome) in try await perform(steps, readOnly: false) { _ = try outcome.get() }
     }
 
-    /// How many items fit into a Run depends on the collection and the cluster's limits. So the commands become smaller
-    /// whenever one is refused.
     private func apply(_ edit: Value.Edit, at name: [UInt8]) async throws {
-        var rest = edit.words[...]
-        var maxItems = Self.maxItemsPerRun
-        repeat {
-            var count = 0
-            var bytes = 0
-            while count < min(rest.count, maxItems * edit.wordsPerItem), bytes < Self.usualRunBytes {
-                bytes += rest.dropFirst(count).prefix(edit.wordsPerItem).reduce(0) { $0 + $1.count }
-                count += edit.wordsPerItem
+        try await BatchWriter.send(edit.words[...], wordsPerItem: edit.wordsPerItem) { words in
+            let command = RedisKey.command(edit.name, name) + words
+            guard let error = try await run([command], in: key(name).partition, readOnly: false)[0].error else {
+                return
             }
-            do {
-                let command = RedisKey.command(edit.name, name) + rest.prefix(count)
-                if let error = try await run([command], in: key(name).partition, readOnly: false)[0].error {
-                    var failure = CommandFailure(error)
-                    failure.isAboutKey = true
-                    throw failure
-                }
-                rest = rest.dropFirst(count)
-            } catch let failure as CommandFailure where failure.isAboutKey && count > edit.wordsPerItem {
-                maxItems = count / edit.wordsPerItem / 2
-            }
-        } while !rest.isEmpty
+            var failure = CommandFailure(error)
+            failure.isAboutKey = true
+            throw failure
+        }
     }
 
     // MARK: Reading
@@ -210,45 +194,47 @@ struct TargetDatabase: Sendable {
 
     /// Performs the steps in no order.
     private func perform(_ steps: [Step], readOnly: Bool) async throws -> [(name: [UInt8], outcome: Outcome)] {
-        var batches: [[Step]] = []
-        for steps in Dictionary(grouping: steps, by: { key($0.name).partition }).values {
-            var bytes = 0
-            batches.append([])
-            for step in steps {
-                if bytes >= Self.usualRunBytes || batches[batches.count - 1].count == Self.maxKeysPerRun {
-                    batches.append([])
-                    bytes = 0
-                }
-                batches[batches.count - 1].append(step)
-                bytes += step.name.count + step.bytes
+        var steps = steps
+        for index in steps.indices {
+            steps[index].group = key(steps[index].name).partition.number
+            steps[index].bytes += steps[index].name.count
+        }
+        let results = try await BatchWriter(.any, clock: session.clock).perform(steps) { batch in
+            try await perform(batch: batch, readOnly: readOnly)
+        }
+        return results.map { ($0.step.name, $0.outcome) }
+    }
+
+    /// Performs each step as a transaction of its own, so that `redis shard` does not warn of keys in several slots.
+    private func perform(batch: [Step], readOnly: Bool) async throws -> [[Reply]] {
+        let partition = key(batch[0].name).partition
+        var outcomes: [[Reply]] = []
+        while case let rest = batch[outcomes.count...], !rest.isEmpty {
+            var replies = try await transfer.retry {
+                try await run(
+                    rest.flatMap(\.commands),
+                    sizes: rest.map(\.commands.count),
+                    in: partition,
+                    readOnly: readOnly
+                )
+            }[...]
+            for step in rest where !replies.isEmpty {
+                outcomes.append(step.commands.map { _ in replies.removeFirst() })
             }
         }
-        return try await batches.concurrentMap(limit: Self.maxRunsInFlight) { batch in
-            Array(zip(batch.map(\.name), try await perform(batch: batch[...], readOnly: readOnly)))
-        }.flatMap(\.self)
+        return outcomes
     }
 
-    /// Performs steps in one Run. If that is refused, it halves them, until it has found the keys that are the cause.
-    private func perform(batch: ArraySlice<Step>, readOnly: Bool) async throws -> [Outcome] {
-        let partition = key(batch[batch.startIndex].name).partition
-        do {
-            var replies = try await transfer.retry {
-                try await run(batch.flatMap(\.commands), in: partition, readOnly: readOnly)
-            }[...]
-            return batch.map { step in .success(step.commands.map { _ in replies.removeFirst() }) }
-        } catch let failure as CommandFailure where failure.isAboutKey {
-            guard batch.count > 1 else { return [.failure(failure)] }
-            let first = try await perform(batch: batch.prefix(batch.count / 2), readOnly: readOnly)
-            return try await first + perform(batch: batch.dropFirst(batch.count / 2), readOnly: readOnly)
-        }
-    }
-
-    private func run(_ commands: [Command], in partition: RedisPartition, readOnly: Bool) async throws -> [Reply] {
+    /// - Parameter sizes: divides the commands into transactions, after any of which the Run may end.
+    private func run(_ commands: [Command], sizes: [Int] = [], in partition: RedisPartition, readOnly: Bool)
+        async throws -> [Reply]
+    {
         let output = OutputBuffer(capacity: 1024)
         for command in commands { RedisKey.encode(command, to: output) }
         var request = RunRequest(database: number, commands: Array(output.bytes), readOnly: readOnly)
         request.partition = partition.number
         request.atomic = true
+        request.transactionSizes = sizes
         let response: MutationResponse
         // The timeout outlasts a failover, during which the client retries the Run without executing it twice.
         do throws(ShardKVError) { response = try await session.client.write(request, session.timeouts.read) } catch {
@@ -257,40 +243,12 @@ struct TargetDatabase: Sendable {
         transfer.advance()
         return try response.value.withUnsafeBytes { bytes in
             var reader = ReplyReader(bytes)
-            return try commands.map { _ in
+            return try commands.dropLast(Int(response.counter)).map { _ in
                 try Reply {
                     guard let element = reader.next() else { throw CommandFailure("the cluster's reply is malformed") }
                     return element
                 }
             }
-        }
-    }
-}
-
-extension Transfer {
-    /// Like `persist`, for an attempt that throws any error.
-    func retry<Result>(_ attempt: () async throws -> Result) async throws -> Result {
-        try await persist { _ throws(CommandFailure) in
-            do { return try await attempt() } catch {
-                throw (error as? ShardKVError).map { CommandFailure($0) } ?? CommandFailure(wrapping: error)
-            }
-        }
-    }
-}
-
-extension Array where Element: Sendable {
-    /// Transforms up to `limit` elements at once, and returns the results in no order.
-    func concurrentMap<Result: Sendable>(limit: Int, _ body: @escaping @Sendable (Element) async throws -> Result)
-        async throws -> [Result]
-    {
-        try await withThrowingTaskGroup(of: Result.self) { group in
-            var results: [Result] = []
-            for (index, element) in enumerated() {
-                if index >= limit, let result = try await group.next() { results.append(result) }
-                group.addTask { try await body(element) }
-            }
-            while let result = try await group.next() { results.append(result) }
-            return results
         }
     }
 }

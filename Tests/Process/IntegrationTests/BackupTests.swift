@@ -112,7 +112,7 @@ extension ProcessTests {
             let copied = try names(in: copies)
             try #require(copied.count == 2)
             #expect(try names(in: series) == [foreign] + copied + ["notes"])
-            #expect(try await cluster.run("restore", series).errors.contains("such as \(series)/\(copied[1])"))
+            #expect(try await cluster.run("restore", series).errors.contains("several clusters: add --at"))
 
             let check = try await shardkv("log", "check", "\(copies)/\(copied[1])", "--json")
             let time = try #require(check.text.firstMatch(of: /"taken_at_ms":(\d+)/)?.1, "\(check)")

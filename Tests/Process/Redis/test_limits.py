@@ -48,10 +48,10 @@ def test_small_requests_cannot_take_much_memory(small: Cluster) -> None:
         assert not client.exists("k")
 
 
-def test_only_an_empty_database_can_be_sharded(small: Cluster) -> None:
+def test_a_database_with_keys_is_sharded_only_after_a_question(small: Cluster) -> None:
     with connect(small, db=2) as client:
         client.set("k", "v")
-        with pytest.raises(HarnessError, match="has keys"):
+        with pytest.raises(HarnessError, match="add --yes"):
             small.run("redis", "shard", 2)
         assert client.get("k") == b"v"
 

@@ -1,4 +1,4 @@
-"""A busy application moves in, and its database is sharded later. Each test prints its figures.
+"""A busy application moves in. The test prints its figures.
 
 SHARDKV_TEST_KEYS=1000000 scripts/test.sh redis -k test_moves -s
 """
@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import os
-import shlex
 import threading
 import time
 from collections.abc import Iterator
@@ -17,7 +16,7 @@ from typing import Any
 
 import pytest
 import redis
-from harness import ROOT, Cluster, call, eventually, real_redis
+from harness import Cluster, eventually, real_redis
 from imports import Import, count_wrong, numbered
 from servers import connect
 
@@ -29,7 +28,7 @@ RENEW = "redis.call('hincrby', KEYS[1], 'requests', 1) return redis.call('expire
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    """The last test kills a node. Without SHARDKV_TEST_KEYS, the cluster is smaller than the reference cluster."""
+    """The test kills a node. Without SHARDKV_TEST_KEYS, the cluster is smaller than the reference cluster."""
     smaller: dict[str, Any] = {} if "SHARDKV_TEST_KEYS" in os.environ else {"policy": {"shards": 4}, "etcd_members": 0}
     with Cluster(redis=True, **smaller) as started:
         yield started
@@ -57,48 +56,6 @@ def read_sessions(client: redis.Redis) -> list[bytes | None]:
     for key in SESSIONS:
         pipeline.hget(key, "requests")
     return pipeline.execute()
-
-
-def test_the_recipe_shards_a_full_database(cluster: Cluster, tmp_path: Path) -> None:
-    """Runs the recipe of docs/redis.md, as it is printed there, beside a writer that was overlooked."""
-    members = KEYS // 10 + 1000
-    client = connect(cluster)
-    fill(client, KEYS)
-    for first in range(0, members, 500):
-        client.sadd("large", *(f"member:{number}" for number in range(first, min(first + 500, members))))
-
-    began = time.monotonic()
-    cluster.run("backup", tmp_path / "plain")
-    cluster.run("restore", tmp_path / "plain", "--database", 0, "--into", 3, "--yes")
-    ordinary = time.monotonic() - began
-    connect(cluster, db=3, socket_timeout=900).flushdb()
-
-    recipe = (ROOT / "docs/redis.md").read_text().split("### Shard a full database")[1].split("```")[1]
-    for placeholder, value in {
-        "shardkv ": shlex.quote(str(cluster.program)) + " ",
-        "/backups": str(tmp_path),
-    }.items():
-        assert placeholder in recipe
-        recipe = recipe.replace(placeholder, value)
-    began = time.monotonic()
-    environment = cluster.environment | {"SHARDKV_URL": cluster.url}
-    payments: list[str] = []
-    with ThreadPoolExecutor() as pool:
-        running = pool.submit(call, "sh", "-c", recipe.removeprefix("sh"), environment=environment, timeout=1800)
-        while not running.done():
-            payments.append(f"payment:{len(payments)}")
-            client.set(payments[-1], "paid")
-            time.sleep(0.01)
-        running.result()
-    sharding = time.monotonic() - began
-    print(f"\n{KEYS} keys and a set of {members}: sharding took {sharding:.1f} s, ", end="")
-    print(f"a backup and an ordinary restore {ordinary:.1f} s, ratio {sharding / ordinary:.2f}")
-
-    assert cluster.run("get", "{db4}!layout").strip() == "sharded"
-    assert set(client.mget(payments)) == {b"paid"}
-    for each in (client, connect(cluster, db=4)):
-        assert (count_wrong(each, KEYS), each.scard("large")) == (0, members)
-        assert each.dbsize() - sum(map(each.exists, payments)) == KEYS + 1
 
 
 def test_an_import_under_load_survives_the_death_of_a_node(cluster: Cluster, tmp_path: Path) -> None:

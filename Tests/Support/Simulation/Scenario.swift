@@ -72,6 +72,10 @@ package struct Scenario: Sendable {
     package var hasSmallPages = false
     /// The sources of copies answer as 0.3.0 does.
     var hasOldSources = false
+    /// `shardkv backup --follow` runs throughout the faults.
+    var isFollowed = false
+    /// The Redis database of a backup is first sharded with its keys.
+    var shardsInPlace = false
     /// The mean time between two faults of each kind that was drawn, in milliseconds.
     package var pauses: [Fault: Int] = [:]
     package var reach = Fault.Reach.everything
@@ -298,6 +302,8 @@ package struct Scenario: Sendable {
 
     private mutating func drawRoutine() {
         for fault in Fault.ofRoutine { draw(fault, chance: 0.1 * fault.weight, pause: 1000...4000) }
+        isFollowed = shardCount <= 20 && has("followed", chance: 0.15)
+        shardsInPlace = pauses[.backup] != nil && has("shardingInPlace", chance: 0.4)
         // An operator who has lost the registry is likely to try a backup, or to have new hosts.
         guard let pause = pauses[.lostRegistry] else { return }
         draw(.restoredRegistry, chance: 0.4, pause: pause...pause)

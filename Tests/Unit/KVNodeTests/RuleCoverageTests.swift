@@ -35,7 +35,8 @@ import Testing
             try lines(of: "Sources/Cluster/KVMembership/Ablation.swift").compactMap { $0.prefixMatch(of: comment)?.1 }
         )
         #expect(rules.subtracting(switched).map(String.init).sorted() == exceptions.keys.sorted())
-        #expect(switched.subtracting(rules) == [])
+        let ofChanges = try lines(of: "docs/changes.md").compactMap { $0.prefixMatch(of: heading)?.1 }
+        #expect(switched.subtracting(rules).subtracting(ofChanges) == [])
     }
 
     @Test func everyExceptionHasItsTest() throws {

@@ -57,6 +57,37 @@ import Testing
         #expect(page.response?.values.map(\.key) == [[1]])
     }
 
+    /// C4.
+    @Test func onePageFindsTheFewChangesOfALargeShard() throws {
+        let server = try filled(2000)
+        var changes = request(pageBytes: 0)
+        changes.since = try server.call(request()).position
+        _ = try server.call(SetRequest(key: key(1), value: [2]))
+        _ = try server.call(DeleteRequest(key: key(2)))
+        let page = try server.call(changes)
+        #expect(page.nextPageToken.isEmpty)
+        #expect(page.values.sorted { $0.version < $1.version }.map(\.deleted) == [false, true])
+        changes.since = page.position
+        #expect(try server.call(changes).values.isEmpty)
+        changes.since = Version(rawValue: .max)
+        #expect(try server.call(changes).isGap)
+        changes.staleAllowed = true
+        #expect(server.submit(changes).error?.code == .invalidArgument)
+    }
+
+    /// C3.
+    @Test func tombstonesThatGoBetweenTwoPagesMakeAGap() throws {
+        let server = try filled(20)
+        var changes = request(pageBytes: 1)
+        changes.since = try server.call(request()).position
+        for number in 0..<20 { _ = try server.call(DeleteRequest(key: key(number))) }
+        let first = try server.call(changes)
+        #expect(!first.isGap)
+        server.node.table.records(1)?.store.raisePurgeVersion(to: first.position)
+        changes.pageToken = first.nextPageToken
+        #expect(try server.call(changes).isGap)
+    }
+
     @Test func aTokenIsGoodOnceAndNotForEver() throws {
         let server = try filled(100)
         let first = try server.call(request()).nextPageToken

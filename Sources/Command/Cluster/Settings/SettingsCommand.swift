@@ -26,6 +26,9 @@ struct SettingsCommand: AsyncParsableCommand {
     @Flag(help: "Use this program's format, \(DataFormat.newest), if all nodes can. Older programs cannot come back.")
     var upgradeFormat = false
 
+    @Flag(help: "Say that continuous backups were ended on purpose, so that status no longer misses them.")
+    var backupsEnded = false
+
     @Flag(help: "Print one JSON object instead of the table.")
     var json = false
 
@@ -34,6 +37,7 @@ struct SettingsCommand: AsyncParsableCommand {
     private var change: SettingsChange {
         var change = values.change
         if upgradeFormat { change.format = DataFormat.newest }
+        if backupsEnded { change.hasContinuousBackups = false }
         return change
     }
 

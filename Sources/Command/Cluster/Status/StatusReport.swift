@@ -143,8 +143,9 @@ struct StatusReport {
         var lines: [String] = []
         if let settings = status.settings {
             lines.append(settings.rows.map { $0.joined(separator: " ") }.joined(separator: ", "))
+            let subject = settings.continuousBackups ? "restorable up to" : "last backup"
             let backup = status.lastBackupMilliseconds.map { CalendarTime(milliseconds: $0).withAge() }
-            lines.append("last backup: \(backup ?? "none recorded")")
+            lines.append("\(subject): \(backup ?? "none recorded")")
         }
         let limited = status.statuses.filter { $0.memoryBudgetBytes > 0 }
         if let fullest = limited.max(by: { Self.share($0) < Self.share($1) }) {

@@ -1,3 +1,4 @@
+import KVCore
 import KVRedis
 import KVWire
 
@@ -5,19 +6,45 @@ import KVWire
 struct ArchivedLayouts: Sendable {
     /// The databases whose layout record says that they are sharded.
     private(set) var declared: Set<Int> = []
-    private var withOrdinaryKeys: Set<Int> = []
+    /// The databases of which the archive has an ordinary key or the marker. Both share a shard with the layout record.
+    private var withOrdinaryShard: Set<Int> = []
+    /// The databases that `shardkv redis shard` was working on.
+    private var beingSharded: Set<Int> = []
 
     mutating func note(key: Bytes, value: Bytes) {
-        if let group = RecordGroup(ofRecord: key), group.kind == .key, case let database = group.database {
-            if key[database < 10 ? 4 : 5] == UInt8(ascii: "}") { withOrdinaryKeys.insert(database) }
-        } else if value.elementsEqual(DatabaseLayout.sharded.rawValue.utf8),
-            case .layout(let database) = RecordRole(ofRecord: key)
+        guard let group = RecordGroup(ofRecord: key) else { return }
+        if group.kind == .marker || group.kind == .key && !group.isInSlot { withOrdinaryShard.insert(group.database) }
+        if group.kind == .marker
+            || group.kind == .structure && key.suffix(ShardGuards.name.count).elementsEqual(ShardGuards.name)
         {
-            declared.insert(database)
+            beingSharded.insert(group.database)
         }
+        if Self.declaresSharded(key: key, value: value) { declared.insert(group.database) }
+    }
+
+    /// Whether a record says that its database is sharded.
+    static func declaresSharded(key: some Collection<UInt8>, value: some Collection<UInt8>) -> Bool {
+        guard value.elementsEqual(DatabaseLayout.sharded.rawValue.utf8), case .layout = RecordRole(ofRecord: key) else {
+            return false
+        }
+        return true
     }
 
     /// Whether the database's keys are those in hash slots. A node's data directory may lack the shard with the layout
-    /// record, but then it also lacks all ordinary keys, which share that shard.
-    func isSharded(_ database: Int) -> Bool { declared.contains(database) || !withOrdinaryKeys.contains(database) }
+    /// record, but then it also lacks all ordinary keys.
+    func isSharded(_ database: Int) -> Bool { declared.contains(database) || !withOrdinaryShard.contains(database) }
+
+    /// Whether a record is a key's copy in the layout that was not in force (rule M5 of docs/changes.md).
+    func isSpareCopy(_ key: Bytes) -> Bool {
+        guard !beingSharded.isEmpty, let group = RecordGroup(ofRecord: key), beingSharded.contains(group.database)
+        else { return false }
+        return group.isInSlot != isSharded(group.database) && (group.kind == .key || TreeRecordKey(key) != nil)
+    }
+}
+
+extension [ShardValue] {
+    /// The version of the newest record that makes a Redis database sharded, or `.none`.
+    var layoutVersion: Version {
+        lazy.filter { ArchivedLayouts.declaresSharded(key: $0.key, value: $0.value) }.map(\.version).max() ?? .none
+    }
 }

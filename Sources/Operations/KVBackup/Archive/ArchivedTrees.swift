@@ -72,7 +72,15 @@ final class ArchivedTrees {
                 continue
             }
             pages[tree] = nil
-            body(RecordArchive.Record(key: head.key, value: joined, deadline: head.deadline, isJoined: true))
+            body(
+                RecordArchive.Record(
+                    key: head.key,
+                    value: joined,
+                    deadline: head.deadline,
+                    version: head.version,
+                    isJoined: true
+                )
+            )
         }
         return damaged
     }

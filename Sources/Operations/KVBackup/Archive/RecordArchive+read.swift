@@ -39,7 +39,7 @@ extension RecordArchive {
         func isAbove(_ other: FinalState) -> Bool { version > other.version || version == other.version && !isLive }
     }
 
-    private static let batchBytes = 1 << 20
+    private static let batchBytes = 4 << 20
 
     /// Starts reading the archive in the background.
     /// - Parameter indexLimit: the approximate limit on the number of keys in the in-memory index. The default needs
@@ -65,6 +65,7 @@ extension RecordArchive {
                 try forEachNewest(survey, indexLimit) { found, fraction in
                     batch.fraction = fraction
                     var record = Record(key: Array(found.key), value: Array(found.value), deadline: found.deadline)
+                    record.version = found.version
                     record.isDeleted = found.kind != .live
                     if record.isDeleted {
                         if case .key = RecordRole(ofRecord: record.key) { add(record) }
@@ -101,7 +102,9 @@ extension RecordArchive {
         var readCount = 0
         for part in 0..<partCount {
             let isInPart = { (key: UnsafeRawBufferPointer) -> Bool in
-                guard RoutingHash.fingerprint(key) % UInt64(partCount) == part else { return false }
+                guard RoutingHash.fingerprint(key) % UInt64(partCount) == part, !survey.layouts.isSpareCopy(key) else {
+                    return false
+                }
                 guard let page = TreeRecordKey(key) else { return selection.includes(record: key) }
                 return survey.selectedTrees.contains(TreeName(of: page))
             }
@@ -118,6 +121,7 @@ extension RecordArchive {
                             return
                         }
                         record.deadline = state.deadline
+                        record.version = state.version
                     }
                     body(record, Double(readCount + number + 1) / Double(partCount * recordCount))
                 }

@@ -12,6 +12,7 @@ struct RecordArchive: Sendable {
         var value: [UInt8]
         /// The expiry time in milliseconds since 1970, or 0 if the value never expires.
         var deadline: UInt64
+        var version = Version.none
         /// Whether the value is a large Redis collection, joined from its pages into the form of a small one.
         var isJoined = false
         /// Whether the record is a delete that a recovery has lost, and a node has saved.
@@ -27,6 +28,8 @@ struct RecordArchive: Sendable {
     /// The statistics from a first pass over all files.
     struct Survey: Sendable {
         var directories: [Directory] = []
+        /// The clusters that the directories come from.
+        var clusters: Set<String> = []
         var greatestVersion = Version.none
         /// Whether each key is known to appear only once, as in a single finished backup.
         var hasDistinctKeys = false
@@ -71,6 +74,8 @@ struct RecordArchive: Sendable {
     /// Is told of each large collection that is left out because it lacks pages. If it is nil, the last batch lists
     /// such collections.
     var onDamage: (@Sendable (String) -> Void)?
+    /// The rounds that continue the only directory, which is a full backup.
+    var rounds: (chain: BackupChain, folder: RoundFolder)?
     private let disks: [(path: String, disk: any Disk)]
     /// Whether a thread of its own reads the records, one batch ahead. Otherwise all are read at once.
     let readsAhead: Bool
@@ -145,7 +150,9 @@ struct RecordArchive: Sendable {
             survey.directories.append(directory)
             survey.faults += logReplay.report.faults.map { "\(disks[index].path): \($0)" }
             if let label = BackupLabel(logReplay) { survey.backups.append((disks[index].path, label)) }
-            survey.hasDistinctKeys = disks.count == 1 && logReplay.notes[Self.distinctKeysNote] != nil
+            survey.hasDistinctKeys =
+                disks.count == 1 && logReplay.notes[Self.distinctKeysNote] != nil && rounds?.chain.hasChanges != true
+            survey.clusters.insert(logReplay.report.identity.cluster)
         }
         return survey
     }
@@ -175,9 +182,12 @@ struct RecordArchive: Sendable {
     }
 
     private func replay(_ index: Int, _ body: (LogEntry) -> Void) throws(CommandFailure) -> LogReplay {
-        do throws(LogError) {
+        do {
             let logReplay = try LogReplay(disk: disks[index].disk, identity: nil)
             while logReplay.loadNext(body) {}
+            if let rounds, let routing = logReplay.routing {
+                try rounds.chain.read(from: rounds.folder, routing: routing) { body(.record($0)) }
+            }
             return logReplay
         } catch { throw CommandFailure("\(disks[index].path): \(error)") }
     }

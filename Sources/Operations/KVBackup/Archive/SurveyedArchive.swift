@@ -6,11 +6,15 @@ package import KVOperations
 package struct SurveyedArchive: Sendable {
     private var archive: RecordArchive
     let survey: RecordArchive.Survey
+    /// For a series: the time before which the archive has every acknowledged write.
+    package private(set) var reach: CalendarTime?
 
+    /// - Parameter time: the time to which a series of backups is restored, or nil for its newest state.
     /// - Parameter warn: is told of each damage that `allowsDamage` accepts, now or while the records are read.
     /// - Throws: if a directory cannot be read, or is damaged without `allowsDamage`.
     package init(
         _ directories: [String],
+        at time: CalendarTime?,
         selecting selection: KeySelection,
         allowsDamage: Bool,
         warn: @escaping @Sendable (String) -> Void
@@ -21,17 +25,31 @@ package struct SurveyedArchive: Sendable {
                     "\(directory) is not a directory: download the backup first, such as with rclone copy"
                 )
             }
-            if let newest = BackupSeries.names(in: directory).last {
-                throw CommandFailure("\(directory) holds a series of backups: name one, such as \(directory)/\(newest)")
-            }
         }
-        archive = try RecordArchive(directories, selecting: selection)
+        var faults: [String] = []
+        if let series = directories.first(where: { !BackupSeries.entries(in: $0).isEmpty }) {
+            guard directories.count == 1 else {
+                throw CommandFailure("\(series) holds a series of backups: name it alone")
+            }
+            let point = try RestorePoint(in: series, at: time)
+            archive = try RecordArchive([point.entry.path], selecting: selection)
+            archive.rounds = (point.chain, point.rounds)
+            reach = CalendarTime(milliseconds: point.chain.reach)
+            faults = point.faults
+            point.warnings.forEach(warn)
+        } else {
+            guard time == nil else {
+                throw CommandFailure("--at needs the folder of shardkv backup --follow, with a full backup")
+            }
+            archive = try RecordArchive(directories, selecting: selection)
+        }
         if allowsDamage { archive.onDamage = warn }
         survey = try archive.read()
-        if let fault = survey.faults.first, !allowsDamage {
+        faults += survey.faults
+        if let fault = faults.first, !allowsDamage {
             throw CommandFailure("\(fault); add --allow-damage to use what is left")
         }
-        for fault in survey.faults { warn(fault) }
+        faults.forEach(warn)
     }
 
     /// Opens a small backup, whose records are read in the caller's thread.

@@ -10,7 +10,7 @@ struct UserKey: Hashable {
 
     /// The name by which tokens and `--prefix` know the key. For the Redis key `K` of database 3 it is `{db3}:K`,
     /// whether or not that database is sharded.
-    var qualifiedName: [UInt8] { (database.map { RecordSpace.key.prefix(in: RedisPartition(whole: $0)) } ?? []) + name }
+    var qualifiedName: [UInt8] { (database.map { RecordSpace.aclPrefix(of: $0) } ?? []) + name }
 }
 
 /// What a record is to the user.
@@ -25,35 +25,35 @@ enum RecordRole {
     case message
     /// The root or a page of a large collection, which its key's record refers to.
     case tree
-    /// The state of an import into a Redis database. It is true only of the cluster that has it.
-    case importState
+    /// The state of an import into a Redis database, or of its sharding. It is true only of the cluster that has it.
+    case procedureState
 
     init(ofRecord key: some Collection<UInt8>) {
-        if let partition = RedisPartition(ofRecord: key) {
-            let database = partition.database
-            let starts = { (space: RecordSpace) in key.starts(with: space.prefix(in: partition)) }
-            if starts(.key) {
-                let name = key.dropFirst(RecordSpace.key.prefix(in: partition).count)
-                self = .key(UserKey(database: database, name: Array(name)))
-                return
-            }
-            if starts(.tree), Array(key).withUnsafeBytes(TreeRecordKey.init) != nil {
-                self = .tree
-                return
-            }
-            let others: [(space: RecordSpace, role: RecordRole)] = [
-                (.layout, .layout(database: database)), (.script, .script(database: database)), (.message, .message),
-            ]
-            if let other = others.first(where: { starts($0.space) }) {
-                self = other.role
-                return
-            }
-            if key.elementsEqual(RedisDatabase.importStateKey(of: database)) {
-                self = .importState
-                return
-            }
+        let key = Array(key)
+        self = key.withUnsafeBytes { Self(ofRedisRecord: $0) } ?? .key(UserKey(name: key))
+    }
+
+    private init?(ofRedisRecord key: Bytes) {
+        guard let tag = DatabaseTag(of: key) else { return nil }
+        let rest = key[tag.count...]
+        func isIn(_ space: RecordSpace) -> Bool { space.separator.withUTF8Buffer { rest.starts(with: $0) } }
+        if isIn(.key) {
+            self = .key(UserKey(database: tag.database, name: Array(rest.dropFirst())))
+        } else if TreeRecordKey(key) != nil {
+            self = .tree
+        } else if isIn(.layout) {
+            self = .layout(database: tag.database)
+        } else if isIn(.script) {
+            self = .script(database: tag.database)
+        } else if isIn(.message) {
+            self = .message
+        } else if rest.elementsEqual(ShardGuards.name) || key.elementsEqual(DatabaseLayout.markerKey(of: tag.database))
+            || key.elementsEqual(RedisDatabase.importStateKey(of: tag.database))
+        {
+            self = .procedureState
+        } else {
+            return nil
         }
-        self = .key(UserKey(name: Array(key)))
     }
 }
 
@@ -104,7 +104,7 @@ package struct KeySelection: Sendable {
             }
         case .script(let database):
             return prefixes.contains(UserKey(database: database, name: []).qualifiedName)
-        case .message, .tree, .importState:
+        case .message, .tree, .procedureState:
             return false
         }
     }

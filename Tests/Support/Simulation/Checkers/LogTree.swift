@@ -1,6 +1,7 @@
 internal import KVCore
 internal import KVHistory
 internal import KVNode
+internal import KVRedis
 import KVShard
 internal import KVWire
 
@@ -189,11 +190,14 @@ struct LogTree {
     }
 
     /// The newest entry after which the shard had this state. Of several, that one has the most acknowledged writes.
-    func newestEntry(with copy: State, now: UInt64) -> Version? {
+    func newestEntry(with copy: State, now: UInt64, hasMessages: Bool = true) -> Version? {
+        let compared = keys.indices.filter {
+            hasMessages || keys[$0].withUnsafeBytes(RecordGroup.init(ofRecord:))?.kind != .message
+        }
         let newestValue = copy.versions.max() ?? .none
         return entries.keys.filter { $0 >= newestValue }.sorted(by: >).first { version in
             let state = entries[version]!.state
-            return keys.indices.allSatisfy { agrees(copy, with: state, on: $0, now: now) }
+            return compared.allSatisfy { agrees(copy, with: state, on: $0, now: now) }
         }
     }
 

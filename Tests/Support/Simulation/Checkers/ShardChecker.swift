@@ -177,11 +177,11 @@ final class ShardChecker {
     }
 
     /// A backup has the shard after one entry, and each write that was acknowledged before it began. A stale one may
-    /// have any values that were written.
-    func checkBackup(_ values: [ShardValue], begunAt begin: UInt64, isStale: Bool) {
+    /// have any values that were written. Rounds have no published messages.
+    func checkBackup(_ values: [ShardValue], begunAt begin: UInt64, isStale: Bool, hasMessages: Bool = true) {
         guard let copy = tree.state(of: values) else { return fail(.wrongCopy, "has a backup that no entries wrote") }
         if isStale || tree.tip.isNone { return }
-        guard let entry = tree.newestEntry(with: copy, now: expiryTime) else {
+        guard let entry = tree.newestEntry(with: copy, now: expiryTime, hasMessages: hasMessages) else {
             return fail(.wrongCopy, "has a backup that shows it after no entry")
         }
         let missing = acknowledgements.values.filter { $0.instant < begin && $0.version > entry }

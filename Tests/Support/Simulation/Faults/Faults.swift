@@ -34,6 +34,7 @@ final class Faults {
             cluster.workingBytes = bytes
         }
         for fault in scenario.faults where !fault.isStanding && fault != .lostHost { plan(fault) }
+        if scenario.isFollowed { cluster.steps.once("follow", person.backups.follow) }
     }
 
     private func plan(_ fault: Fault) {

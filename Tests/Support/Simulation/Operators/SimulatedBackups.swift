@@ -54,6 +54,9 @@ final class SimulatedBackups {
             }
             let collections = hasCollections ? SimulatedCollections(session, seed: schedule.random.next()) : nil
             try await collections?.write()
+            if schedule.scenario.shardsInPlace, let fault = try await collections?.shardInPlace() {
+                doubt(fault, since: start)
+            }
             let disk = SimulatedDisk(seed: schedule.random.next())
             let isStale = schedule.random.chance(0.15)
             nodes.interruptsSnapshot = schedule.random.chance(0.3)
@@ -63,7 +66,7 @@ final class SimulatedBackups {
                 let archive = try SurveyedArchive(disk, selecting: KeySelection(prefixes: [Array(prefix.utf8)]))
                 try await restore(archive, keys.compactMap { records[$0] }, session, since: start)
                 if try await session.hasValue(neighbor) { doubt("a restore writes an unselected key", since: start) }
-                guard !isStale, let fault = try await collections?.restore(from: disk, makeTransfer(session)) else {
+                guard !isStale, let fault = try await collections?.restore(from: disk, session.makeTransfer()) else {
                     return
                 }
                 doubt(fault, since: start)
@@ -71,6 +74,40 @@ final class SimulatedBackups {
                 let mayFail = nodes.task.isCancelled || !cluster.memoryLimits.isEmpty || calm == nil
                 if !mayFail, calm == checkers.calmPeriod { doubt("without a fault: \(failure)", since: start) }
                 throw failure
+            }
+        }
+    }
+
+    /// Takes continuous backups until the faults end, and checks a time that they can restore after each round.
+    func follow() {
+        guard let map = cluster.map else { return }
+        let archive = FollowedArchive(cluster)
+        var fullBackup: SimulatedTask?
+        console.run("backup --follow") { [self] _, nodes in
+            let session = SimulatedSession(nodes, map: map)
+            let key = Array("followed".utf8)
+            while true {
+                nodes.hasTinyPages = schedule.scenario.population == nil && schedule.random.chance(0.5)
+                // A value that expires before the round reads it must hide the lasting one before it.
+                let ttl: Duration? = schedule.random.chance(0.5) ? .milliseconds(1) : nil
+                _ = try? await session.set(key, key, ttl: ttl, ifAbsent: false)
+                try? await archive.takeRound(session)
+                if schedule.random.chance(0.1) { try archive.loseRound() }
+                if fullBackup?.isFinished != false, !nodes.task.isCancelled, archive.needsFullBackup {
+                    fullBackup = console.run("a full backup") {
+                        try await archive.takeFullBackup(SimulatedSession($1, map: map))
+                    }
+                }
+                let time = schedule.random.chance(0.3) ? archive.times.randomElement(using: &schedule.random) : nil
+                for (index, shard) in try archive.restore(at: time ?? .max).enumerated() {
+                    checkers[index + 1].checkBackup(
+                        shard.values,
+                        begunAt: shard.instant,
+                        isStale: false,
+                        hasMessages: false
+                    )
+                }
+                try await session.clock.sleep(for: .milliseconds(schedule.random.number(100...900)))
             }
         }
     }
@@ -85,18 +122,12 @@ final class SimulatedBackups {
         if isUndisturbed(since: start) { checkers.verdict.report(.wrongCommand, text) }
     }
 
-    private func makeTransfer(_ session: SimulatedSession) -> Transfer {
-        Transfer(giveUpAfter: .milliseconds(10 * schedule.lease), clock: session.clock) { [cluster] in
-            cluster.noise["transfer", ""].number($0)
-        }
-    }
-
     /// - Returns: the backup's records.
     private func backUp(to disk: SimulatedDisk, isStale: Bool, _ session: SimulatedSession, _ admin: Admin)
         async throws -> [[UInt8]: ShardValue]
     {
         let begin = cluster.instant()
-        let backup = try await Backup(session, makeTransfer(session), staleAllowed: isStale).write(to: "backup") {
+        let backup = try await Backup(session, session.makeTransfer(), staleAllowed: isStale).write(to: "backup") {
             disk
         }
         // What a power cut leaves of a finished backup must be all of it.
@@ -149,16 +180,16 @@ final class SimulatedBackups {
                 if ifAbsent { (expected[index].value, expected[index].ttlMillisecondsRemaining) = ([0], 0) }
             }
         }
-        let restore = Restore(archive, into: session, ifAbsent: ifAbsent)
-        if schedule.random.chance(0.3), try await restore.clusterHasKeys(makeTransfer(session)) {
-            let counts = try await restore.forecast(makeTransfer(session))
+        let restore = Restore(archive, into: session, rule: ifAbsent ? .ifAbsent : .overwrite)
+        if schedule.random.chance(0.3), try await restore.clusterHasKeys(session.makeTransfer()) {
+            let counts = try await restore.forecast(session.makeTransfer())
             let kept = records.count - deleted.count
             if counts.overwritten != (ifAbsent ? 0 : kept) || counts.skipped != (ifAbsent ? kept : 0) {
                 doubt("\(kept) of \(records.count) keys have a value, but a dry run counts \(counts)", since: start)
             }
             for key in deleted where try await session.hasValue(key) { doubt("a dry run writes a key", since: start) }
         }
-        let counts = try await restore.run(makeTransfer(session))
+        let counts = try await restore.run(session.makeTransfer())
         checkers.verdict.count(.commands)
         if counts.restored + counts.skipped != records.count {
             doubt("a restore of \(records.count) keys counts \(counts)", since: start)

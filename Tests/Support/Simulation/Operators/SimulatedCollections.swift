@@ -56,21 +56,33 @@ final class SimulatedCollections {
         }
     }
 
+    /// Shards the database with its keys.
+    /// - Returns: what is wrong with them afterwards.
+    func shardInPlace() async throws -> String? {
+        try await session.shard(Self.source)
+        sharded.insert(Self.source)
+        for key in keys {
+            let found = try await read(key, in: Self.source)
+            if found != expected[key.name] { return "after sharding, a \(key.name) has \(found)" }
+        }
+        return nil
+    }
+
     /// - Returns: what is wrong with the restored keys, unless a shard has lost writes or days have passed.
     func restore(from disk: any Disk, _ transfer: Transfer) async throws -> String? {
         let target = random.chance(0.5) ? Self.source : Self.otherDatabase
-        let ifAbsent = random.chance(0.3)
+        let keepsNewer = random.chance(0.3)
         if target != Self.source { try await chooseLayout(of: target) }
         for key in keys where target == Self.source {
             let isDeleted = random.chance(0.5)
             _ = try await run([isDeleted ? "DEL K" : key.spoil], key, in: target)
-            if ifAbsent, !isDeleted { expected[key.name] = try await read(key, in: target) }
+            if keepsNewer, !isDeleted { expected[key.name] = try await read(key, in: target) }
         }
         let archive = try SurveyedArchive(disk, selecting: KeySelection(inDatabases: [Self.source]))
         let restore = Restore(
             archive,
             into: session,
-            ifAbsent: ifAbsent,
+            rule: keepsNewer ? .ifOlder : .overwrite,
             database: target == Self.source ? nil : target
         )
         _ = try await restore.run(transfer)
@@ -85,7 +97,7 @@ final class SimulatedCollections {
 
     private func chooseLayout(of database: Int) async throws {
         guard random.chance(0.4) else { return }
-        try await RedisDatabase(database, in: session).shard()
+        try await session.shard(database)
         sharded.insert(database)
     }
 

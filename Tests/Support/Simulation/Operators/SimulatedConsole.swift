@@ -57,6 +57,8 @@ final class ConsoleConnections: NodeAccess, AddressAccess, RequestSender, @unche
     private var isPreview = false
     /// Whether the next snapshot with several records fails after its first page.
     var interruptsSnapshot = false
+    /// Whether each page of a snapshot has one record, so that many writes come between them.
+    var hasTinyPages = false
 
     private var cluster: SimulatedCluster { task.cluster }
     var clock: any TaskClock { task }

@@ -2,6 +2,7 @@ internal import KVAdmin
 internal import KVBackup
 internal import KVClient
 internal import KVHistory
+internal import KVMembership
 internal import KVOperations
 internal import KVSharding
 internal import KVStatus
@@ -75,17 +76,17 @@ struct SimulatedSession: TransferSession {
     func send<Request: RequestMessage>(_ request: Request, to node: String, timeout: Duration)
         async throws(ShardKVError) -> Request.Response
     {
-        let request = nodes.interruptsSnapshot ? interrupting(request) : request
+        let request = nodes.interruptsSnapshot || nodes.hasTinyPages ? interrupting(request) : request
         return try await call(timeout) { time throws(CallFailure) in
             try await client.send(request, to: node, timeoutMilliseconds: time)
         }
     }
 
-    /// Makes a snapshot's first page tiny, and spoils the token of its second, as a restart of its node would.
+    /// Makes a snapshot's pages tiny, and may spoil the token of its second, as a restart of its node would.
     private func interrupting<Request: RequestMessage>(_ request: Request) -> Request {
         guard var page = request as? GetShardContentsRequest, page.snapshot else { return request }
         page.maxPageBytes = 1
-        if !page.pageToken.isEmpty {
+        if !page.pageToken.isEmpty, nodes.interruptsSnapshot {
             page.pageToken = [0]
             nodes.interruptsSnapshot = false
         }
@@ -106,8 +107,12 @@ struct SimulatedSession: TransferSession {
     }
 
     func get(_ key: [UInt8]) async throws(ShardKVError) -> GetResponse {
+        try await get(GetRequest(key: key, withMetadata: true))
+    }
+
+    func get(_ request: GetRequest) async throws(ShardKVError) -> GetResponse {
         try await call(timeouts.read) { time throws(CallFailure) in
-            try await client.get(GetRequest(key: key, withMetadata: true), isHedged: false, timeoutMilliseconds: time)
+            try await client.get(request, isHedged: false, timeoutMilliseconds: time)
         }
     }
 
@@ -119,15 +124,22 @@ struct SimulatedSession: TransferSession {
 
     func hasValue(_ key: [UInt8]) async throws(ShardKVError) -> Bool { try await get(key).wasFound }
 
-    func hasKeys(withPrefix prefix: [UInt8]) async throws(ShardKVError) -> Bool {
-        var (request, shard) = (ScanRequest(prefix: prefix), 1)
-        while true {
-            let page = try await call(timeouts.read) { time throws(CallFailure) in
-                try await client.scan(request, shard: shard, timeoutMilliseconds: time)
-            }
-            if !page.items.isEmpty || page.nextPageToken.isEmpty { return !page.items.isEmpty }
-            (request.pageToken, shard) = (page.nextPageToken, page.nextShard)
+    func scan(_ request: ScanRequest, shard: Int) async throws(ShardKVError) -> ScanResponse {
+        try await call(timeouts.read) { time throws(CallFailure) in
+            try await client.scan(request, shard: shard, timeoutMilliseconds: time)
         }
+    }
+
+    func makeTransfer() -> Transfer {
+        let cluster = nodes.task.cluster
+        return Transfer(giveUpAfter: .milliseconds(10 * cluster.times.lease), clock: clock) {
+            cluster.noise["transfer", ""].number($0)
+        }
+    }
+
+    /// Runs `shardkv redis shard`.
+    func shard(_ database: Int) async throws {
+        _ = try await DatabaseSharding(database, in: self, makeTransfer()).run()
     }
 
     private func call<Value>(_ timeout: Duration, _ body: (UInt64) async throws(CallFailure) -> Value)

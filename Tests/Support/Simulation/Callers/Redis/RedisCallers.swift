@@ -1,4 +1,3 @@
-internal import KVBackup
 internal import KVHistory
 internal import KVSharding
 
@@ -66,7 +65,7 @@ final class RedisCallers {
         clients.operate("redis shard \(unsharded)") { [self] _, session in
             defer { if !unsharded.isEmpty { done() } }
             while let number = unsharded.last {
-                try await RedisDatabase(number, in: session).shard()
+                try await session.shard(number)
                 unsharded.removeLast()
             }
         }

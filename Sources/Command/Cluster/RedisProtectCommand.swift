@@ -1,0 +1,62 @@
+import ArgumentParser
+import KVAdmin
+import KVCluster
+import KVOperations
+import KVStatus
+import KVWire
+
+struct RedisProtectCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "protect",
+        abstract: "Make a Redis database refuse FLUSHDB and FLUSHALL, or show the protected ones.",
+        discussion: """
+            FLUSHALL then deletes nothing in any database. DEL still works. A change needs the permission administer, \
+            and no restart.
+
+            EXAMPLES
+              shardkv redis protect
+              shardkv redis protect 0
+              shardkv redis protect 0 --off
+            """
+    )
+
+    private struct Document: Encodable {
+        let protected: [Int]
+    }
+
+    @Argument(help: "The database, from 0 to 15.")
+    var database: Int?
+
+    @Flag(help: "Allow flushes again.")
+    var off = false
+
+    @OptionGroup var json: JSONOption
+
+    @OptionGroup var options: ClientOptions
+
+    func validate() throws {
+        if let database, RedisPartition(database: database, number: 0) == nil {
+            throw ValidationError("The database must be a number from 0 to 15")
+        }
+        if off, database == nil { throw ValidationError("--off needs a database") }
+    }
+
+    func run() async throws {
+        var change = SettingsChange()
+        if let database { if off { change.unprotect = [database] } else { change.protect = [database] } }
+        let protected = try await options.withAdmin { admin in
+            if !change.protect.isEmpty { try Self.requireSupport(await admin.nodes.status(of: nil)) }
+            return try await admin.change(change).protectedDatabases
+        }
+        let list = protected.isEmpty ? "none" : protected.map(String.init).joined(separator: ", ")
+        try json.print(Document(protected: protected), or: "protected databases: \(list)\n")
+    }
+
+    /// The Redis port of release 0.3.0 would still flush.
+    private static func requireSupport(_ status: ClusterStatus) throws(CommandFailure) {
+        let others = status.nodes.filter { $0.status?.servesChanges != true }.map(\.name)
+        if others.isEmpty { return }
+        let cause = status.faults.first ?? "upgrade or start \(others.listed)"
+        throw CommandFailure("nothing was changed: all nodes must answer, with a release after 0.3.0: \(cause)")
+    }
+}

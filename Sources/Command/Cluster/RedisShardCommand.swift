@@ -1,0 +1,123 @@
+import ArgumentParser
+import KVBackup
+import KVCluster
+import KVOperations
+import KVStatus
+import KVWire
+import Synchronization
+
+struct RedisShardCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "shard",
+        abstract: "Spread a Redis database over all shards while it is in use, so that it can outgrow a node.",
+        discussion: """
+            Keys are then placed by their hash slots, as in Redis Cluster, and a transaction or a script must stay \
+            within one slot, or it gets CROSSSLOT. It cannot be undone. If the database has keys, the command says \
+            whether the applications have sent such commands, and asks.
+
+            It copies the keys, so the nodes need memory for both layouts. Commands wait for a moment at the switch. \
+            An interruption loses nothing: run the command again, or add --cancel.
+
+            EXAMPLES
+              shardkv redis shard 1
+              shardkv redis shard 0 --pause 10s --yes
+            """
+    )
+
+    private struct Document: Encodable {
+        let database: Int
+        let sharded: Bool
+    }
+
+    @Argument(help: "The database, from 0 to 15.")
+    var database: Int
+
+    @Option(parsing: .unconditional, help: "The longest wait at the switch. After 4 s, waiting commands get TRYAGAIN.")
+    var pause = DatabaseSharding.defaultPause
+
+    @Flag(help: "Stop a sharding that has not switched yet, and free the memory of its copy.")
+    var cancel = false
+
+    @Flag(help: "Do not ask.")
+    var yes = false
+
+    @OptionGroup var json: JSONOption
+
+    @OptionGroup var options: ClientOptions
+
+    @OptionGroup var transferOptions: TransferOptions
+
+    func validate() throws {
+        if RedisPartition(database: database, number: 0) == nil {
+            throw ValidationError("The database must be a number from 0 to 15")
+        }
+        if pause < .milliseconds(100) || pause > .seconds(60) {
+            throw ValidationError("--pause must be from 100ms to 60s")
+        }
+    }
+
+    func run() async throws {
+        let transfer = Transfer(giveUpAfter: transferOptions.giveUpAfter)
+        let display = Task {
+            while (try? await Task.sleep(for: .seconds(5))) != nil {
+                if let failure = transfer.progress.failure { StandardStream.note("waiting: \(failure.onOneLine)") }
+            }
+        }
+        defer { display.cancel() }
+        let result = try await options.withSession { session throws(CommandFailure) -> String in
+            let sharding = try await DatabaseSharding(database, in: session, transfer)
+            guard cancel else { return try await shard(sharding) }
+            try await sharding.cancel()
+            return "stays as it was"
+        }
+        try json.print(Document(database: database, sharded: !cancel), or: "database \(database) \(result)\n")
+    }
+
+    private func shard(_ sharding: DatabaseSharding) async throws(CommandFailure) -> String {
+        var sharding = sharding
+        sharding.pause = pause
+        let outlook = try await sharding.inspect()
+        if let outlook, outlook.keyCount > 0 {
+            StandardStream.note(description(of: outlook))
+            if !yes { try Confirmation.require(isJSON: json.isOn) }
+        }
+        if outlook?.keyCount != 0 { sharding.onProgress = Self.makeProgressPrinter() }
+        let outcome = try await sharding.run()
+        if outcome.leftCount > 0 {
+            StandardStream.note(
+                "warning: a native client has written \(outcome.leftCount) keys after the switch, which Redis clients "
+                    + "do not see: shardkv keys '{db\(database)}:' lists them"
+            )
+        }
+        guard let pause = outcome.pause, outlook?.keyCount != 0 else { return "is sharded" }
+        return "is sharded; its commands waited for \((pause / .milliseconds(100)).rounded(.up) / 10) s"
+    }
+
+    private func description(of outlook: ShardingOutlook) -> String {
+        var finding = "no command of the last \(outlook.observedSeconds) s would have got CROSSSLOT"
+        if outlook.observedSeconds == 0 { finding = "warning: a node does not say which commands would get CROSSSLOT" }
+        if let use = outlook.crossSlotUse {
+            finding =
+                "warning: \(use.count) commands would have got CROSSSLOT; the last was "
+                + "\(use.command.uppercased().onOneLine), \(use.ageMilliseconds / 1000) s ago"
+        }
+        return """
+            database \(database) has \(outlook.keyCount) keys, and sharding it cannot be undone
+            native clients will no longer find them under {db\(database)}:
+            \(finding)
+            """
+    }
+
+    /// Prints each step, and the count of the copy every two seconds.
+    private static func makeProgressPrinter() -> @Sendable (String) -> Void {
+        let last = Mutex((step: "", at: ContinuousClock.now))
+        return { line in
+            last.withLock { last in
+                let step = String(line.prefix { $0 != ":" })
+                guard step != last.step || last.at.duration(to: .now) > .seconds(2) else { return }
+                last = (step, .now)
+                StandardStream.note(line.onOneLine)
+            }
+        }
+    }
+}

@@ -1,0 +1,94 @@
+import Dispatch
+import KVCore
+import KVDiskLog
+import KVOperations
+import KVShard
+import Synchronization
+
+/// Runs the command of `--copy` for each file of a series. Rounds are copied in their order, and so are full backups,
+/// but neither waits for the other. A small file remembers the progress, so that a restart copies nothing twice.
+final class OffSiteCopier: Sendable {
+    /// Times in the files' names, in milliseconds since 1970.
+    struct Progress {
+        /// The full backups from `firstFull` on and before `nextFull` are copied.
+        var firstFull: UInt64 = 0
+        var nextFull: UInt64 = 0
+        /// So are their rounds up to this one.
+        var lastRound: UInt64 = 0
+    }
+
+    private static let fileName = "copied"
+    private static let roundTimeoutSeconds = 15 * 60
+    private static let fullTimeoutSeconds = 12 * 3600
+
+    private let command: CopyCommand
+    private let series: BackupSeries
+    private let cluster: String
+    /// Identifies the command and the cluster. Another command may have another destination, so it begins again.
+    private let fingerprint: UInt64
+    private let state: Mutex<Progress>
+
+    init(_ command: CopyCommand, for series: BackupSeries, of cluster: String) {
+        self.command = command
+        self.series = series
+        self.cluster = cluster
+        fingerprint = Array("\(cluster) \(command.text)".utf8).withUnsafeBytes(RoutingHash.fingerprint)
+        var bytes = [UInt8](repeating: 0, count: 32)
+        _ = bytes.withUnsafeMutableBytes { try? series.folder.open(Self.fileName, room: nil).read(into: $0, at: 0) }
+        let saved = NodeNote.numbers(bytes)
+        var progress = Progress()
+        if saved[0] == fingerprint {
+            progress = Progress(firstFull: saved[1], nextFull: saved[2], lastRound: saved[3])
+        } else if let newest = series.entries(of: cluster).last(where: { $0.kind != .doubtful }),
+            let label = newest.label
+        {
+            progress = Progress(
+                firstFull: newest.time,
+                nextFull: newest.time,
+                lastRound: label.takenAt.milliseconds - 1
+            )
+        }
+        state = Mutex(progress)
+    }
+
+    var progress: Progress { state.withLock { $0 } }
+
+    /// Copies the rounds that are waiting, and stops at the first failure.
+    func copyRounds() throws(CommandFailure) {
+        for time in RoundFolder(series.folder).times where time > progress.lastRound {
+            try copy(Round.fileName(endedAt: time), timeoutSeconds: Self.roundTimeoutSeconds)
+            save { $0.lastRound = time }
+        }
+    }
+
+    /// Copies the next full backup, and returns whether there was one.
+    func copyFullBackup() throws(CommandFailure) -> Bool {
+        let waiting = BackupSeries.entries(in: series.path).filter { $0.time >= progress.nextFull }
+        guard let entry = waiting.first(where: { $0.cluster == cluster }) else { return false }
+        try copy(entry.name, timeoutSeconds: Self.fullTimeoutSeconds)
+        save { $0.nextFull = entry.time + 1 }
+        return true
+    }
+
+    private func copy(_ name: String, timeoutSeconds: Int) throws(CommandFailure) {
+        guard let outcome = command.run(on: "\(series.path)/\(name)", timeoutSeconds: timeoutSeconds) else { return }
+        throw CommandFailure("\(name) was not copied: the command of --copy \(outcome)")
+    }
+
+    /// A note that is lost only makes the next process copy some files again.
+    private func save(_ change: (inout Progress) -> Void) {
+        state.withLock { progress in
+            change(&progress)
+            NodeNote.bytes([fingerprint, progress.firstFull, progress.nextFull, progress.lastRound]).withUnsafeBytes {
+                _ = try? series.folder.open(Self.fileName, room: 0).write([$0], at: 0)
+            }
+        }
+    }
+}
+
+/// Runs work that blocks on a queue of its own, so that it holds up no task.
+func offload<Value: Sendable>(_ work: @escaping @Sendable () throws -> Value) async throws -> Value {
+    try await withCheckedThrowingContinuation { continuation in
+        DispatchQueue(label: "backups").async { continuation.resume(with: Result(catching: work)) }
+    }
+}

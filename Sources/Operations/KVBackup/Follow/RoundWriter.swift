@@ -1,0 +1,100 @@
+import KVCore
+import KVDiskLog
+package import KVOperations
+import KVRedis
+import KVSharding
+import KVWire
+import Synchronization
+
+/// Takes one `Round`.
+package final class RoundWriter: Sendable {
+    private struct State {
+        let file: RecordFileWriter
+        var round: Round
+        var failure: (any Error)?
+    }
+
+    private static let unfinishedName = "shardkv-unfinished-round"
+    private static let maxParallelShards = 8
+
+    private let reader: ShardReader
+    private let disk: any Disk
+    private let time: ClusterTime
+    private let state: Mutex<State>
+
+    /// - Parameter id: a random number.
+    package init(
+        _ reader: ShardReader,
+        of cluster: String,
+        after previous: Round?,
+        in folder: RoundFolder,
+        time: ClusterTime,
+        id: UInt64
+    ) throws {
+        self.reader = reader
+        self.time = time
+        disk = folder.disk
+        var pieces = reader.map.shards.map { _ in Round.Piece() }
+        for (index, piece) in zip(pieces.indices, previous?.pieces ?? []) { pieces[index].position = piece.position }
+        let round = Round(cluster: cluster, began: time.milliseconds, previous: previous?.ended ?? 0, pieces: pieces)
+        let identity = LogIdentity(cluster: cluster, node: LogIdentity.backupNode)
+        let file = try RecordFileWriter(
+            Self.unfinishedName,
+            on: disk,
+            identity: identity,
+            id: id,
+            summaryBytes: round.encoded.count
+        )
+        state = Mutex(State(file: file, round: round))
+    }
+
+    /// Reads all shards, and gives the file its name once it is on the disk.
+    /// - Returns: the round, and the failure of each shard that must wait for the next one.
+    /// - Throws: if no shard has answered, or the file cannot be written.
+    package func run() async throws -> (round: Round, failures: [CommandFailure]) {
+        defer { try? disk.remove(Self.unfinishedName) }
+        let shards = reader.map.shards.filter { !reader.map.members(of: $0).isEmpty }
+        let failures = try await shards.concurrentMap(limit: Self.maxParallelShards) { await self.read($0) }.compactMap(
+            \.self
+        )
+        if failures.count == shards.count, let first = failures.first { throw first }
+        let round = try state.withLock { state in
+            if let failure = state.failure { throw failure }
+            // The names stay in order if the clocks are set back.
+            state.round.ended = max(time.milliseconds, state.round.previous + 1)
+            try state.file.finish(summary: state.round.encoded)
+            return state.round
+        }
+        try disk.rename(Self.unfinishedName, to: Round.fileName(endedAt: round.ended))
+        try disk.flushNames()
+        return (round, failures)
+    }
+
+    private func read(_ shard: Int) async -> CommandFailure? {
+        let since = max(ShardReader.beginning, state.withLock { $0.round.pieces[shard - 1].position })
+        var layoutVersion = Version.none
+        do throws(CommandFailure) {
+            let (position, isGap) = try await reader.changes(of: shard, since: since) { records in
+                layoutVersion = max(layoutVersion, records.layoutVersion)
+                append(records)
+            }
+            // The other shards may have been read before they had the keys of a database that is sharded now (M5).
+            let piece = Round.Piece(since: isGap ? position : max(since, layoutVersion), position: position)
+            state.withLock { $0.round.pieces[shard - 1] = piece }
+            return nil
+        } catch { return error }
+    }
+
+    private func append(_ records: [ShardValue]) {
+        let now = time.milliseconds
+        state.withLock { state in
+            for record in records where state.failure == nil {
+                let kind = record.key.withUnsafeBytes(RecordGroup.init(ofRecord:))?.kind ?? .key
+                if kind == .message { continue }
+                if kind == .key, record.deleted { state.round.deleteCount += 1 }
+                state.round.bytes += UInt64(record.key.count + record.value.count)
+                do { try record.withLogRecord(now: now) { try state.file.append($0) } } catch { state.failure = error }
+            }
+        }
+    }
+}

@@ -1,0 +1,79 @@
+import KVDiskLog
+import KVMembership
+import KVOperations
+
+/// What `shardkv log check` finds in a series of backups. Times are written as `--at` takes them.
+package struct SeriesReport: Encodable {
+    /// The times that one full backup and its rounds can restore.
+    package struct Span: Encodable {
+        package let backup: String
+        package let cluster: String
+        package let from: String
+        package let through: String
+    }
+
+    /// A run of rounds with unusually many deletes.
+    package struct Burst: Encodable {
+        /// When the round before it ended.
+        package let after: String
+        package var deletes: UInt64
+    }
+
+    package private(set) var spans: [Span] = []
+    /// The gaps that a later full backup has ended.
+    package private(set) var gaps: [String] = []
+    package private(set) var bursts: [Burst] = []
+    /// The files that are missing or damaged, and a gap that lasts.
+    package private(set) var faults: [String] = []
+
+    /// Reads all files. Returns nil unless the folder holds a series.
+    package init?(_ path: String) {
+        let entries = BackupSeries.entries(in: path)
+        guard !entries.isEmpty, let disk = try? FileDisk(reading: path) else { return nil }
+        let rounds = RoundFolder(disk)
+        var backups: [(name: String, label: BackupLabel, ended: UInt64)] = []
+        for entry in entries {
+            do throws(CommandFailure) {
+                let label = try entry.verifiedLabel()
+                backups.append((entry.name, label, (label.endedAt ?? label.takenAt).milliseconds))
+            } catch { faults.append(error.message) }
+        }
+        for (backup, limit) in zip(backups, backups.dropFirst().map(\.ended) + [.max]) {
+            let chain = BackupChain(backup.label, in: rounds, through: limit, verifies: true)
+            let through = Self.text(max(backup.ended, chain.undamagedReach))
+            spans.append(
+                Span(
+                    backup: backup.name,
+                    cluster: backup.label.cluster,
+                    from: Self.text(backup.ended),
+                    through: through
+                )
+            )
+            for fault in chain.faults where !faults.contains(fault) {
+                if limit == .max || chain.fileFaults.contains(fault) {
+                    faults.append(fault)
+                } else {
+                    gaps.append(fault)
+                }
+            }
+        }
+        findBursts(in: rounds)
+    }
+
+    /// Sessions expire all the time, so a burst has ten times the deletes of a usual round, and at least a hundred.
+    private mutating func findBursts(in folder: RoundFolder) {
+        let rounds = folder.times.compactMap {
+            (try? folder.round($0)).map { (after: $0.previous, count: $0.deleteCount) }
+        }
+        guard !rounds.isEmpty else { return }
+        let threshold = max(100, 10 * rounds.map(\.count).sorted()[(rounds.count - 1) / 2])
+        for (index, round) in rounds.enumerated() where round.count >= threshold {
+            if index == 0 || rounds[index - 1].count < threshold {
+                bursts.append(Burst(after: Self.text(round.after), deletes: 0))
+            }
+            bursts[bursts.count - 1].deletes += round.count
+        }
+    }
+
+    private static func text(_ milliseconds: UInt64) -> String { CalendarTime(milliseconds: milliseconds).text }
+}

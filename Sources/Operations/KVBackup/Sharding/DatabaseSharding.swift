@@ -1,0 +1,269 @@
+import KVAdmin
+import KVCore
+package import KVOperations
+import KVRedis
+import KVSharding
+import KVWire
+import ShardKV
+
+/// Shards a Redis database while its clients write (rules M1 to M4 of docs/changes.md).
+///
+/// One write switches the layout. Until then the ordinary records are untouched, so the command may die at any step.
+/// The database's marker record has the id of the newest attempt, and after the switch the version of its block.
+/// It is removed when only one layout is left.
+package struct DatabaseSharding: Sendable {
+    package struct Outcome: Sendable {
+        /// For how long commands have waited, or nil if another run has made the switch.
+        package var pause: Duration?
+        /// How many of the old records stay, because native clients have written them after the last round.
+        package var leftCount = 0
+    }
+
+    package static let defaultPause = Duration.seconds(3)
+    private static let maxAttempts = 4
+    private static let maxRounds = 30
+    private static let sharded = Array(DatabaseLayout.sharded.rawValue.utf8)
+    private static let busyAdvice = "choose a quiet hour, or a longer pause, such as --pause 10s"
+
+    /// The longest time for which the database's commands wait.
+    package var pause = defaultPause
+    /// Is told of each step, and often during the copy.
+    package var onProgress: @Sendable (String) -> Void = { _ in }
+
+    private let database: Int
+    private let session: any TransferSession
+    private let transfer: Transfer
+    private let reader: ShardReader
+    /// The shard of the ordinary layout.
+    private let home: Int
+
+    private var layoutKey: [UInt8] { DatabaseLayout.key(of: database) }
+    private var markerKey: [UInt8] { DatabaseLayout.markerKey(of: database) }
+
+    package init(_ database: Int, in session: any TransferSession, _ transfer: Transfer) async throws(CommandFailure) {
+        self.database = database
+        self.session = session
+        self.transfer = transfer
+        reader = try await ShardReader(session)
+        home = DatabaseLayout.key(of: database).withUnsafeBytes(reader.map.routing.shard(of:))
+    }
+
+    /// Changes nothing. Returns nil if the database is sharded already.
+    /// - Throws: if it cannot be sharded.
+    package func inspect() async throws(CommandFailure) -> ShardingOutlook? {
+        try await transfer.retry {
+            guard try await value(of: layoutKey) != Self.sharded else { return nil }
+            let outlook = try await ShardingOutlook(of: database, in: home, reader.map, session)
+            // The copy of an interrupted run takes memory that the next one gets back.
+            if let shortage = outlook.shortage, try await value(of: markerKey) == nil {
+                throw CommandFailure("nothing was changed: \(shortage)")
+            }
+            return outlook
+        }
+    }
+
+    /// Shards the database, or finishes what an earlier run has begun.
+    package func run() async throws(CommandFailure) -> Outcome {
+        var outcome = Outcome()
+        if try await inspect() != nil {
+            do { outcome.pause = try await copyAndSwitch() } catch { throw await giveUp(after: error) }
+        }
+        do { outcome.leftCount = try await removeOldRecords() } catch {
+            throw CommandFailure(
+                "\(error); database \(database) is sharded, but its old records remain: run this again"
+            )
+        }
+        return outcome
+    }
+
+    /// Stops any other run, and removes the copy.
+    /// - Throws: if the database is sharded already.
+    package func cancel() async throws(CommandFailure) {
+        do {
+            while try await transfer.retry({ try await value(of: layoutKey) }) != Self.sharded,
+                let guards = try await claim()
+            {
+                guard try await guards.release() else { continue }
+                _ = try await transact(if: [.init(markerKey, hasValue: guards.id)], then: [.delete(markerKey)])
+                return
+            }
+        } catch { throw error is ShardGuards.TakenOver ? takenOver : CommandFailure(wrapping: error) }
+        throw CommandFailure("database \(database) is sharded, which cannot be undone: leave out --cancel to finish")
+    }
+
+    private var takenOver: CommandFailure {
+        var failure = CommandFailure("another command has taken over the sharding of database \(database)")
+        failure.isTransient = true
+        return failure
+    }
+
+    /// Frees the copy's memory, unless the cluster does not answer.
+    private func giveUp(after error: any Error) async -> CommandFailure {
+        if error is ShardGuards.TakenOver { return takenOver }
+        if transfer.progress.failure == nil, (try? await cancel()) != nil {
+            return CommandFailure("\(error); database \(database) is unchanged")
+        }
+        return CommandFailure("\(error); database \(database) has all its keys: run this again, or add --cancel")
+    }
+
+    // MARK: The copy
+
+    private func copyAndSwitch() async throws -> Duration? {
+        var attemptCount = 0
+        while let guards = try await claim() {
+            attemptCount += 1
+            let outlook = try await transfer.retry {
+                try await ShardingOutlook(of: database, in: home, reader.map, session)
+            }
+            if let shortage = outlook.shortage { throw CommandFailure(shortage) }
+            let copier = DatabaseCopier(of: database, in: home, reader, guards, transfer)
+            do {
+                try await copier.copySnapshot { onProgress("copying: \($0) of \(max($0, outlook.keyCount)) keys") }
+                try await catchUp(copier, guards)
+                // On a slow cluster, an empty database should not need --pause.
+                return try await switchLayout(copier, guards, within: copier.hasRecords ? pause : pause * attemptCount)
+            } catch let spoiled as DatabaseCopier.Spoiled {
+                guard attemptCount < Self.maxAttempts else { throw CommandFailure(spoiled.reason) }
+                onProgress("beginning again: \(spoiled.reason)")
+            }
+        }
+        return nil
+    }
+
+    /// Locks all other runs out, and empties the sharded layout. Returns nil if that layout is in force.
+    private func claim() async throws -> ShardGuards? {
+        onProgress("preparing the shards")
+        let guards = ShardGuards(of: database, routing: reader.map.routing, session, transfer)
+        try await guards.claim()
+        guard try await whenOrdinary(.set(markerKey, to: guards.id)) != nil else {
+            _ = try? await guards.release()
+            return nil
+        }
+        try await forEachPortion(inSlots: true) { try await guards.write($0.map { RecordChange(key: $0.key) }) }
+        return guards
+    }
+
+    /// Copies rounds until one is quick enough for the pause.
+    private func catchUp(_ copier: DatabaseCopier, _ guards: ShardGuards) async throws {
+        onProgress("copying the latest changes")
+        var raisedView: UInt64 = 0
+        for _ in 0..<Self.maxRounds {
+            // A new collection is named after its version, which must differ from those of the copied ones (M3).
+            if copier.hasRecords, copier.position.view > raisedView {
+                raisedView = copier.position.view
+                try await session.raiseVersions(
+                    of: guards.shards.filter { $0 != home },
+                    above: copier.position,
+                    transfer
+                )
+            }
+            let began = session.clock.now
+            try await copier.copyRound()
+            let isRaised = !copier.hasRecords || copier.position.view == raisedView
+            if isRaised, began.duration(to: session.clock.now) < pause / 3 { return }
+        }
+        throw CommandFailure("the database changes too fast to be copied within the pause: \(Self.busyAdvice)")
+    }
+
+    /// Blocks the database, copies the rest, and makes it sharded if the block has lasted.
+    /// - Returns: how long that has taken.
+    private func switchLayout(_ copier: DatabaseCopier, _ guards: ShardGuards, within pause: Duration) async throws
+        -> Duration
+    {
+        let began = session.clock.now
+        let changing = Array(DatabaseLayout.changing.rawValue.utf8)
+        let blocking = TransactRequest.Operation.set(
+            layoutKey,
+            to: changing,
+            ttlMilliseconds: Int64(pause / .milliseconds(1))
+        )
+        guard let version = try await whenOrdinary(blocking, markedBy: guards) else { throw ShardGuards.TakenOver() }
+        let isBlocked = [TransactRequest.Check(layoutKey, hasVersion: version)]
+        do {
+            onProgress("switching")
+            try await copier.copyRound()
+            try await copier.copyRoots()
+            if try await guards.release() {
+                // Only native clients can have written after the block began, and those records must stay.
+                let marker = ShardGuards.digits(version.rawValue)
+                let response = try await transact(
+                    if: isBlocked,
+                    then: [.set(layoutKey, to: Self.sharded), .set(markerKey, to: marker)]
+                )
+                if !response.isConditionFailed || response.results.first?.value == Self.sharded {
+                    return began.duration(to: session.clock.now)
+                }
+            }
+            throw DatabaseCopier.Spoiled(reason: "the switch took longer than its pause: \(Self.busyAdvice)")
+        } catch {
+            let release = TransactRequest(checks: isBlocked, then: [.delete(layoutKey)])
+            _ = try? await session.write(release, timeout: session.timeouts.plain)
+            throw error
+        }
+    }
+
+    /// Deletes the ordinary records that were copied, and then the marker.
+    /// - Returns: the number of newer keys, which stay.
+    private func removeOldRecords() async throws -> Int {
+        guard let marker = try await transfer.retry({ try await value(of: markerKey) }) else { return 0 }
+        onProgress("deleting the old records")
+        let block = Version(rawValue: UInt64(String(decoding: marker, as: UTF8.self), radix: 16) ?? 0)
+        let writer = await RecordWriter(session, transfer, rule: .ifOlder, routing: reader.map.routing)
+        var left: Set<[UInt8]> = []
+        try await forEachPortion(inSlots: false) { items in
+            let deletes = items.map {
+                RecordArchive.Record(key: $0.key, value: [], deadline: 0, version: block, isDeleted: true)
+            }
+            for (key, fate) in try await writer.write(deletes) where try fate.get() == .newer {
+                // A newer root or page is the work of the collector, which goes on with it.
+                if key.withUnsafeBytes(TreeRecordKey.init) == nil { left.insert(key) }
+            }
+        }
+        _ = try await transact(if: [], then: [.delete(markerKey)])
+        return left.count
+    }
+
+    // MARK: Requests
+
+    /// Passes the keys, roots and pages of one layout to `body`. After a failover some come again.
+    private func forEachPortion(inSlots: Bool, _ body: ([ScanResponse.Item]) async throws -> Void) async throws {
+        var request = ScanRequest(prefix: Array("{db\(database)\(inSlots ? "." : "}")".utf8), keysOnly: true)
+        var shard = inSlots ? 1 : home
+        repeat {
+            let page = try await transfer.retry { try await session.scan(request, shard: shard) }
+            try await body(page.items.filter { ShardedRecords.isData($0.key, of: database, inSlots: inSlots) })
+            request.pageToken = page.nextPageToken
+            shard = page.nextShard
+        } while !request.pageToken.isEmpty
+    }
+
+    /// Performs an operation once no block is left.
+    /// - Returns: its version, or nil if the database is sharded, or the marker is not that of `guards`.
+    private func whenOrdinary(_ operation: TransactRequest.Operation, markedBy guards: ShardGuards? = nil) async throws
+        -> Version?
+    {
+        var checks = [TransactRequest.Check(layoutKey, hasVersion: .none)]
+        if let guards { checks.append(.init(markerKey, hasValue: guards.id)) }
+        return try await transfer.retry {
+            let response = try await transact(if: checks, then: [operation])
+            guard response.isConditionFailed else { return response.version }
+            guard let layout = response.results.first, layout.wasFound, layout.value != Self.sharded else { return nil }
+            var failure = CommandFailure("another command has blocked database \(database)")
+            failure.isTransient = true
+            throw failure
+        }
+    }
+
+    /// If a check fails, the only result is the layout record.
+    private func transact(if checks: [TransactRequest.Check], then operations: [TransactRequest.Operation]) async throws
+        -> MutationResponse
+    {
+        let request = TransactRequest(checks: checks, then: operations, otherwise: [.get(layoutKey)])
+        return try await transfer.retry { try await session.write(request, timeout: session.timeouts.read) }
+    }
+
+    private func value(of key: [UInt8]) async throws -> [UInt8]? {
+        let response = try await session.get(GetRequest(key: key))
+        return response.wasFound ? response.value : nil
+    }
+}

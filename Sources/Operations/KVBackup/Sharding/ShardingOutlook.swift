@@ -1,0 +1,65 @@
+package import KVCluster
+import KVOperations
+import KVRedis
+import KVSharding
+import KVStatus
+import KVWire
+import ShardKV
+
+/// What an operator should know before an ordinary database is sharded.
+package struct ShardingOutlook: Sendable {
+    /// The most bytes by which a slot's number lengthens a key.
+    private static let keyGrowth = 6
+
+    package let keyCount: Int
+    /// The commands that would get CROSSSLOT, at all nodes together, or nil if there were none.
+    package let crossSlotUse: CrossSlotUse?
+    /// For how long all nodes of the database have been counting those, in seconds. It is 0 if one does not answer.
+    package let observedSeconds: UInt64
+    /// Why a second copy does not fit, if it does not.
+    let shortage: String?
+
+    /// - Throws: if a node runs release 0.3.0.
+    init(of database: Int, in shard: Int, _ map: ShardMap, _ session: any TransferSession) async throws {
+        let status = await session.status(of: map)
+        guard status.oldNodes.isEmpty else {
+            throw CommandFailure(
+                "nothing was changed: sharding a database needs a newer release at \(status.oldNodes.listed)"
+            )
+        }
+        let request = RunRequest(database: database, commands: [], readOnly: true)
+        keyCount = try await session.write(request, timeout: session.timeouts.read).value.withUnsafeBytes { replies in
+            var reader = ReplyReader(replies)
+            guard case .integer(let count) = reader.next() else {
+                throw CommandFailure("nothing was changed: this token may not read all keys of database \(database)")
+            }
+            return count
+        }
+        let uses = status.statuses.flatMap(\.crossSlotUses).filter { $0.database == database }
+        var latest = uses.min { $0.ageMilliseconds < $1.ageMilliseconds }
+        latest?.count = uses.reduce(0) { $0 + $1.count }
+        crossSlotUse = latest
+        let uptimes = map.members(of: shard).map { name in
+            status.statuses.first { $0.node == name }?.uptimeMilliseconds ?? 0
+        }
+        observedSeconds = (uptimes.min() ?? 0) / 1000
+        shortage = keyCount == 0 ? nil : Self.shortage(of: database, keyCount: keyCount, map, status)
+    }
+
+    private static func shortage(of database: Int, keyCount: Int, _ map: ShardMap, _ status: ClusterStatus) -> String? {
+        let present = status.statuses.flatMap(\.databases).filter { $0.database == database }.map(\.bytes).max() ?? 0
+        let bytes = present + keyGrowth * keyCount + 100 * min(map.numShards, RedisPartition.slotCount)
+        // The applications need some room to go on writing.
+        if let limit = status.settings?.limit(ofDatabase: database), bytes + bytes / 20 > limit {
+            return "database \(database) needs \((bytes + bytes / 20) >> 10) KiB while it is sharded, and its limit is "
+                + "\(limit >> 10) KiB; raise that with shardkv redis limit"
+        }
+        for memory in status.statuses.compactMap(ClusterCapacity.Memory.init) {
+            let needed = memory.used(adding: bytes / map.numShards * map.shards(of: memory.node).count) * 21 / 20
+            guard needed > memory.limit else { continue }
+            return "with both layouts, \(memory.node) needs \(needed >> 20) MiB, and its records may use "
+                + "\(memory.limit >> 20) MiB; raise --max-memory, or add nodes first"
+        }
+        return nil
+    }
+}
