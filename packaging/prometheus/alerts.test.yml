@@ -184,3 +184,15 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations: { summary: an event loop of a is busy for 90% of the time }
+  - interval: 1m
+    input_series:
+      - series: 'shardkv_problem{job="kv", instance="a", kind="backups_behind", severity="warning"}'
+        values: "_x5 1x5"
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: ShardKVBackupsBehind
+      - eval_time: 6m
+        alertname: ShardKVBackupsBehind
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kv }
+            exp_annotations: { summary: the continuous backups are over five minutes behind }

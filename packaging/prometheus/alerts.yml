@@ -49,6 +49,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "a certificate of {{ $labels.source }} on {{ $labels.instance }} expires within two weeks"
+      - alert: ShardKVBackupsBehind
+        expr: max by (job) (shardkv_problem{kind="backups_behind"})
+        labels: { severity: warning }
+        annotations:
+          summary: "the continuous backups are over five minutes behind"
       # This suits daily backups. A cluster without any backup gets as long from its start.
       - alert: ShardKVBackupOverdue
         expr: >

@@ -3,10 +3,8 @@ import KVCluster
 import KVOperations
 import KVWire
 
-/// The backups that one host of an installed cluster takes, by the units `shardkv-backup.timer` and `.service`.
+/// The backups that one host of an installed cluster takes, by the unit `shardkv-backup.service`.
 package struct BackupSchedule: Codable, Equatable {
-    /// The intervals that divide an hour or a day, in minutes. A calendar of systemd can express only those.
-    package static let intervals = [5, 10, 15, 20, 30] + [1, 2, 3, 4, 6, 8, 12, 24].map { 60 * $0 }
     /// The `StateDirectory` of packaging/shardkv-backup.service.
     package static let directory = "/var/lib/shardkv-backups"
 
@@ -14,10 +12,12 @@ package struct BackupSchedule: Codable, Equatable {
     private static let olderPermissions: Permissions = [.read, .administer]
     private static let tokenName = "scheduled-backups"
     private static let script = "backup.sh"
+    /// Release 0.3.0 has started each backup by this timer.
     private static let timer = "backup.timer"
     private static let token = "backup.token"
 
-    package var everyMinutes = 24 * 60
+    /// The interval of the full backups.
+    package var everyMinutes = 6 * 60
     package var keep = 7
     /// The shell command that copies each backup off the site.
     package var copy: String?
@@ -36,14 +36,14 @@ package struct BackupSchedule: Codable, Equatable {
     static func writeFiles(of cluster: ClusterFolder, before: [Inventory.Host]) throws {
         let inventory = cluster.inventory
         let chosen = inventory.backups?.host(in: inventory)
+        for host in inventory.hosts { unlink("\(cluster.path(of: host))/\(timer)") }
         for host in inventory.hosts where host != chosen {
-            for name in [script, timer, token] { unlink("\(cluster.path(of: host))/\(name)") }
+            for name in [script, token] { unlink("\(cluster.path(of: host))/\(name)") }
         }
         var folder: PrivateFolder?
         if let schedule = inventory.backups, let chosen {
             folder = try PrivateFolder(cluster.path(of: chosen))
             try folder?.write(script, schedule.scriptText(url: inventory.url))
-            try folder?.write(timer, schedule.timerText)
         }
         try FollowedFile.withLock(cluster.own["tokens"]) {
             try updateToken(
@@ -80,29 +80,11 @@ package struct BackupSchedule: Codable, Equatable {
     private func scriptText(url: String) -> String {
         """
         # shardkv setup writes this file, and overwrites changes. shardkv-backup.service runs it.
-        exec /usr/bin/shardkv backup \(Self.directory) --keep \(keep) --give-up-after 15m \\
+        exec /usr/bin/shardkv backup \(Self.directory) --follow --every \(everyMinutes)m --keep \(keep) \\
+            --give-up-after 15m \\
             --url \(url.quotedForShell) --tls-ca /etc/shardkv/ca.pem --token-file /etc/shardkv/\(Self.token)\
         \(copy.map { " \\\n    --copy=\($0.quotedForShell)" } ?? "")
 
         """
-    }
-
-    private var timerText: String {
-        let time =
-            everyMinutes < 60 ? "*:0/\(everyMinutes)" : everyMinutes < 24 * 60 ? "0/\(everyMinutes / 60):00" : "00:00"
-        return """
-            # shardkv setup writes this file, and overwrites changes.
-            [Unit]
-            Description=Scheduled backups of ShardKV
-
-            [Timer]
-            OnCalendar=*-*-* \(time):00 UTC
-            # Take a missed backup when the host is back.
-            Persistent=true
-
-            [Install]
-            WantedBy=timers.target
-
-            """
     }
 }

@@ -68,10 +68,10 @@ class Operator:
             return str(error).partition(script)[2]
         raise AssertionError(f"{script} has succeeded: {output}")
 
-    def follow(self, heading, index=0):
+    def follow(self, heading, index=0, prelude=""):
         script = blocks(heading)[index]
         self.followed.add(script)
-        return self.run(script)
+        return self.run(prelude + script)
 
     def report(self, part, what):
         self.passed.append([part, what])
@@ -242,10 +242,11 @@ def back_up_and_restore(operator):
     for command in ("set color red", "settings --durability memory", "policy --replicas 1"):
         message = operator.refusal(f"shardkv {command} {options}")
         assert "PERMISSION_DENIED" in message, message
+    before = operator.run("date -u +%FT%T.%3NZ").strip()
     operator.run("kubectl exec kv-0 -- shardkv delete color --timeout 60s")
-    operator.follow("Back up and restore", 1)
+    operator.follow("Back up and restore", 1, prelude=f"BEFORE={before}\n")
     assert operator.run("kubectl exec kv-0 -- shardkv get color") == "green"
-    return "the CronJob's backup restores a key, and its token changes nothing"
+    return "the continuous backups restore a key, and their token changes nothing"
 
 
 def lose_volume_of_node(operator, _):
@@ -338,9 +339,7 @@ STEPS = {
 def try_chart(operator):
     operator.run(f"helm lint --strict {CHART}")
     for values in ("insecure=true,registry=etcd://etcd:2379", "backups.copy=true,backups.image=tools,backups.secret=s"):
-        operator.run(
-            f"helm template kv {CHART} --set backups.schedule=@daily,{values} | kubectl apply --dry-run=server -f -"
-        )
+        operator.run(f"helm template kv {CHART} --set backups.every=6h,{values} | kubectl apply --dry-run=server -f -")
     operator.run(f"helm template no {CHART} | kubectl apply --dry-run=server -f -")
     assert "at most 47" in operator.refusal(f"helm template {'k' * 48} {CHART}")
     assert "set replicas=1" in operator.refusal(f"helm template kv {CHART} --set nodes=1")

@@ -155,15 +155,14 @@ def changes_without_restarts(site):
 def scheduled_backups(site):
     site.follow("Schedule backups")
     # The hosts have no rclone, and no other site.
-    site.run(f"shardkv setup backups cluster --copy 'cp -r \"$BACKUP\" /srv/copies'; {INSTALL}")
+    site.run(f"shardkv setup backups cluster --copy 'cp -r \"$BACKUP\" /srv/copies/.'; {INSTALL}")
     host = site.hosts[1]
-    host.run("install -d -o shardkv /srv/copies; systemctl is-active shardkv-backup.timer")
-    host.run("systemctl start shardkv-backup")
-    assert "backup of cluster" in host.run("shardkv log check /srv/copies/*")
-    eventually("status has the backup", lambda: " ago" in site.run("shardkv status"))
-    site.run(f"shardkv setup backups cluster --host 10.0.0.3; {INSTALL}")
-    failure(host.run, "systemctl is-active shardkv-backup.timer")
-    site.hosts[3].run("systemctl is-active shardkv-backup.timer")
+    host.run("install -d -o shardkv /srv/copies; systemctl is-active shardkv-backup")
+    eventually("status has the backups", lambda: re.search("restorable up to: .* ago", site.run("shardkv status")), 200)
+    assert "THROUGH" in host.run("shardkv log check /srv/copies")
+    site.run(f"shardkv setup backups cluster --host 10.0.0.3 --copy ''; {INSTALL}")
+    failure(host.run, "systemctl is-active shardkv-backup")
+    site.hosts[3].run("systemctl is-active shardkv-backup")
 
 
 def changes_with_restarts(site):
@@ -178,7 +177,9 @@ def changes_with_restarts(site):
     for _ in range(3):
         site.follow("Replace the keys")
     site.expect("n1 n2 n3", "e1 e2 e3")
-    failure(site.run, "ETCDCTL_CERT=older/hosts/n1/etcd-client.pem ETCDCTL_KEY=older/hosts/n1/etcd-client.key etcdctl get x")
+    failure(
+        site.run, "ETCDCTL_CERT=older/hosts/n1/etcd-client.pem ETCDCTL_KEY=older/hosts/n1/etcd-client.key etcdctl get x"
+    )
     assert "changes that this folder lacks" in failure(site.run, "shardkv setup install older")
 
 

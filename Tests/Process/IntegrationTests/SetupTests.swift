@@ -61,13 +61,13 @@ extension ProcessTests {
             #expect(token.hasPrefix("scheduled-backups backup "))
             try await setup("backups", "--keep 3")
             #expect(try await shell("grep scheduled-backups operator/tokens").text == token)
-            #expect(try await shell("grep OnCalendar hosts/*/backup.timer").text == "OnCalendar=*-*-* 0/6:00:00 UTC\n")
             // The command must accept the script's arguments, and get the copy command unchanged.
             let script = try await shell(
                 #"sed "s|exec /usr/bin/shardkv backup|printf '%s\\\n'|" hosts/n5/backup.sh | sh"#
             )
             let command = try BackupCommand.parse(script.text.split(separator: "\n").map(String.init))
             #expect(command.keep == 3 && command.copyCommand == copy)
+            #expect(command.follow && command.every == .seconds(6 * 3600))
 
             try await setup("remove", "n5")
             #expect(try await shell("echo hosts/*/backup.token").text == "hosts/n1/backup.token\n")
@@ -88,7 +88,7 @@ extension ProcessTests {
                 ("add", "10.0.0.9:9000=a", "without a port"), ("add", "$(reboot)=a", "neither a DNS name"),
                 ("remove", "n1", "shardkv setup replace"), ("remove", "n9", "there is no host n9"),
                 ("client", "N17 --allow read", "reserved for servers"), ("client", "web", "--allow read,write"),
-                ("backups", "--every 5h", "--every must be"), ("backups", "--host n9", "there is no host n9"),
+                ("backups", "--every 25h", "--every must be"), ("backups", "--host n9", "there is no host n9"),
                 ("install", "--ssh false", "n1 (10.0.0.1)"),
             ] {
                 let result = try await setup(command, words)

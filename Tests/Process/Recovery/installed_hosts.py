@@ -24,7 +24,7 @@ STAND_INS = {
     "sync": "true",
     "install": """[ "$1" != -g ] || shift 2; exec /usr/bin/install "$@" """,
     "systemctl": """for unit; do :; done
-        [ "$unit" != shardkv-backup.timer ] || exit 0
+        [ "$unit" != shardkv-backup ] || exit 0
         state=$HOST_ROOT/run/$unit
         start() { touch "$state.start"; while [ -e "$state.start" ]; do sleep 0.05; done; }
         case $1 in

@@ -44,13 +44,12 @@ clusterDomain: cluster.local
 options: []
 
 backups:
-  # When to take a backup, as in cron: "0 */6 * * *". If it is empty, none is taken.
-  schedule: ""
-  # How many backups stay on the claim RELEASE-backups, which needs room for one more. With a storage class that binds
-  # late, the claim is pending until the first backup, and helm --wait waits for that.
+  # Turns on continuous backups, with a full one at this interval, such as 6h. If it is empty, none is taken.
+  every: ""
+  # How many of those stay on the claim RELEASE-backups. docs/backups.md says how much room that needs.
   keep: 7
   storage: 16Gi
-  # A shell command that copies each backup off the site: rclone copy "$BACKUP" "offsite:kv/$BACKUP_NAME"
+  # A shell command that copies each file off the site: rclone copyto "$BACKUP" "offsite:kv/$BACKUP_NAME"
   copy: ""
   # That command needs an image that has a shell and its program besides shardkv.
   image: ""

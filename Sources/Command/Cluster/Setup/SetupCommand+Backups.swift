@@ -5,25 +5,25 @@ import KVSetup
 extension SetupCommand {
     struct Backups: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Schedule backups, with retention and a command that copies each off the site.",
+            abstract: "Set up continuous backups, with retention and a command that copies them off the site.",
             discussion: """
-                One host runs shardkv backup --keep, and keeps the backups in \(BackupSchedule.directory). If that \
+                One host runs shardkv backup --follow, and keeps the files in \(BackupSchedule.directory). If that \
                 host leaves the cluster, another one takes over. An option that you leave out keeps its value.
 
                 EXAMPLES
                   shardkv setup backups cluster --every 6h --keep 8
-                  shardkv setup backups cluster --copy 'rclone copy "$BACKUP" "offsite:kv/$BACKUP_NAME"'
+                  shardkv setup backups cluster --copy 'rclone copyto "$BACKUP" "offsite:kv/$BACKUP_NAME"'
                 """
         )
 
         @OptionGroup var target: Target
 
-        @Option(parsing: .unconditional, help: "How often, counted from midnight UTC: 5m to 24h. (at first: 24h)")
+        @Option(parsing: .unconditional, help: "How often to take a full backup: 5m to 24h. (at first: 6h)")
         var every: Duration?
 
         @Option(
             parsing: .unconditional,
-            help: ArgumentHelp("How many backups the host keeps. (at first: 7)", valueName: "count")
+            help: ArgumentHelp("How many of those the host keeps. (at first: 7)", valueName: "count")
         )
         var keep: Int?
 
@@ -41,11 +41,11 @@ extension SetupCommand {
         @Flag(help: "Take no more backups. Those that exist stay.")
         var off = false
 
-        private var everyMinutes: Int? { BackupSchedule.intervals.first { Duration.seconds(60 * $0) == every } }
+        private var everyMinutes: Int? { (5...24 * 60).first { Duration.seconds(60 * $0) == every } }
 
         func validate() throws {
             if every != nil, everyMinutes == nil {
-                throw ValidationError("--every must be 5m, 10m, 15m, 20m, 30m, 1h, 2h, 3h, 4h, 6h, 8h, 12h or 24h")
+                throw ValidationError("--every must be whole minutes, from 5m to 24h")
             }
             if let keep, keep < 1 { throw ValidationError("--keep must be 1 or more") }
             if off, every != nil || keep != nil || copy != nil || host != nil {
@@ -57,16 +57,19 @@ extension SetupCommand {
             let cluster = try target.open()
             try cluster.update { inventory in inventory.backups = off ? nil : try changedSchedule(of: inventory) }
             guard let schedule = cluster.inventory.backups else {
-                return try StandardStream.output.write("no backups are scheduled\n\(target.nextStep)")
+                return try StandardStream.output.write(
+                    "no backups are scheduled\n\(target.nextStep)then run: shardkv settings --backups-ended\n"
+                )
             }
             let minutes = schedule.everyMinutes
-            let interval = minutes < 60 ? "\(minutes)m" : "\(minutes / 60)h"
+            let interval = minutes % 60 != 0 ? "\(minutes)m" : "\(minutes / 60)h"
             try StandardStream.output.write(
                 """
-                \(schedule.host(in: cluster.inventory).label) takes a backup every \(interval), \
+                \(schedule.host(in: cluster.inventory).label) saves the changes every 10 s, \
+                takes a full backup every \(interval), \
                 and keeps \(schedule.keep) in \(BackupSchedule.directory)
                 \(schedule.copy.map { "each is copied by: \($0)" } ?? "none is copied off the site: add --copy")
-                \(target.nextStep)then try it on that host: systemctl start shardkv-backup
+                \(target.nextStep)then shardkv status shows up to when the cluster can be restored
 
                 """
             )

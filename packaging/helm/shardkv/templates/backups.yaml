@@ -1,6 +1,12 @@
 {{- /* An upgrade with --reuse-values lacks the values that an earlier chart did not have. */}}
 {{- $backups := .Values.backups | default dict }}
-{{- if $backups.schedule }}
+{{- if and $backups.schedule (not $backups.every) }}
+{{- fail "backups are continuous now: replace backups.schedule by the interval of the full ones, as in backups.every=6h" }}
+{{- end }}
+{{- if $backups.every }}
+{{- if not (regexMatch "^[1-9][0-9]*[mhd]$" (toString $backups.every)) }}
+{{- fail "backups.every must be a time such as 30m or 6h" }}
+{{- end }}
 {{- if and $backups.copy (not $backups.image) }}
 {{- fail "backups.copy needs backups.image: one with shardkv, a shell and your program (docs/containers.md)" }}
 {{- end }}
@@ -25,70 +31,68 @@ spec:
   storageClassName: {{ . | quote }}
   {{- end }}
 ---
-apiVersion: batch/v1
-kind: CronJob
+apiVersion: apps/v1
+kind: Deployment
 metadata:
   name: {{ $name }}-backup
   labels: {{ $labels }}
 spec:
-  schedule: {{ $backups.schedule | quote }}
-  concurrencyPolicy: Forbid
-  jobTemplate:
+  replicas: 1
+  # Only one process can use the folder.
+  strategy: {type: Recreate}
+  selector:
+    matchLabels: {{ $labels }}
+  template:
+    metadata:
+      labels: {{ $labels }}
+      annotations: {{ toJson (.Values.podAnnotations | default dict) }}
     spec:
-      # The command retries by itself. After a failed copy, more attempts would rotate the older backups out.
-      backoffLimit: 0
-      # A copy command that hangs must not block all later backups.
-      activeDeadlineSeconds: 43200
-      template:
-        metadata:
-          labels: {{ $labels }}
-          annotations: {{ toJson (.Values.podAnnotations | default dict) }}
-        spec:
-          {{- include "shardkv.podSettings" . | nindent 10 }}
-          restartPolicy: Never
-          # A command that is the first process of its container ignores SIGTERM. An interruption does no harm.
-          terminationGracePeriodSeconds: 1
-          containers:
-            - name: backup
-              image: {{ $backups.image | default .Values.image | quote }}
-              securityContext: {{ include "shardkv.containerSecurity" . }}
-              args:
-                - backup
-                - /backups
-                - --keep={{ $keep }}
-                - --give-up-after=15m
-                - --nodes={{ range until (int .Values.nodes) }}{{ if . }},{{ end }}{{ $name }}-{{ . }}.{{ $name }}.{{ $domain }}:9000{{ end }}
-                {{- if include "shardkv.isSecure" . }}
-                - --tls-ca=/tls/ca.crt
-                - --token-file=/tls/backup.token
-                {{- end }}
-                {{- with $backups.copy }}
-                {{- /* Kubernetes would expand $(NAME), and turns $$ into $. */}}
-                - {{ printf "--copy=%s" . | replace "$" "$$" | quote }}
-                {{- end }}
-              {{- with $backups.secret }}
-              envFrom: [{secretRef: {name: {{ . | quote }}}}]
-              {{- end }}
-              resources: {{ toJson ($backups.resources | default dict) }}
-              volumeMounts:
-                - {name: backups, mountPath: /backups}
-                - {name: tmp, mountPath: /tmp}
-                {{- if include "shardkv.isSecure" . }}
-                - {name: tls, mountPath: /tls, readOnly: true}
-                {{- end }}
-          volumes:
-            - {name: backups, persistentVolumeClaim: {claimName: {{ $name }}-backups}}
-            - {name: tmp, emptyDir: {}}
+      {{- include "shardkv.podSettings" . | nindent 6 }}
+      # A command that is the first process of its container ignores SIGTERM. An interruption does no harm.
+      terminationGracePeriodSeconds: 1
+      containers:
+        - name: backup
+          image: {{ $backups.image | default .Values.image | quote }}
+          securityContext: {{ include "shardkv.containerSecurity" . }}
+          args:
+            - backup
+            - /backups
+            - --follow
+            - --every={{ $backups.every }}
+            - --keep={{ $keep }}
+            - --give-up-after=15m
+            - --nodes={{ range until (int .Values.nodes) }}{{ if . }},{{ end }}{{ $name }}-{{ . }}.{{ $name }}.{{ $domain }}:9000{{ end }}
             {{- if include "shardkv.isSecure" . }}
-            - name: tls
-              projected:
-                defaultMode: 288
-                sources:
-                  - secret:
-                      name: {{ include "shardkv.tlsSecret" . | quote }}
-                      items: [{key: ca.crt, path: ca.crt}]
-                  - secret:
-                      name: {{ include "shardkv.tokensSecret" . | quote }}
-                      items: [{key: backup.token, path: backup.token}]
+            - --tls-ca=/tls/ca.crt
+            - --token-file=/tls/backup.token
             {{- end }}
+            {{- with $backups.copy }}
+            {{- /* Kubernetes would expand $(NAME), and turns $$ into $. */}}
+            - {{ printf "--copy=%s" . | replace "$" "$$" | quote }}
+            {{- end }}
+          {{- with $backups.secret }}
+          envFrom: [{secretRef: {name: {{ . | quote }}}}]
+          {{- end }}
+          resources: {{ toJson ($backups.resources | default dict) }}
+          volumeMounts:
+            - {name: backups, mountPath: /backups}
+            - {name: tmp, mountPath: /tmp}
+            {{- if include "shardkv.isSecure" . }}
+            - {name: tls, mountPath: /tls, readOnly: true}
+            {{- end }}
+      volumes:
+        - {name: backups, persistentVolumeClaim: {claimName: {{ $name }}-backups}}
+        - {name: tmp, emptyDir: {}}
+        {{- if include "shardkv.isSecure" . }}
+        - name: tls
+          projected:
+            defaultMode: 288
+            sources:
+              - secret:
+                  name: {{ include "shardkv.tlsSecret" . | quote }}
+                  items: [{key: ca.crt, path: ca.crt}]
+              - secret:
+                  name: {{ include "shardkv.tokensSecret" . | quote }}
+                  items: [{key: backup.token, path: backup.token}]
+        {{- end }}
 {{- end }}
