@@ -88,9 +88,11 @@ struct RecordWriter: Sendable {
         var fates = [Fate](repeating: .leftOut, count: batch.count)
         var open = Array(batch.indices)
         while !open.isEmpty {
+            var attemptCount = 0
             let response = try await transfer.persist { factor throws(CommandFailure) -> MutationResponse in
                 let now = time.milliseconds
                 var request = TransactRequest()
+                attemptCount += 1
                 for index in open {
                     let record = batch[index]
                     fates[index] = fate(of: record, over: versions[index], now: now)
@@ -104,6 +106,18 @@ struct RecordWriter: Sendable {
                 return try await CommandFailure.catching { try await session.write(request, timeout: timeout) }
             }
             guard response.isConditionFailed else { break }
+            // An attempt without an answer may have written the values, which then share one new version.
+            let sets = zip(open, response.results).filter { fates[$0.0] == .written && !batch[$0.0].isDeleted }
+            if attemptCount > 1, let first = sets.first, first.1.wasFound,
+                sets.allSatisfy({ $0.1.version == first.1.version && $0.1.version > batch[$0.0].version })
+            {
+                let record = batch[first.0]
+                let found = try await transfer.retry { try await session.get(GetRequest(key: record.key)) }
+                if found.value == record.value {
+                    open.removeAll { index in sets.contains { $0.0 == index } }
+                    continue
+                }
+            }
             let now = time.milliseconds
             for (index, result) in zip(open, response.results) {
                 versions[index] = result.version

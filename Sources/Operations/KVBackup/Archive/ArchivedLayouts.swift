@@ -11,14 +11,16 @@ struct ArchivedLayouts: Sendable {
     /// The databases that `shardkv redis shard` was working on.
     private var beingSharded: Set<Int> = []
 
-    mutating func note(key: Bytes, value: Bytes) {
+    /// - Parameter value: nil for a tombstone, which is all that a round has of a guard that came and went.
+    mutating func note(key: Bytes, value: Bytes?) {
         guard let group = RecordGroup(ofRecord: key) else { return }
-        if group.kind == .marker || group.kind == .key && !group.isInSlot { withOrdinaryShard.insert(group.database) }
         if group.kind == .marker
             || group.kind == .structure && key.suffix(ShardGuards.name.count).elementsEqual(ShardGuards.name)
         {
             beingSharded.insert(group.database)
         }
+        guard let value else { return }
+        if group.kind == .marker || group.kind == .key && !group.isInSlot { withOrdinaryShard.insert(group.database) }
         if Self.declaresSharded(key: key, value: value) { declared.insert(group.database) }
     }
 

@@ -122,7 +122,7 @@ struct RecordArchive: Sendable {
                     directory.recordCount += 1
                     let keyBytes = record.key.count + RestoreLayout.maxKeyGrowth
                     survey.totalBytes += ClusterCapacity.bytesOfRecord(key: keyBytes, value: record.value.count)
-                    if record.kind == .live { survey.layouts.note(key: record.key, value: record.value) }
+                    survey.layouts.note(key: record.key, value: record.kind == .live ? record.value : nil)
                     if selection.includes(record: record.key), case .key(let key) = RecordRole(ofRecord: record.key) {
                         survey.selectedDatabases.insert(key.database)
                         survey.maxKeyBytes = max(survey.maxKeyBytes, keyBytes)

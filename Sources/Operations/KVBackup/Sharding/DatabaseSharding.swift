@@ -123,6 +123,9 @@ package struct DatabaseSharding: Sendable {
                 // On a slow cluster, an empty database should not need --pause.
                 return try await switchLayout(copier, guards, within: copier.hasRecords ? pause : pause * attemptCount)
             } catch let spoiled as DatabaseCopier.Spoiled {
+                // A run that was cancelled or replaced while it stood still must not come back.
+                let marker = try await transfer.retry { try await value(of: markerKey) }
+                guard marker == guards.id else { throw ShardGuards.TakenOver() }
                 guard attemptCount < Self.maxAttempts else { throw CommandFailure(spoiled.reason) }
                 onProgress("beginning again: \(spoiled.reason)")
             }
