@@ -6,7 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from harness import Cluster, HarnessError, eventually
+import redis
+from harness import Cluster, HarnessError, eventually, real_redis
+from imports import Import
 from servers import connect
 
 
@@ -100,3 +102,21 @@ def test_a_database_that_outgrows_a_node_is_named_and_not_restored(small: Cluste
     with pytest.raises(HarnessError, match=r"nothing was changed: the keys need over \d+ MiB at n1"):
         small.run("restore", tmp_path / "backup", "--yes")
     assert connect(small, db=5).dbsize() == 0
+
+
+@pytest.mark.long
+def test_new_keys_must_leave_the_other_databases_their_memory(tmp_path: Path) -> None:
+    """Each copy fits the node alone."""
+    with one_node("40MiB") as cluster, real_redis(tmp_path, "--repl-diskless-sync-delay", 0) as port:
+        resident, source, value = connect(cluster), redis.Redis(port=port), "x" * 100_000
+        for number in range(cluster.status()["nodes"][0]["memory_limit_bytes"] * 55 // 100 // len(value)):
+            resident.set(str(number), value)
+            source.set(str(number), value)
+        cluster.run("backup", tmp_path / "backup")
+        assert "of which other databases have" in Import(cluster, port, "--database", "0:1").failure()
+        with pytest.raises(HarnessError, match=r"nothing was changed: .* of which other databases have"):
+            cluster.run("restore", tmp_path / "backup", "--database", 0, "--into", 1, "--yes")
+        with pytest.raises(HarnessError, match="nothing was changed: with both layouts"):
+            cluster.run("redis", "shard", 0, "--yes")
+        assert connect(cluster, db=1).dbsize() == 0
+        cluster.run("restore", tmp_path / "backup", "--yes")

@@ -14,6 +14,7 @@ from itertools import islice
 from pathlib import Path
 from time import monotonic
 
+import backups
 import report
 import steps
 import turnover
@@ -48,6 +49,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--small", action="store_true")
     parser.add_argument("--without-disks", action="store_true")
     parser.add_argument("--turnover", action="store_true")
+    parser.add_argument("--followed", action="store_true")
     parser.add_argument("--size", type=size)
     for option in ("--clients", "--rate", "--threads", "--shards"):
         parser.add_argument(option, type=positive)
@@ -94,6 +96,8 @@ def run(drill: Drill) -> None:
             actions = upgrade.steps(drill)
         if drill.options.turnover:
             actions = turnover.STEPS
+        if drill.options.followed:
+            actions = [backups.follow, *actions, backups.stop_following]
         for action in actions:
             with step(drill, action.__doc__):
                 drill.load.resume(drill.cluster)
@@ -109,7 +113,8 @@ def run(drill: Drill) -> None:
     if drill.options.upgrade_to:
         upgrade.require_reads_at_all_ports(drill)
         return
-    for action in [] if drill.options.turnover else steps.AFTERWARDS:
+    afterwards = [backups.restore_what_was_followed] if drill.options.followed else steps.AFTERWARDS
+    for action in [] if drill.options.turnover else afterwards:
         with step(drill, action.__doc__):
             action(drill)
 
@@ -122,7 +127,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     failure = None
     with tempfile.TemporaryDirectory(prefix="shardkv-backup-") as folder:
-        drill = Drill(options, backup=Path(folder))
+        drill = Drill(options, backups=Path(folder))
         try:
             run(drill)
         except Exception as error:

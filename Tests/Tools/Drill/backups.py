@@ -1,11 +1,13 @@
-"""The steps of the drill that use a part of a backup, or take it to Valkey. Each takes its own backup under load."""
+"""The steps of the drill that follow it by continuous backups, use a part of a backup, or take one to Valkey."""
 
 from __future__ import annotations
 
 import json
+import re
 import tempfile
 import time
 from collections.abc import Iterable, Iterator
+from datetime import datetime
 from pathlib import Path
 from time import monotonic
 
@@ -14,7 +16,7 @@ import values
 import window
 from access import LONG_TTL_SECONDS, Access, connect_redis
 from drill import Drill
-from harness import HarnessError, export_into_redis, real_redis
+from harness import HarnessError, eventually, export_into_redis, real_redis
 from ledger import Kind, Violation
 from load import READ_KEYS
 from redis_user import DATABASE
@@ -25,6 +27,39 @@ ORDINARY_DATABASE, SHARDED_DATABASE, NATIVE_DATABASE = 1, 2, 15
 TTL_SAMPLES = 200
 EXPIRY_TOLERANCE_SECONDS = 10
 """A backup turns the remaining TTL into a time when the page arrives, which is later than the page was read."""
+
+
+def follow(drill: Drill) -> None:
+    """continuous backups begin"""
+    drill.follower = drill.cluster.launch("backup", drill.series, "--follow", "--keep", 2)
+    eventually("a full backup", lambda: drill.cluster.status()["last_backup_at_ms"], drill.options.wait_seconds, 1)
+
+
+def stop_following(drill: Drill) -> None:
+    """the continuous backups catch up, and end under load"""
+    now = 1000 * time.time()
+    # After a gap, the next full backup may be five minutes away.
+    seconds = 400 + drill.options.wait_seconds
+    try:
+        eventually(
+            "the backups are current", lambda: (drill.cluster.status()["last_backup_at_ms"] or 0) > now, seconds, 2
+        )
+        count = len(list(drill.series.glob("*.round")))
+        eventually("two more rounds", lambda: len(list(drill.series.glob("*.round"))) > count + 1)
+    finally:
+        drill.follower.kill()
+        (drill.cluster.folder / "backups.log").write_text(drill.follower.errors)
+
+
+def restore_what_was_followed(drill: Drill) -> None:
+    """the continuous backups are restored into a cluster with another number of shards"""
+    with drill.new_cluster("third", shards=(drill.options.shards or 256) // 2 + 3) as third:
+        restoring = third.launch("restore", drill.series)
+        if restoring.finish(1800) != 0:
+            raise HarnessError(restoring.errors)
+        (printed,) = re.findall(r"returned before (\S+)Z", restoring.errors)
+        age = time.time() - datetime.fromisoformat(printed + "+00:00").timestamp()
+        drill.check(third, as_of=monotonic() - age, is_complete=True)
 
 
 def restore_a_prefix(drill: Drill) -> None:
@@ -40,9 +75,9 @@ def restore_a_prefix(drill: Drill) -> None:
         client.set_many(dict.fromkeys(renewed, b"new"), ttl=LONG_TTL_SECONDS)
         drill.run_load()
         cluster.run("delete", "--prefix", "order:", "--yes")
-        command = ["restore", backup, "--prefix", "order:", "--if-absent"]
+        command = ["restore", backup, "--prefix", "order:", "--if-older"]
         counts = json.loads(cluster.run(*command, "--dry-run", "--json"))
-        if counts != {"restored": len(orders), "overwritten": 0, "skipped": 0}:
+        if counts != {"restored": len(orders), "overwritten": 0, "skipped": 0, "newer": 0}:
             raise HarnessError(f"{len(orders)} orders were deleted, and the dry run says {counts}")
         cluster.run(*command, "--yes")
         expected = orders | dict.fromkeys(used) | dict.fromkeys(renewed, b"new")

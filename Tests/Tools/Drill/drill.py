@@ -16,7 +16,7 @@ from typing import NamedTuple
 import window
 from access import Access, connect_redis
 from bulk import Bulk
-from harness import ROOT, Cluster, HarnessError, Node, SimulatedDisk, eventually
+from harness import ROOT, Cluster, HarnessError, Node, Process, SimulatedDisk, eventually
 from ledger import Kind, Ledger, Outage, Violation
 from load import Load, check_contents
 
@@ -45,9 +45,10 @@ class Drill:
     load_alone_seconds: float
     """How long one node took to read its disk while the machine was otherwise idle."""
     backup_began_at: float
+    follower: Process
 
-    def __init__(self, options: Namespace, backup: Path) -> None:
-        self.options, self.backup = options, backup
+    def __init__(self, options: Namespace, backups: Path) -> None:
+        self.options, self.backup, self.series = options, backups / "single", backups / "series"
         self.bulk, self.ledger = Bulk(options.size // 16 if options.turnover else options.size), Ledger()
         self.batch_count = 0
         """How many batches of sessions the turnover's database has."""
@@ -69,12 +70,13 @@ class Drill:
         self._samples = count()
         self._loads = count()
 
-    def new_cluster(self, name: str) -> Cluster:
+    def new_cluster(self, name: str, shards: int | None = None) -> Cluster:
         """The reference cluster, with the departures that the command line asks for."""
         options = {"threads": self.options.threads}
         if self.options.turnover:
             options["max_memory"] = self.options.size
-        policy = {"shards": self.options.shards} if self.options.shards else None
+        shards = shards or self.options.shards
+        policy = {"shards": shards} if shards else None
         self.logs = LOGS / name
         shutil.rmtree(self.logs, ignore_errors=True)
         cluster = Cluster(options=options, policy=policy, redis=True, disks=not self.options.without_disks, start=False)

@@ -11,6 +11,7 @@
 #   --without-disks      the records are in memory only, so it only exchanges the machines, and takes a backup
 #   --turnover           instead of the faults, one Redis database fills nodes with --max-memory SIZE to 85 %, and a
 #                        node returns after all its sessions have been replaced, and after they have grown
+#   --followed           continuous backups run throughout, and are restored into a cluster with fewer shards
 #   --clients N          (200)
 #   --rate N             calls a second of all clients together, at most (1000)
 #   --shards N           fewer than the default of `shardkv init` suit a debug build

@@ -5,7 +5,8 @@
 # --short leaves out the tests that need a cluster of their own, much time or much data. --trial runs only a few
 # tests of pipelines, transactions and tokens, on so few shards that a debug build suffices.
 # SHARDKV_TEST_SHARDS=N gives the shared cluster fewer shards.
-# SHARDKV_TEST_KEYS=N with "-k test_moves -s" imports and shards N keys, and prints the figures.
+# SHARDKV_TEST_KEYS=N with "-k test_moves -s" imports N keys, and prints the figures. With "-k figures -s" it backs up,
+# restores and shards them. SHARDKV_OLDER_BINARY names the program of 0.3.0 for the tests that need it.
 
 [ "${1:-}" = --trial ] || provide_redis_server
 provide_etcd

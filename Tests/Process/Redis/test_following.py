@@ -1,0 +1,267 @@
+"""Continuous backups, and the stories of docs/backups.md. With -s the tests print what the commands say."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import signal
+import time
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+import redis
+from harness import Cluster, HarnessError, Process, call, eventually
+from imports import contents
+from servers import connect
+from worker import Worker
+
+pytestmark = pytest.mark.long
+
+
+def one_node(shards: int = 4) -> Cluster:
+    return Cluster(1, redis=True, etcd_members=0, policy={"shards": shards, "replicas": 1})
+
+
+@pytest.fixture
+def site() -> Iterator[Cluster]:
+    with one_node() as started:
+        yield started
+
+
+def token_options(cluster: Cluster, name: str, permissions: str) -> list[object]:
+    assert cluster.credentials
+    (file := cluster.folder / f"{name}.token").write_text(cluster.credentials.add_token(name, permissions))
+    eventually("the token works", lambda: cluster.run("status", "--token-file", file))
+    return ["--token-file", file]
+
+
+class Follower:
+    """`shardkv backup --follow`, with the weakest token."""
+
+    def __init__(self, cluster: Cluster, folder: Path, *options: object) -> None:
+        self.cluster, self.folder = cluster, folder
+        self.options = [*token_options(cluster, "follower", "backup"), *options]
+        self.process = self._start()
+        eventually("a full backup", self.full_backups)
+
+    def _start(self) -> Process:
+        return self.cluster.launch("backup", self.folder, "--follow", *self.options)
+
+    def full_backups(self) -> list[Path]:
+        return sorted(self.folder.glob("2*Z"))
+
+    def rounds(self) -> list[Path]:
+        return sorted(self.folder.glob("*.round"))
+
+    def take_round(self) -> str:
+        """Kills the command. The next one goes on from the files at once. Returns a time after its first round."""
+        self.process.kill()
+        before = self.rounds()[-1:]
+        self.process = self._start()
+        eventually("a round", lambda: self.rounds()[-1:] != before)
+        time.sleep(0.05)
+        return datetime.now(UTC).isoformat()
+
+
+def show(cluster: Cluster, *words: object) -> str:
+    running = cluster.launch(*words)
+    assert running.finish() == 0, running.errors
+    print("$ shardkv", *words, "\n" + running.errors + running.output)
+    return running.errors + running.output
+
+
+def test_a_flush_a_bad_deploy_and_the_loss_of_the_site(site: Cluster, tmp_path: Path) -> None:
+    folder, offsite, client = tmp_path / "backups", tmp_path / "offsite", connect(site)
+    offsite.mkdir()
+    client.mset({f"session:{number}": "old" for number in range(500)})
+    client.hset("large", mapping={str(number): "x" * 100 for number in range(300)})
+    follower = Follower(site, folder, "--every", "1000d", "--copy", f'cp -r "$BACKUP" {offsite}')
+    client.mset({f"quota:{number}": 5 for number in range(200)} | {"session:1": "changed"})
+    client.hdel("large", "7")
+    client.delete("session:2")
+    client.set("session:3", "brief", px=1)
+    expected = contents(client)
+    follower.take_round()
+
+    client.flushdb()
+    client.set("session:4", "new")
+    follower.take_round()
+    print(report := call(site.program, "log", "check", folder))
+    (before_flush,) = re.findall(r"deleted right after (\S+)", report)
+    with Worker(client):
+        output = show(site, "restore", folder, "--at", before_flush, "--database", 0, "--if-older", "--yes")
+    assert 'newer: "{db0}:session:4"' in output and "1 newer keys kept" in output
+    found = {key: value for key, value in contents(client).items() if not key.startswith((b"w:", b"{w}"))}
+    assert found == expected | {b"session:4": (b"string", b"new", 0)}
+
+    client.delete(*client.keys("w:*"), *client.keys("{w}*"))
+    before_deploy = follower.take_round()
+    client.mset({f"quota:{number}": 0 for number in range(200)})
+    follower.take_round()
+    undo = ("restore", folder, "--at", before_deploy, "--database", 0, "--prefix", "quota:")
+    with Worker(client):
+        with pytest.raises(HarnessError, match=r"nothing was changed.*newer values are overwritten"):
+            site.run(*undo)
+        show(site, *undo, "--dry-run")
+        show(site, *undo, "--yes")
+    assert set(client.mget(client.keys("quota:*"))) == {b"5"}
+
+    client.delete("w:lock")
+    expected, written_at = contents(client), time.time()
+    # This round comes by itself, and the next process reports it.
+    count = len(follower.rounds())
+    eventually("a round is copied", lambda: len(list(offsite.glob("*.round"))) > count)
+    eventually(
+        "status has it",
+        lambda: follower.take_round() and site.status()["last_backup_at_ms"] > written_at * 1000,
+        pause=1,
+    )
+    assert "restorable up to" in show(site, "status")
+    eventually("all is copied", lambda: (offsite / follower.rounds()[-1].name).exists())
+    site.kill()
+    with one_node(shards=7) as successor:
+        show(successor, "restore", offsite)
+        assert contents(connect(successor)) == expected
+
+
+def test_missing_and_damaged_files_are_named(site: Cluster, tmp_path: Path) -> None:
+    client, follower = connect(site), Follower(site, tmp_path, "--every", "1000d")
+    times = []
+    for number in range(3):
+        client.set("key", str(number) * 1000)
+        times.append(follower.take_round())
+    follower.process.kill()
+
+    def exported(*options: object) -> str:
+        return str(json.loads(call(site.program, "export", tmp_path, *options))["value"][0])
+
+    assert [exported("--at", each) for each in times] == ["0", "1", "2"]
+    (file,) = (each for each in follower.rounds() if b"1" * 1000 in each.read_bytes())
+    whole = file.read_bytes()
+    for damaged in (whole.replace(b"1" * 1000, b"7" * 1000), whole[:-8], None):
+        file.write_bytes(damaged) if damaged else file.unlink()
+        for command in (["export"], ["log", "check"]):
+            with pytest.raises(HarnessError, match=file.name):
+                call(site.program, *command, tmp_path)
+        assert exported("--allow-damage") == exported("--at", times[0]) == "0"
+    follower.take_round()
+    limit = datetime.fromisoformat(times[0]).timestamp() * 1000
+    eventually("the monitored time falls", lambda: site.status()["last_backup_at_ms"] < limit)
+
+
+def test_a_failing_copy_shows_and_old_backups_go_only_after_a_new_one(site: Cluster, tmp_path: Path) -> None:
+    folder, offsite = tmp_path / "backups", tmp_path / "offsite"
+    follower = Follower(site, folder, "--every", "10s", "--keep", 1, "--copy", f'cp -r "$BACKUP" {offsite}/.')
+    first = [follower.full_backups()[0], follower.rounds()[0]]
+    eventually("status complains", lambda: site.problems("backups_behind"), pause=0.5)
+    site.run("backup", tmp_path / "by hand")
+    assert site.problems("backups_behind")
+    offsite.mkdir()
+    eventually("status is content", lambda: not site.problems("backups_behind"), pause=0.5)
+    eventually("old files go", lambda: not any(each.exists() for each in first))
+    follower.process.kill()
+
+    # A limit on the size of files stands for a full volume.
+    kept = follower.full_backups()
+    words = ["backup", folder, "--follow", "--every", "10s", "--keep", 1, "--url", site.url]
+    with Process("prlimit", "--fsize=100000", site.program, *words, environment=site.environment) as cramped:
+        eventually("a full backup fails", lambda: "can't write a backup" in cramped.errors)
+    assert follower.full_backups() == kept
+    call(site.program, "log", "check", folder)
+    site.run("settings", "--backups-ended")
+    assert "last backup:" in site.run("status")
+
+
+def test_restarts_leave_no_gap_and_sharding_does(own: Cluster, tmp_path: Path) -> None:
+    follower = Follower(own, tmp_path, "--every", "1000d")
+    connect(own).mset(dict.fromkeys([*own.nodes, "stays"], 1))
+    for name, end in zip(own.nodes, (own.kill, own.stop, own.stop), strict=True):
+        follower.take_round()
+        follower.process.send(signal.SIGSTOP)
+        connect(own).delete(name)
+        end(name)
+        own.start(name)
+        own.wait_ready()
+    follower.take_round()
+    assert json.loads(call(own.program, "export", tmp_path))["key"] == "stays"
+    own.run("redis", "shard", 0, "--yes")
+    follower.take_round()
+    with pytest.raises(HarnessError, match="have a gap"):
+        call(own.program, "export", tmp_path)
+    assert json.loads(call(own.program, "export", tmp_path, "--allow-damage"))["key"] == "stays"
+
+
+def test_the_advised_restore_keeps_the_newest_value(own: Cluster) -> None:
+    """Only n2 has "paid", and returns after the shards have gone on from the older copy of n3."""
+    keys = [f"payment:{number}" for number in range(300)]
+
+    def write(chosen: list[str], large: list[str], value: str) -> bool:
+        transaction = connect(own).pipeline().mset(dict.fromkeys(chosen, value))
+        for name in large:
+            transaction.hset(name, mapping={key * 5: value for key in keys})
+        try:
+            return bool(transaction.execute())
+        except redis.RedisError:
+            return False
+
+    eventually("pending", lambda: write(keys, ["first", "second"], "pending"))
+    own.stop("n3")
+    eventually("paid", lambda: write(keys, ["first", "second"], "paid"))
+    own.kill("n1", "n2")
+    shutil.rmtree(own.nodes["n1"].data)
+    own.start("n1", "n3")
+
+    def recover() -> bool:
+        own.launch("recover", "--without", "n2", "--yes").finish()
+        own.launch("recover", "--without-disks", "--yes").finish()
+        return write(keys[:100], ["first"], "refunded")
+
+    eventually("the shard resumes", recover, pause=1)
+    own.start("n2")
+    own.wait_ready()
+    advice = eventually("advice", lambda: re.search(r"shardkv restore (--\S+) /(\S+)", str(own.problems())))
+    assert "101 newer keys kept" in show(own, "restore", advice[1], *Path("/").glob(advice[2]), "--yes")
+    client = connect(own)
+    assert client.mget(keys) == [b"refunded"] * 100 + [b"paid"] * 200
+    assert (set(client.hvals("first")), set(client.hvals("second"))) == ({b"refunded"}, {b"paid"})
+
+
+def test_only_an_administrator_ends_the_protection_against_flushes(site: Cluster) -> None:
+    cache, sessions = connect(site), connect(site, db=3)
+    for client in (cache, sessions):
+        client.set("key", 1)
+    assert site.run("redis", "protect", 3) == "protected databases: 3\n"
+    with pytest.raises(HarnessError, match="PERMISSION_DENIED"):
+        site.run("redis", "protect", 3, "--off", *token_options(site, "weak", "read,write,backup"))
+    for flush in (sessions.flushdb, cache.flushall):
+        with pytest.raises(redis.ResponseError, match="database 3 is protected"):
+            flush()
+    assert cache.dbsize() == sessions.dbsize() == 1
+    assert cache.flushdb()
+    site.run("redis", "protect", 3, "--off")
+    assert sessions.flushdb()
+
+
+@pytest.mark.skipif("SHARDKV_OLDER_BINARY" not in os.environ, reason="SHARDKV_OLDER_BINARY must name release 0.3.0")
+def test_beside_an_older_release_there_are_full_backups_that_it_restores(site: Cluster, tmp_path: Path) -> None:
+    older = Path(os.environ["SHARDKV_OLDER_BINARY"])
+    with Cluster(redis=True, etcd_members=0, policy={"shards": 4}, program=older) as mixed:
+        mixed.stop("n1")
+        mixed.program = site.program
+        mixed.start("n1")
+        mixed.wait_ready()
+        connect(mixed).set("key", 1)
+        follower = Follower(mixed, tmp_path)
+        eventually("status has the backup", lambda: re.search("last backup: .* ago", mixed.run("status")))
+        assert not follower.rounds()
+        for words in (["protect", "0"], ["shard", "0", "--yes"]):
+            with pytest.raises(HarnessError, match=r"nothing was changed.*n2"):
+                mixed.run("redis", *words)
+        connect(mixed).flushdb()
+        mixed.program = older
+        mixed.run("restore", follower.full_backups()[0])
+        assert connect(mixed).get("key") == b"1"
