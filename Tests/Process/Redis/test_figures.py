@@ -78,7 +78,7 @@ def restore(cluster: Cluster, program: object, backup: Path) -> None:
 
 
 def test_figures(tmp_path: Path) -> None:
-    with Cluster(redis=True) as cluster:
+    with Cluster(redis=True, policy={"shards": os.environ.get("SHARDKV_TEST_SHARDS", "256")}) as cluster:
         client = connect(cluster)
         for first in range(0, KEYS, 1000):
             client.mset(numbered(first, min(first + 1000, KEYS)))
