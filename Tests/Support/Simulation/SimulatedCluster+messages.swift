@@ -60,6 +60,7 @@ extension SimulatedCluster {
         // overtake the answer of what was executed. Only a write's caller repeats it, because a refusal of its only
         // copy means that it has not happened (S5).
         var hasArrived = false
+        let connection = (asker?.number ?? number(ofClient: sender)) << 32 | connected.number
         transmit(there, mayRepeat: !Self.writes.contains(Request.method)) { [self] in
             guard lives(connected) else {
                 if !darkMachines.contains(name) { fail(.indeterminate, "the connection to \(name) is lost") }
@@ -73,6 +74,7 @@ extension SimulatedCluster {
             hasArrived = true
             let call = isFirst ? connected.begin { fail(.indeterminate, "the connection to \(name) is lost") } : 0
             if asker == nil, let requestCost { stall(connected, for: UInt64(noise["cost", name].number(requestCost))) }
+            let arrivedAt = connected.stopwatch
             connected.whenAwake { [self] in
                 guard lives(connected) else { return }
                 if Request.method == .appendEntries { onMoment?(.delivery, name) }
@@ -82,13 +84,15 @@ extension SimulatedCluster {
                 if let readingSeed { connected.loops[index].random = SeededRandom(seed: readingSeed) }
                 connected.answer(
                     request,
-                    connection: (asker?.number ?? (token == .hostile ? 1 << 20 : 0)) << 32 | connected.number,
+                    connection: connection,
                     from: asker?.node.cluster ?? foreignCluster(of: sender),
+                    sender: sender,
                     token: token,
                     loop: index,
                     isRouted: isRouted,
                     // `LockOrderChecker` needs the moment at which a Lock is read.
-                    arrival: checkers == nil || asker != nil ? .whole : lock == nil ? .pipelined : .split,
+                    delivery: checkers == nil || asker != nil ? .whole : lock == nil ? .pipelined : .split,
+                    arrivedAt: arrivedAt,
                     timeoutMilliseconds: timeoutMilliseconds
                 ) { [self] result in
                     guard isFirst else { return }

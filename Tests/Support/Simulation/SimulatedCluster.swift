@@ -129,6 +129,7 @@ package final class SimulatedCluster: @unchecked Sendable {
 
     private let isLogging: Bool
     private var agenda = Agenda()
+    private var clientNumbers: [String: UInt64] = [:]
     private var lastProcess: UInt64 = 0
     private var ended: Set<UInt64> = []
     private var lastInstant: UInt64 = 0
@@ -334,6 +335,12 @@ package final class SimulatedCluster: @unchecked Sendable {
     func living(_ number: UInt64) -> SimulatedProcess? { Int(number) < numbered.count ? numbered[Int(number)] : nil }
 
     func lives(_ process: SimulatedProcess) -> Bool { living(process.number) != nil }
+
+    /// Tells a client's connections from those of the other clients, and of all processes.
+    func number(ofClient name: String) -> UInt64 {
+        if clientNumbers[name] == nil { clientNumbers[name] = 1 << 20 + UInt64(clientNumbers.count) }
+        return clientNumbers[name]!
+    }
 
     private func indexProcesses() {
         var all = [SimulatedProcess?](repeating: nil, count: Int(lastProcess) + 1)

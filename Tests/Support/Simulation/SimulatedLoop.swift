@@ -21,7 +21,7 @@ protocol PortPeer: AnyObject {
 /// a connection go to the server's own `ServerConnection` or `PortSession`.
 package final class SimulatedLoop: @unchecked Sendable {
     /// How the bytes of a request reach the server.
-    package enum Arrival {
+    package enum Delivery {
         case whole
         /// In random pieces, but all at once.
         case split
@@ -36,11 +36,18 @@ package final class SimulatedLoop: @unchecked Sendable {
         /// The bytes that the server has not consumed. It has read the first `readCount` of them.
         var input = Preface.bytes
         var readCount = 0
+        /// When the first byte of `input` reached the machine.
+        var arrivedAt: StopwatchTime
+        let acceptedAt: StopwatchTime
         var challenge: [UInt8] = []
         var lastRequest: UInt32 = 0
         var waiting: [UInt32: (FrameHeader, [UInt8]) -> Void] = [:]
 
-        init(number: UInt64, limit: RequestLimit) { state = ServerConnection(limit: limit, number: number) }
+        init(number: UInt64, limit: RequestLimit, now: StopwatchTime) {
+            state = ServerConnection(limit: limit, number: number)
+            arrivedAt = now
+            acceptedAt = now
+        }
     }
 
     private final class PortConnection {
@@ -56,6 +63,7 @@ package final class SimulatedLoop: @unchecked Sendable {
     }
 
     private static let configuration = ServerConfiguration(listeners: [])
+    private static let clientAddress = "10.0.0.1"
     private static let longestPauseMilliseconds = 8
 
     let handler: NodeHandler
@@ -92,15 +100,22 @@ package final class SimulatedLoop: @unchecked Sendable {
     /// The challenge in the server's HELLO.
     func challenge(on number: UInt64) -> [UInt8] { native(number).challenge }
 
+    func hasAccepted(_ number: UInt64, before time: StopwatchTime) -> Bool {
+        natives[number].map { $0.acceptedAt < time } ?? false
+    }
+
     /// Writes a request to a connection, and opens that if necessary. `take` gets the response.
+    /// - Parameter arrivedAt: when the request reached the machine, whose process may have hung since.
     func write(
         _ header: FrameHeader,
         _ payload: [UInt8],
         on number: UInt64,
-        _ arrival: Arrival,
+        _ delivery: Delivery,
+        arrivedAt: StopwatchTime,
         _ take: @escaping (FrameHeader, [UInt8]) -> Void
     ) {
         let connection = native(number)
+        if connection.input.isEmpty { connection.arrivedAt = arrivedAt }
         connection.lastRequest += 1
         connection.waiting[connection.lastRequest] = take
         var header = header
@@ -110,11 +125,11 @@ package final class SimulatedLoop: @unchecked Sendable {
             connection.input += bytes
         }
         connection.input += payload
-        while arrival == .split || arrival == .pipelined, random.chance(0.25) {
+        while delivery == .split || delivery == .pipelined, random.chance(0.25) {
             let unread = connection.input.count - connection.readCount
             if unread > 1 { read(random.number(1...unread - 1), of: connection) }
         }
-        let waits = arrival == .inBurst || arrival == .pipelined && random.chance(0.2)
+        let waits = delivery == .inBurst || delivery == .pipelined && random.chance(0.2)
         guard waits else { return read(.max, of: connection) }
         environment.after(milliseconds: UInt64(random.number(0...Self.longestPauseMilliseconds))) { [unowned self] in
             if let connection = natives[number] { read(.max, of: connection) }
@@ -129,9 +144,12 @@ package final class SimulatedLoop: @unchecked Sendable {
 
     private func native(_ number: UInt64) -> NativeConnection {
         if let connection = natives[number] { return connection }
-        let connection = NativeConnection(number: number, limit: Self.configuration.requestLimit)
+        let limit = Self.configuration.requestLimit
+        let connection = NativeConnection(number: number, limit: limit, now: environment.stopwatch)
         connection.state.batchSize = batchSize
         natives[number] = connection
+        handler.beginPass(now: environment.now)
+        handler.accepted(connection: number, from: Self.clientAddress)
         read(.max, of: connection)
         return connection
     }
@@ -141,6 +159,7 @@ package final class SimulatedLoop: @unchecked Sendable {
         guard connection.readCount < connection.input.count else { return }
         connection.readCount += min(count, connection.input.count - connection.readCount)
         handler.beginPass(now: environment.now)
+        connection.state.arrivedAt = connection.arrivedAt
         var responses: [UInt8] = []
         while connection.readCount > 0 {
             output.clear()
@@ -200,18 +219,23 @@ package final class SimulatedLoop: @unchecked Sendable {
     // MARK: Connections of other protocols
 
     func accept(_ peer: any PortPeer, as number: UInt64, at port: some Port) {
-        let session = port.makeSession(
+        handler.beginPass(now: environment.now)
+        handler.accepted(connection: number, from: Self.clientAddress)
+        let context = SessionContext(
             connection: number,
+            address: Self.clientAddress,
             authenticator: handler.authenticator,
-            configuration: Self.configuration
+            meter: handler.meter
         )
+        let session = port.makeSession(context, configuration: Self.configuration)
         if isDraining { session.beginDraining() }
         ports[number] = PortConnection(session, peer)
     }
 
-    func receive(_ bytes: [UInt8], on number: UInt64) {
+    func receive(_ bytes: [UInt8], on number: UInt64, arrivedAt: StopwatchTime) {
         guard let connection = ports[number] else { return }
-        bytes.withUnsafeBytes { connection.session.receive($0, now: environment.now) }
+        let arrival = Arrival(time: arrivedAt, hasMore: false)
+        bytes.withUnsafeBytes { connection.session.receive($0, arrival, now: environment.now) }
         serve(number)
     }
 

@@ -1,5 +1,5 @@
 package import KVCluster
-internal import KVCore
+package import KVCore
 internal import KVDiskLog
 internal import KVMembership
 package import KVNode
@@ -132,19 +132,25 @@ package final class SimulatedProcess {
     /// - Parameters:
     ///   - connection: a number for the pair of processes.
     ///   - cluster: that of the server that asks, if it is one.
+    ///   - sender: that server's name.
+    ///   - arrivedAt: when the request reached the machine, or nil if that is now.
     package func answer<Request: RequestMessage>(
         _ request: Request,
         connection: UInt64,
         from cluster: ClusterIdentity? = nil,
+        sender: String = "a server",
         token: SimulatedToken = .application,
         loop index: Int = 0,
         isRouted: Bool = false,
-        arrival: SimulatedLoop.Arrival = .whole,
+        delivery: SimulatedLoop.Delivery = .whole,
+        arrivedAt: StopwatchTime? = nil,
         timeoutMilliseconds: UInt64,
         _ completion: @escaping (Result<Request.Response, RPCError>) -> Void
     ) {
         let handler = loops[index].handler
-        if let cluster, !handler.isMember(connection: connection) { introduce(cluster, connection, loop: index) }
+        if let cluster, !handler.isMember(connection: connection) {
+            introduce(sender, of: cluster, connection, loop: index)
+        }
         if Request.method != .introduce, Request.method != .authenticate, handler.isAnonymous(connection: connection) {
             let login = AuthenticateRequest(token: token.rawValue)
             answer(login, connection: connection, loop: index, timeoutMilliseconds: 0) { _ in }
@@ -157,7 +163,9 @@ package final class SimulatedProcess {
             auxiliary: UInt32(clamping: timeoutMilliseconds),
             payloadLength: payload.count
         )
-        loops[index].write(header, payload, on: connection, arrival) { header, body in
+        loops[index].write(header, payload, on: connection, delivery, arrivedAt: arrivedAt ?? stopwatch) {
+            header,
+            body in
             if header.code & 0xFF != 0 {
                 completion(.failure(body.withUnsafeBytes { RPCError(header: header, payload: $0) }))
                 return
@@ -175,11 +183,12 @@ package final class SimulatedProcess {
 
     /// By the steady clock.
     var now: MonotonicTime { environment.now }
+    var stopwatch: StopwatchTime { environment.stopwatch }
 
-    private func introduce(_ cluster: ClusterIdentity, _ connection: UInt64, loop: Int) {
+    private func introduce(_ sender: String, of cluster: ClusterIdentity, _ connection: UInt64, loop: Int) {
         let claim = ClusterSecret.Claim(
             cluster: cluster.name,
-            node: "a server",
+            node: sender,
             process: connection,
             server: name,
             serverChallenge: loops[loop].challenge(on: connection),

@@ -20,7 +20,8 @@ struct BurstChecker {
         var failures: [RPCError] = []
         func send<Request: RequestMessage>(_ request: Request, _ take: @escaping (Request.Response) -> Void) {
             openCount += 1
-            process.answer(request, connection: 1 << 60, isRouted: true, arrival: .inBurst, timeoutMilliseconds: 3000) {
+            process.answer(request, connection: 1 << 60, isRouted: true, delivery: .inBurst, timeoutMilliseconds: 3000)
+            {
                 openCount -= 1
                 do throws(RPCError) { take(try $0.get()) } catch { failures.append(error) }
             }

@@ -1,3 +1,4 @@
+internal import KVCore
 internal import KVHistory
 internal import KVRedis
 internal import KVSharding
@@ -65,7 +66,7 @@ final class RedisConnection: PortPeer {
         process = server.number
         loop = clients.random.number(0...server.loops.count - 1)
         registration = server.begin { self.serverCloses() }
-        toServer { [self] in $0.loops[loop].accept(self, as: number, at: $0.redisPort) }
+        toServer { [self] server, _ in server.loops[loop].accept(self, as: number, at: server.redisPort) }
     }
 
     // MARK: The client's end
@@ -117,7 +118,7 @@ final class RedisConnection: PortPeer {
             let piece = Array(bytes.prefix(clients.random.chance(0.4) ? clients.random.number(1...bytes.count) : .max))
             bytes = bytes.dropFirst(piece.count)
             pieceEnds.append(bytes.startIndex)
-            toServer { [self] in $0.loops[loop].receive(piece, on: number) }
+            toServer { [self] in $0.loops[loop].receive(piece, on: number, arrivedAt: $1) }
         }
         var end = 0
         return commands.map { command in
@@ -153,7 +154,7 @@ final class RedisConnection: PortPeer {
             server.end(registration)
             server.loops[loop].close(number)
         }
-        toServer(end)
+        toServer { server, _ in end(at: server) }
         // TCP's keepalive ends a connection whose last packets were lost.
         cluster.after(Self.timeoutMilliseconds) { [self] in withServer(end) }
         guard let pending = pending.take() else { return }
@@ -223,11 +224,12 @@ final class RedisConnection: PortPeer {
         server.whenAwake { [cluster] in if cluster.lives(server) { body(server) } }
     }
 
-    private func toServer(_ body: @escaping (SimulatedProcess) -> Void) {
+    private func toServer(_ body: @escaping (SimulatedProcess, _ arrivedAt: StopwatchTime) -> Void) {
         carry(outbound) { [self] in
+            guard let arrivedAt = cluster.living(process)?.stopwatch else { return }
             withServer { [self] server in
                 readCount += 1
-                body(server)
+                body(server, arrivedAt)
             }
         }
     }
