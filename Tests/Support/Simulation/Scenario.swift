@@ -32,8 +32,8 @@ package struct Scenario: Sendable {
         package var isRouted: Bool
     }
 
-    /// A time in which no fault begins and none ends, and few calls are made. Unless it follows an outage, it outlasts
-    /// tombstones and deduplication tables.
+    /// A time in which no fault begins and none ends, and few calls are made. Unless it follows an outage or has an
+    /// absence, it outlasts tombstones and deduplication tables.
     package struct Standstill: Sendable {
         /// When it begins, from the begin of the faults.
         package var startMilliseconds: UInt64
@@ -44,9 +44,17 @@ package struct Scenario: Sendable {
         package var outage: Outage?
         /// Before the outage one node is stopped for maintenance, and during it a disk is replaced by its snapshot.
         var hasRollback = false
+        var absence: Absence?
 
         /// Its name as a fault in a trace.
-        var name: String { hasRollback ? "rollback" : "standstill" }
+        var name: String { absence != nil ? "absence" : hasRollback ? "rollback" : "standstill" }
+    }
+
+    /// One node is away during a standstill, for so long that the writes which wait for it must not be executed.
+    enum Absence: Sendable, CaseIterable {
+        case hang
+        /// All its links are cut, and deliver their packets afterwards.
+        case cutOff
     }
 
     /// All machines lose their power, and one node then stays away for longer than a durable cluster waits.
@@ -175,6 +183,7 @@ package struct Scenario: Sendable {
         drawClients()
         drawFaults(isReference: isReference)
         drawFaultsOfOldClusters()
+        drawAbsence()
         // Some callers rest during a standstill, so it must not remain without its step.
         if let name = standstill?.name, trace?.steps.contains(where: { $0.name == name }) == false { standstill = nil }
         drawRoutine()
@@ -297,6 +306,17 @@ package struct Scenario: Sendable {
             stallsCopies: false,
             outage: Outage.allCases.randomElement(using: &random),
             hasRollback: true
+        )
+    }
+
+    private mutating func drawAbsence() {
+        guard shardCount <= 20, standstill == nil, has("absence", chance: 0.1) else { return }
+        var random = stream("absence")
+        standstill = Standstill(
+            startMilliseconds: UInt64(random.number(500...milliseconds - 500)),
+            milliseconds: UInt64(random.number(7000...14_000)),
+            stallsCopies: false,
+            absence: Absence.allCases.randomElement(using: &random)
         )
     }
 

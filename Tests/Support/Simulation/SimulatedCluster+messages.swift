@@ -61,6 +61,8 @@ extension SimulatedCluster {
         // copy means that it has not happened (S5).
         var hasArrived = false
         let connection = (asker?.number ?? number(ofClient: sender)) << 32 | connected.number
+        let transit = Self.writes.contains(Request.method) ? checkers?.lateWrites.beginTransit(on: there.link) : nil
+        let sentAt = connected.stopwatch
         transmit(there, mayRepeat: !Self.writes.contains(Request.method)) { [self] in
             guard lives(connected) else {
                 if !darkMachines.contains(name) { fail(.indeterminate, "the connection to \(name) is lost") }
@@ -75,13 +77,23 @@ extension SimulatedCluster {
             let call = isFirst ? connected.begin { fail(.indeterminate, "the connection to \(name) is lost") } : 0
             if asker == nil, let requestCost { stall(connected, for: UInt64(noise["cost", name].number(requestCost))) }
             let arrivedAt = connected.stopwatch
-            connected.whenAwake { [self] in
+            connected.whenAwake { [self, arrivalTime = now] in
                 guard lives(connected) else { return }
                 if Request.method == .appendEntries { onMoment?(.delivery, name) }
                 let locks = token == .application ? checkers?.locks : nil
                 let lock = locks?.noteArrival(of: request, at: connected, timeoutMilliseconds: timeoutMilliseconds)
                 let index = readingSeed.map { Int($0 % UInt64(loopCount)) } ?? loop(for: asker)
                 if let readingSeed { connected.loops[index].random = SeededRandom(seed: readingSeed) }
+                if let transit {
+                    checkers?.lateWrites.note(
+                        request,
+                        transit,
+                        arrivedAt: arrivalTime,
+                        wasConnected: connected.loops[index].hasAccepted(connection, before: sentAt),
+                        isForwarded: asker != nil,
+                        timeoutMilliseconds: timeoutMilliseconds
+                    )
+                }
                 connected.answer(
                     request,
                     connection: connection,
@@ -219,9 +231,13 @@ extension SimulatedCluster {
     }
 
     /// - Parameter holds: what is sent meanwhile arrives when the link is mended.
-    package func cut(_ link: Link, holds: Bool) { network.cut(link, holds: holds) }
+    package func cut(_ link: Link, holds: Bool) {
+        network.cut(link, holds: holds)
+        checkers?.lateWrites.noteCut(of: link)
+    }
 
     package func mend(_ link: Link) {
+        checkers?.lateWrites.noteMending(of: link)
         for message in network.mend(link) {
             let delays = network.delay(link)
             after(network.conditions.reorders ? .random(in: delays, using: &noise[link.from, link.to]) : 0, message)

@@ -108,7 +108,8 @@ package struct SimulatedHistory: Sendable {
         checkers.commits.start()
         checkers.waits.start()
         if let standstill = scenario.standstill {
-            steps.once(standstill.name) { run(through: standstill, cluster, load, faults) }
+            let writer = standstill.absence == nil ? nil : LateWriter(cluster, redis: calls.redisClients)
+            steps.once(standstill.name) { run(through: standstill, cluster, load, faults, writer) }
         }
         let drawnRest = UInt64(scenario.milliseconds) - (scenario.standstill?.startMilliseconds ?? 0)
         cluster.run(milliseconds: scenario.trace.map { $0.end - min($0.end, steps.elapsed) } ?? drawnRest)
@@ -174,9 +175,12 @@ package struct SimulatedHistory: Sendable {
         through standstill: Scenario.Standstill,
         _ cluster: SimulatedCluster,
         _ load: SimulatedLoad,
-        _ faults: Faults
+        _ faults: Faults,
+        _ writer: LateWriter?
     ) {
         cluster.run(milliseconds: standstill.startMilliseconds - 500)
+        // These writes open the connections in which the later ones wait.
+        writer?.writeEachKind(at: scenario.nodes)
         var releaseCopies = {}
         if standstill.stallsCopies {
             faults.schedule.ledger.begin([.cluster])
@@ -186,6 +190,8 @@ package struct SimulatedHistory: Sendable {
         cluster.run(milliseconds: 500)
         cluster.copyTimeoutMilliseconds = nil
         if let outage = standstill.outage { faults.begin(outage) }
+        if let absence = standstill.absence { faults.begin(absence) }
+        writer?.writeEachKind(at: scenario.nodes)
         faults.schedule.standStill(standstill.milliseconds)
         load.rest(standstill.milliseconds)
         cluster.run(milliseconds: standstill.milliseconds)

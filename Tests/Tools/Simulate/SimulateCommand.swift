@@ -180,7 +180,7 @@ struct SimulateCommand: AsyncParsableCommand {
     /// Random histories often need these. Tests/Unit/SimulationTests has a story for each other rule.
     private static let commonRules: [Ablation] = [
         .membership, .holdWrite, .holdRead, .deduplication, .gather, .inOrder, .flushed, .holders, .receiptFlush,
-        .lockQueue, .subscriberReports, .makingRoom, .detour, .savedWrites,
+        .lockQueue, .subscriberReports, .makingRoom, .detour, .savedWrites, .writeAge, .absences,
     ]
 
     /// The checker is checked: it has to notice servers that break a rule.

@@ -20,6 +20,7 @@ final class Checkers {
     let waits: WaitChecker
     let locks: LockOrderChecker
     let doubts: DoubtChecker
+    let lateWrites: LateWriteChecker
     let shards: [ShardChecker]
     let memory: MemoryChecker?
     /// The greatest number of each shard's views so far.
@@ -43,6 +44,7 @@ final class Checkers {
         waits = WaitChecker(cluster, ledger, verdict)
         locks = LockOrderChecker(cluster, ledger, verdict)
         doubts = DoubtChecker(cluster, ledger, verdict)
+        lateWrites = LateWriteChecker(scenario, cluster, verdict)
         shards = (1...scenario.shardCount).map { ShardChecker(shard: $0, cluster, ledger, verdict, disks) }
         memory = MemoryChecker(scenario, cluster, verdict, shards)
         cluster.checkers = self
@@ -62,6 +64,7 @@ final class Checkers {
         if entry.isNoOp { cluster.after(0) { [weak self] in self?[shard].checkLeases() } }
         memory?.didAppend(entry)
         locks.didAppend(entry, of: shard, by: process)
+        lateWrites.didAppend(entry, of: shard)
         lastAppended = (shard, LogTree.Call(client: entry.call.client, number: entry.call.number))
     }
 

@@ -6,6 +6,7 @@ package enum Promise: String, Sendable, CaseIterable {
     case expiries = "expiries in watches"
     case callIDs = "reused ids"
     case failedWrites = "writes in doubt"
+    case lateWrites = "late writes"
     case redis = "Redis replies"
     case messages = "Redis messages"
     case lockOrder = "order of waiters"
@@ -32,7 +33,7 @@ package struct Finding: Sendable, CustomStringConvertible {
         case exceededPermissions, stolenCallID
         case unhealed
         case unaskedLoss, unreportedLoss, avoidableLoss, unsavedWrite, falseAlarm
-        case needlessDoubt, needlessRestart, lateExpiryReport
+        case lateWrite, needlessDoubt, needlessRestart, lateExpiryReport
         case missedChange, overtakenWaiter, needlessRefusal
         case wrongChange, lateChange, lateHandoff, wrongSubscriberCount, wrongStore, unfinishedDrain
         case wrongCommand, endlessCopy
@@ -54,6 +55,7 @@ package struct Finding: Sendable, CustomStringConvertible {
             case .missedChange, .wrongChange: .watches
             case .lateExpiryReport: .expiries
             case .needlessDoubt: .failedWrites
+            case .lateWrite: .lateWrites
             case .overtakenWaiter: .lockOrder
             case .needlessRefusal: .memory
             case .lateChange: .promptChanges

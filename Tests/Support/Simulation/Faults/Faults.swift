@@ -149,6 +149,16 @@ final class Faults {
         if outage == .staysDown { schedule.restartLater(absent) } else { network.separate([absent]) }
     }
 
+    /// One node is away until the standstill is over.
+    func begin(_ absence: Scenario.Absence) {
+        switch absence {
+        case .hang: inject(.hang)
+        case .cutOff:
+            schedule.ledger.count(.cutOff)
+            network.cutOffAndHoldPackets()
+        }
+    }
+
     /// Stops a node, and lets time pass before and after a snapshot of the victim's disk.
     /// - Returns: the function that restores the snapshot.
     private func takeSnapshot(duringMaintenanceOf name: String) -> () -> Void {

@@ -38,6 +38,15 @@ final class NetworkFaults {
         if schedule.random.chance(0.5) { cutFromRegistry(node) }
     }
 
+    /// A node reaches nobody. What is sent meanwhile arrives afterwards, as TCP retransmits it.
+    func cutOffAndHoldPackets() {
+        let node = schedule.target()
+        let others = scenario.nodes.filter { $0 != node } + scenario.clients + [LateWriter.machine]
+        let links = others.flatMap { [Link(node, $0), Link($0, node)] }
+        schedule.hold([.node(node)], mend: apply(.cut, to: links, alwaysHolds: true))
+        cutFromRegistry(node)
+    }
+
     /// This link heals at its own time, so a node may reach its peers again before it hears from the registry.
     private func cutFromRegistry(_ node: String) {
         cluster.log("\(node) does not reach the registry")
@@ -225,14 +234,14 @@ final class NetworkFaults {
     }
 
     /// - Returns: the function that ends this cause of the defect.
-    private func apply(_ defect: Defect, to links: [Link]) -> () -> Void {
+    private func apply(_ defect: Defect, to links: [Link], alwaysHolds: Bool = false) -> () -> Void {
         let (holds, delay) = (schedule.random.chance(0.5), UInt64(schedule.random.number(5...2 * lease)))
         let text = "\(defect) of \(links.map { "\($0.from)>\($0.to)" }.joined(separator: " "))"
         cluster.log(text + (defect == .delay ? ", \(delay) ms" : ""))
         for link in links {
             causes[defect, default: [:]][link, default: 0] += 1
             switch defect {
-            case .cut: cluster.cut(link, holds: holds)
+            case .cut: cluster.cut(link, holds: holds || alwaysHolds)
             case .refusal: cluster.network.refused.insert(link)
             case .delay: cluster.network.slow[link] = delay / 2...delay
             case .retransmission: cluster.network.retransmitting.insert(link)

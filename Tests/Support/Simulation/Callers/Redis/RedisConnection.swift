@@ -94,7 +94,11 @@ final class RedisConnection: PortPeer {
         precondition(pending == nil, "a connection has one caller")
         let handshake = exchange(&handshake, with: [])
         let pipeline = handshake + commands
-        let lastPieces = write(pipeline.map(encode) + (garbage.map { [$0.latin1] } ?? []))
+        let transit = cluster.checkers?.lateWrites.beginTransit(on: outbound.packet.link)
+        let wasConnected = readCount > 0
+        let lastPieces = write(pipeline.map(encode) + (garbage.map { [$0.latin1] } ?? [])) { [cluster] in
+            if let transit { cluster.checkers?.lateWrites.note(commands, transit, wasConnected: wasConnected) }
+        }
         let finish = cluster.steps.bind { [self] (replies: [RedisReply]) in
             cluster.log("\(outbound.packet.link.to) replies to \(pipeline) with \(replies)")
             for case .error(let text) in replies.prefix(handshake.count) { clients.fail("a handshake fails: \(text)") }
@@ -111,14 +115,17 @@ final class RedisConnection: PortPeer {
     }
 
     /// Returns for each command the number of the piece that completes it.
-    private func write(_ commands: [[UInt8]]) -> [Int] {
+    /// - Parameter onArrival: is called when the last piece has reached the server's machine.
+    private func write(_ commands: [[UInt8]], onArrival: @escaping () -> Void) -> [Int] {
         var bytes = Array(commands.joined())[...]
         var pieceEnds: [Int] = []
         while !bytes.isEmpty {
             let piece = Array(bytes.prefix(clients.random.chance(0.4) ? clients.random.number(1...bytes.count) : .max))
             bytes = bytes.dropFirst(piece.count)
             pieceEnds.append(bytes.startIndex)
-            toServer { [self] in $0.loops[loop].receive(piece, on: number, arrivedAt: $1) }
+            toServer(onArrival: bytes.isEmpty ? onArrival : nil) { [self] server, arrivedAt in
+                server.loops[loop].receive(piece, on: number, arrivedAt: arrivedAt)
+            }
         }
         var end = 0
         return commands.map { command in
@@ -224,9 +231,13 @@ final class RedisConnection: PortPeer {
         server.whenAwake { [cluster] in if cluster.lives(server) { body(server) } }
     }
 
-    private func toServer(_ body: @escaping (SimulatedProcess, _ arrivedAt: StopwatchTime) -> Void) {
+    private func toServer(
+        onArrival: (() -> Void)? = nil,
+        _ body: @escaping (SimulatedProcess, _ arrivedAt: StopwatchTime) -> Void
+    ) {
         carry(outbound) { [self] in
             guard let arrivedAt = cluster.living(process)?.stopwatch else { return }
+            onArrival?()
             withServer { [self] server in
                 readCount += 1
                 body(server, arrivedAt)
