@@ -1,0 +1,133 @@
+import KVCore
+import KVMembership
+import KVWire
+import Simulation
+import Testing
+
+#if ABLATIONS
+    /// A write waits somewhere until its caller has long given up. It lands only without its clause of S11.
+    @Suite struct LateWriteStoryTests {
+        private let all = ["n1", "n2", "n3"]
+        private let kinds = LateWriter.Kind.allCases
+        private let absenceMilliseconds: UInt64 = 10_000
+
+        /// Sends a write of each kind to a node, runs `meanwhile`, and returns the kinds that have been executed.
+        private func executedKinds(
+            of writer: LateWriter,
+            at node: String,
+            in story: Story,
+            meanwhile: () -> Void = {}
+        ) -> [LateWriter.Kind] {
+            let values = kinds.map { writer.write($0, at: node) }
+            meanwhile()
+            story.cluster.run(milliseconds: 1500)
+            return zip(kinds, values).filter { story.cluster.get($0.key, on: story.members[0]) == $1 }.map(\.0)
+        }
+
+        private func cut(_ node: String, from others: [String], in cluster: SimulatedCluster) {
+            for other in others {
+                cluster.cut(Link(node, other), holds: true)
+                cluster.cut(Link(other, node), holds: true)
+            }
+        }
+
+        /// The connections are new, so only the age of their bytes tells.
+        @Test(arguments: [nil, Ablation.writeAge]) func aWakingNodeDiscardsOldWrites(without rule: Ablation?) throws {
+            let story = try Story(all, without: rule)
+            let writer = LateWriter(story.cluster)
+            story.cluster.hang("n3")
+            let late = executedKinds(of: writer, at: "n3", in: story) {
+                story.cluster.run(milliseconds: absenceMilliseconds)
+                story.cluster.resume("n3")
+            }
+            #expect(late == (rule == nil ? [] : kinds), story.log)
+            story.waitForMembers(all)
+            #expect(executedKinds(of: writer, at: "n3", in: story) == kinds, story.log)
+        }
+
+        @Test func aShortPauseDiscardsNothing() throws {
+            let story = try Story(all)
+            story.cluster.hang("n1")
+            let executed = executedKinds(of: LateWriter(story.cluster), at: "n1", in: story) {
+                story.cluster.run(milliseconds: 500)
+                story.cluster.resume("n1")
+            }
+            #expect(executed == kinds, story.log)
+        }
+
+        /// TCP's backoff may bring the client's packets seconds after the node is back in the cluster.
+        @Test(arguments: [nil, Ablation.absences], [0, 5000] as [UInt64])
+        func aNodeThatWasCutOffDiscardsHeldWrites(without rule: Ablation?, backoff: UInt64) throws {
+            let story = try Story(all, without: rule)
+            let cluster = story.cluster
+            let writer = LateWriter(cluster)
+            #expect(executedKinds(of: writer, at: "n3", in: story) == kinds)
+            cluster.registry.cutOff = ["n3"]
+            cut("n3", from: ["n1", "n2", LateWriter.machine], in: cluster)
+            let late = executedKinds(of: writer, at: "n3", in: story) {
+                cluster.run(milliseconds: absenceMilliseconds)
+                cluster.registry.cutOff = []
+                cluster.tellNodes()
+                for link in ["n1", "n2"].flatMap({ [Link("n3", $0), Link($0, "n3")] }) { cluster.mend(link) }
+                cluster.run(milliseconds: backoff)
+                cluster.mendAll()
+            }
+            // A node that is not a replica yet forwards only routed writes.
+            #expect(rule == nil ? late.isEmpty : late.contains(.routed) && late.contains(.redis), story.log)
+            story.waitForMembers(all)
+            #expect(executedKinds(of: writer, at: "n3", in: story) == kinds, story.log)
+        }
+
+        /// n3 forwards the writes just after it was cut off. The primary itself is never absent.
+        @Test(arguments: [nil, Ablation.absences])
+        func aPrimaryDiscardsHeldForwardedWrites(without rule: Ablation?) throws {
+            let story = try Story(all, without: rule)
+            let cluster = story.cluster
+            let writer = LateWriter(cluster)
+            cut("n3", from: ["n1", "n2"], in: cluster)
+            let late = executedKinds(of: writer, at: "n3", in: story) {
+                cluster.run(milliseconds: absenceMilliseconds)
+                cluster.mendAll()
+            }
+            #expect(late == (rule == nil ? [] : kinds), story.log)
+            story.waitForMembers(all)
+            #expect(executedKinds(of: writer, at: "n3", in: story) == kinds, story.log)
+        }
+
+        /// The write waits at n2, which is taking over. Then all machines sleep.
+        @Test(arguments: [nil, Ablation.writeAge]) func aWriteExpiresDuringATakeover(without rule: Ablation?) throws {
+            let story = try Story(all, without: rule, isLocal: true)
+            let cluster = story.cluster
+            story.hold(.gather)
+            cluster.crash("n1")
+            story.waitForMembers(["n2", "n3"])
+            #expect(story.ask(story.request("order", "pending"), "n2").result == nil)
+            cluster.hang("n2")
+            cluster.release()
+            cluster.run(milliseconds: 5)
+            cluster.sleep(20_000)
+            cluster.resume("n2")
+            cluster.run(milliseconds: 3000)
+            #expect(cluster.get("order", on: "n2") == (rule == nil ? "nothing" : "pending"), story.log)
+        }
+
+        /// The lock expires while its primary hangs, and so does the waiter's timeout.
+        @Test(arguments: [nil, Ablation.writeAge]) func aWaiterThatGaveUpGetsNoLock(without rule: Ablation?) throws {
+            let story = try Story(["n1"], without: rule)
+            let cluster = story.cluster
+            #expect(cluster.set("lock", "first", ttlMilliseconds: 2000, on: "n1") == "done")
+            let lock = LockRequest(
+                key: Array("lock".utf8),
+                owner: Array("second".utf8),
+                ttlMilliseconds: 60_000,
+                waitMilliseconds: 5000
+            )
+            #expect(story.ask(lock, "n1").result == nil)
+            cluster.hang("n1")
+            cluster.run(milliseconds: 20_000)
+            cluster.resume("n1")
+            cluster.run(milliseconds: 1000)
+            #expect(cluster.get("lock", on: "n1") == (rule == nil ? "nothing" : "second"), story.log)
+        }
+    }
+#endif
