@@ -58,23 +58,28 @@ extension ProcessTests {
                     return bytes
                 }
             }
-            async let set = shardkv("set", "replicated", "value", "--replicate", "--timeout", "60s", source, place)
-            try await eventually("n2 has read one Replicate") {
-                try ask(port, "GET /metrics").contains("\nshardkv_requests_total{method=\"Replicate\"} 1\n")
+            let hasReachedReplica = Mutex(false)
+            try #require(cluster.links["n2"]).state.withLock { state in
+                state.alter = { bytes in
+                    if bytes.contains("replicated".utf8) { hasReachedReplica.withLock { $0 = true } }
+                    return bytes
+                }
             }
+            async let set = shardkv("set", "replicated", "value", "--replicate", "--timeout", "60s", source, place)
+            try await eventually("the Set has reached n2") { hasReachedReplica.withLock { $0 } }
             isHeld.withLock { $0 = false }
             #expect(try await set.exitCode == 0)
+            try await eventually("n2 has answered one Replicate") {
+                try ask(port, "GET /metrics").contains(
+                    #"shardkv_requests_total{port="native",method="Replicate"} 1\#n"#
+                )
+            }
         }
 
         @Test func prometheusTakesItsMetricsAndItsAlerts() async throws {
             let (port, prometheusPort) = (try freePorts(2)[0], try freePorts(2)[1])
             let cluster = try await Cluster.own(.nodes(1), .adminPorts(["n1": port]))
-            // Only a sample of the requests is timed.
-            try await eventually("a Set is timed") {
-                let load = ["--get-qps", "0", "--set-qps", "500", "--num-keys", "1", "--ttl", "none"]
-                _ = try await cluster.command(["stress", "--duration", "1s"] + load).finish()
-                return try ask(port, "GET /metrics").contains(/shardkv_request_seconds_count\{method="Set"\} [1-9]/)
-            }
+            #expect(try await cluster.run("set", "key", "value", "--timeout", "60s").exitCode == 0)
 
             let text = try #require(try ask(port, "GET /metrics").components(separatedBy: "\r\n\r\n").last)
             let promtool = try Binary.provided("promtool")

@@ -92,7 +92,9 @@ extension ProcessTests {
                 let connection = try RawConnection(admin[members[1]]!)
                 connection.send(Array("GET /metrics HTTP/1.1\r\n\r\n".utf8))
                 let lines = String(decoding: connection.receiveAll(), as: UTF8.self).split(whereSeparator: \.isNewline)
-                let line = lines.first { $0.hasPrefix("shardkv_requests_total{") && $0.contains("\(method)\"") }
+                let line = lines.first {
+                    $0.hasPrefix("shardkv_internal_requests_total{") && $0.contains("\(method)\"")
+                }
                 return try #require(line?.split(separator: " ").last.flatMap { Int($0) })
             }
             func counts() throws -> [Int] {

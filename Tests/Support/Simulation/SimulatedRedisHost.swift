@@ -3,6 +3,7 @@ internal import KVCore
 internal import KVNode
 internal import KVRedis
 internal import KVRedisPort
+import KVServing
 import KVShard
 internal import KVSharding
 internal import KVStorage
@@ -17,6 +18,7 @@ struct SimulatedRedisHost: RedisHost {
     var memory: (used: Int, resident: Int, limit: Int) { (node.pool.allocatedBytes, 0, 0) }
     var now: MonotonicTime { environment.now }
     var figures: RedisFigures { node.redisFigures }
+    var expensiveCalls: [SlowCall] { node.expensiveCalls }
     var subscribers: any SubscriberRegistry { node.redis.subscribers }
     var protectedDatabases: [Int] { node.protectedDatabases }
 

@@ -96,19 +96,11 @@ struct CallTests {
 
     /// The client may repeat such a call elsewhere, so it must not be executed here.
     @Test func aCallBehindTheLastStreamOfGoAwayIsNotExecuted() throws {
-        let server = try GRPCTestServer()
-        let call = try HTTP2Probe(server.address).call("/kv.Kv/Get", GetRequest(key: [1]).encoded()).bytes
-        let opening = Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8) + [0, 0, 0, 4, 0, 0, 0, 0, 0]
         for isDraining in [false, true] {
-            let configuration = ServerConfiguration(host: "127.0.0.1", port: 0)
-            let session = GRPCPort().makeSession(connection: 1, authenticator: nil, configuration: configuration)
-            if isDraining { session.beginDraining() }
-            let now = MonotonicTime(milliseconds: 1)
-            (opening + call).withUnsafeBytes { session.receive($0, now: now) }
-            let count = withUnsafeTemporaryAllocation(of: RequestFrame.self, capacity: 1) {
-                session.peekRequests(into: $0, now: now, turn: .endless)
-            }
-            #expect(count == (isDraining ? 0 : 1))
+            let driver = SessionDriver()
+            if isDraining { driver.session.beginDraining() }
+            driver.receiveGet()
+            #expect(driver.takeRequests().count == (isDraining ? 0 : 1))
         }
     }
 

@@ -39,6 +39,7 @@ final class EchoHandler: RequestHandler {
     }
 
     private let writer = ResponseFrames()
+    let meter = CallMeter(isShared: true) { SteadyClock.stopwatch }
     private let answers: any LateAnswers
     private let shared: Shared
     let authenticator: (any Authenticator)?
@@ -87,7 +88,7 @@ final class EchoHandler: RequestHandler {
         if key == "elsewhere" { throw RPCError(.notFound, "not here", reason: .notHosted) }
         guard key == "late" else { return get.key }
         lateCount += 1
-        let address = ReplyAddress(answers: answers, connection: request.connection, requestID: request.requestID)
+        let address = ReplyAddress(answers: answers, call: request.call, requestID: request.requestID, meter: meter)
         shared.late.withLock { $0.append(address) }
         return nil
     }
@@ -127,6 +128,8 @@ final class TwoTokens: Authenticator {
     }
 
     func grant(of connection: UInt64) -> CallerGrant? { nil }
+
+    func count(calls: Int, on connection: UInt64) {}
 
     func refuse(_ method: Method, on connection: UInt64) -> RPCError {
         RPCError(.unauthenticated, "no token for \(method.name)")

@@ -178,10 +178,11 @@ struct AccessTests {
         let refusals = guarded.rules.audit.take(endsPeriod: false)
         #expect(refusals.map(\.name) == ["web", "(none)", "(none)"])
         #expect(refusals.last?.text.hasSuffix("n1 lists no certificate of other: add it to --tokens") == true)
-        #expect(guarded.server.node.requestsByToken == ["web": 2])
+        #expect(guarded.server.node.callsByToken == ["web": 2])
         #expect(guarded.rules.audit.take(endsPeriod: false).isEmpty)
-        let sets = try #require(guarded.server.node.requestTotals.first { $0.method == "Set" })
-        #expect(sets.requests == 3 && sets.errors == [.permissionDenied: 1, .unauthenticated: 2])
+        // A port counts the calls that it refuses itself.
+        let sets = try #require(guarded.server.node.callTotals.first { $0.command == "Set" })
+        #expect(sets.latency.count == 2 && sets.errors == ["PERMISSION_DENIED": 1, "UNAUTHENTICATED": 1])
     }
 
     @Test func errorsSayWhatIsMissing() throws {

@@ -1,5 +1,6 @@
 import KVCluster
 import KVCore
+import KVServing
 import KVStatus
 import KVWire
 import Testing
@@ -9,15 +10,16 @@ import Testing
 @Suite struct ObservationTests {
     private func at(_ milliseconds: UInt64) -> MonotonicTime { MonotonicTime.zero + 100_000 + milliseconds }
 
-    @Test(arguments: ["Get", "Run"]) func theLoadIsThatOfClientsSinceTheLastSample(method: String) {
-        var (get, heartbeat) = (RequestMeter.Total(method: method), RequestMeter.Total(method: "Heartbeat"))
+    @Test(arguments: [(ClientCall.Port.native, "Get"), (.grpc, "Get"), (.redis, "GET")])
+    func theLoadIsThatOfClientsSinceTheLastSample(port: ClientCall.Port, command: String) {
+        var get = CallMeter.Total(port: port, command: command)
+        var status = CallMeter.Total(port: .native, command: "GetStatus")
         var history = LoadHistory(now: at(0))
         for round in 1...100 {
-            get.requests += 500
-            get.buckets[0] += 98
-            get.buckets[4] += 2
-            heartbeat.requests += 25
-            history.add([get, heartbeat], memoryBytes: round, now: at(UInt64(round) * 5000))
+            get.latency.buckets[0] += 490
+            get.latency.buckets[4] += 10
+            status.latency.buckets[9] += 25
+            history.add([get, status], memoryBytes: round, now: at(UInt64(round) * 5000))
         }
         let samples = history.samples(now: at(501_000))
         let last = LoadSample(
@@ -25,17 +27,10 @@ import Testing
             durationMilliseconds: 5000,
             requests: 500,
             medianMicroseconds: 51,
-            p99Microseconds: 1750,
+            p99Microseconds: 1250,
             memoryBytes: 100
         )
         #expect(samples.count == 60 && samples.last == last)
-    }
-
-    /// A program that connects for each write repeats four calls.
-    @Test(arguments: 2...16) func eachCallOfARepeatedSequenceIsTimed(length: Int) {
-        let meter = RequestMeter { StopwatchTime(nanoseconds: 1) }
-        let timed = (0..<1000).filter { _ in meter.beginBatch() != .zero }
-        #expect(Set(timed.map { $0 % length }).count == length)
     }
 
     @Test func equalProblemsOfSeveralNodesAreNamedOnce() {

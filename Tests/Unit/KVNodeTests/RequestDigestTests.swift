@@ -18,12 +18,18 @@ struct RequestDigestTests {
 
     /// Clients and forwarding nodes change these fields between attempts, or they are the id itself. A node of 0.2.0
     /// drops `transaction_sizes`.
-    private static let perAttempt: Set = ["view", "call", "request_id", "wait_ms", "ticket", "transaction_sizes"]
+    private static let perAttempt: Set = [
+        "view", "call", "request_id", "wait_ms", "ticket", "transaction_sizes", "client_host",
+    ]
 
     private static func changes(of message: UnsafePointer<ProtobufCMessageDescriptor>) -> [Change] {
         UnsafeBufferPointer(start: message.pointee.fields, count: Int(message.pointee.n_fields)).flatMap { field in
-            let (name, tag) = (String(cString: field.name), UInt8(field.id << 3))
-            func delimited(_ bytes: [UInt8]) -> [UInt8] { [tag | 2, UInt8(bytes.count)] + bytes }
+            let name = String(cString: field.name)
+            func tag(_ wireType: UInt32) -> [UInt8] {
+                let number = field.id << 3 | wireType
+                return number < 0x80 ? [UInt8(number)] : [UInt8(number & 0x7F) | 0x80, UInt8(number >> 7)]
+            }
+            func delimited(_ bytes: [UInt8]) -> [UInt8] { tag(2) + [UInt8(bytes.count)] + bytes }
             switch field.type {
             case PROTOBUF_C_TYPE_MESSAGE:
                 let inner = changes(of: field.descriptor.assumingMemoryBound(to: ProtobufCMessageDescriptor.self))
@@ -35,8 +41,8 @@ struct RequestDigestTests {
                 return [Change(path: [name], before: delimited([0x61]), after: delimited([0x62]))]
             case PROTOBUF_C_TYPE_FIXED64:
                 let zeros = [UInt8](repeating: 0, count: 7)
-                return [Change(path: [name], before: [tag | 1, 0] + zeros, after: [tag | 1, 1] + zeros)]
-            default: return [Change(path: [name], before: [tag, 0], after: [tag, 1])]
+                return [Change(path: [name], before: tag(1) + [0] + zeros, after: tag(1) + [1] + zeros)]
+            default: return [Change(path: [name], before: tag(0) + [0], after: tag(0) + [1])]
             }
         }
     }

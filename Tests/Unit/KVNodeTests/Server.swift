@@ -117,6 +117,17 @@ final class Server {
         Pending(server: self, requestID: submit(Request.method, request.encoded()))
     }
 
+    /// Sends a request with a timeout, whose bytes reached the machine `age` milliseconds ago.
+    func submit<Request: RequestMessage>(_ request: Request, timeout: UInt32, age: UInt64 = 0) -> Pending<
+        Request.Response
+    > {
+        connection.arrivedAt = StopwatchTime(nanoseconds: (now.milliseconds - age) * 1_000_000)
+        defer { connection.arrivedAt = ClientCall.undated }
+        lastRequestID += 1
+        run(Self.frame(Request.method, lastRequestID, request.encoded(), timeout: timeout))
+        return Pending(server: self, requestID: lastRequestID)
+    }
+
     func submit(_ method: Method, _ payload: [UInt8]) -> UInt32 {
         lastRequestID += 1
         run(Self.frame(method, lastRequestID, payload))
@@ -177,13 +188,16 @@ final class Server {
         return try Response(decoding: frame.payload)
     }
 
-    static func frame(_ method: Method, _ requestID: UInt32, _ payload: [UInt8], flags: UInt8 = 0) -> [UInt8] {
+    static func frame(_ method: Method, _ requestID: UInt32, _ payload: [UInt8], flags: UInt8 = 0, timeout: UInt32 = 0)
+        -> [UInt8]
+    {
         var bytes = [UInt8](repeating: 0, count: FrameHeader.byteCount)
         let header = FrameHeader(
             type: .request,
             flags: flags,
             code: method.rawValue,
             requestID: requestID,
+            auxiliary: timeout,
             payloadLength: payload.count
         )
         bytes.withUnsafeMutableBytes { header.write(to: $0.baseAddress!) }
@@ -368,4 +382,23 @@ extension RPCError {
     static let refused = RPCError(.unavailable, "refused", reason: .refused)
     /// The request may have arrived.
     static let connectionLost = RPCError(.unavailable, "the connection has ended", reason: .indeterminate)
+}
+
+extension RequestFrame {
+    /// A request of the native port that has no age.
+    init(
+        method: Method,
+        requestID: UInt32,
+        timeoutMilliseconds: UInt32,
+        payload: UnsafeRawBufferPointer,
+        connection: UInt64 = 0
+    ) {
+        let call = ClientCall(
+            port: .native,
+            command: method.rawValue,
+            connection: connection,
+            timeoutMilliseconds: timeoutMilliseconds
+        )
+        self.init(method: method, requestID: requestID, payload: payload, call: call, isRouted: false)
+    }
 }

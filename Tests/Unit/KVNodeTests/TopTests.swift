@@ -1,5 +1,6 @@
 import KVCluster
 import KVCore
+import KVServing
 import KVWire
 import Testing
 
@@ -21,6 +22,25 @@ struct TopTests {
         #expect(top.keys.map(\.key) == [hot] && (400...600).contains(top.keys[0].requestsPerSecond))
         server.now += 10_000
         #expect(try server.call(GetTopRequest()).keys.isEmpty)
+    }
+
+    @Test func clientsAreRankedByTheTimeOfTheLoop() throws {
+        let server = Server()
+        server.handler.accepted(connection: 1, from: "frequent")
+        server.handler.accepted(connection: 2, from: "costly")
+        for _ in 0..<500 { _ = try server.call(GetRequest(key: [1])) }
+        server.handler.charge(nanoseconds: 1_000_000_000, to: 1)
+        server.handler.charge(nanoseconds: 5_000_000_000, to: 2)
+        let clients = try server.call(GetTopRequest()).clients
+        #expect(clients.map(\.address) == ["costly", "frequent"])
+        #expect(clients.map(\.loopShare) == [0.5, 0.1])
+    }
+
+    @Test func theVictimsOfASlowCallDoNotPushItOutOfTheLog() {
+        let log = SlowLog()
+        log.add(SlowCall(.itself, microseconds: 50_000, endedAt: .zero))
+        for second: UInt64 in 0..<200 { log.add(SlowCall(.loop, microseconds: 90_000, endedAt: .zero + 1000 * second)) }
+        #expect(log.requests(now: .max).map(\.waitedFor) == ["itself"] + Array(repeating: "loop", count: 32))
     }
 
     @Test func theSamplesFollowTheRate() {
@@ -85,8 +105,7 @@ struct TopTests {
         flush(replicas.all)
         #expect(first.response != nil && second.response != nil)
         replicas.pass(milliseconds: 1000)
-        replicas.n1.handler.loopWasBusy(milliseconds: 70)
-        _ = try replicas.n1.call(GetRequest(key: [3]))
+        _ = replicas.n1.submit(GetRequest(key: [3]), timeout: 0, age: 70)
         let slow = try replicas.n1.call(GetTopRequest()).slowRequests
         #expect(
             slow.map { "\($0.method) \($0.key) \($0.durationMilliseconds) \($0.waitedFor)" } == [

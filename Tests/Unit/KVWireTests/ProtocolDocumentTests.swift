@@ -12,6 +12,7 @@ struct ProtocolDocumentTests {
     /// Knows apples.
     private final class AppleHandler: RequestHandler {
         private let decoder = RequestDecoder()
+        let meter = CallMeter { .zero }
         private let writer = ResponseFrames()
         private var values: [[UInt8]: [UInt8]] = [:]
 

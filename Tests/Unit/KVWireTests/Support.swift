@@ -74,6 +74,7 @@ struct Frame: Equatable, CustomStringConvertible {
 /// Answers a Get with its key as the value, a Set with nothing, anything else with UNIMPLEMENTED.
 final class EchoHandler: RequestHandler {
     private let decoder: RequestDecoder
+    let meter = CallMeter { .zero }
     private let writer = ResponseFrames()
     /// Stops a batch after this many requests, as a handler whose own memory is full does.
     private let mostAnswers: Int

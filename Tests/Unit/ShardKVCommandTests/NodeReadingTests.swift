@@ -1,6 +1,7 @@
 import Dispatch
 import KVCluster
 import KVNode
+import KVServing
 import KVStatus
 import KVWire
 import Synchronization
@@ -72,22 +73,24 @@ import Testing
     }
 
     @Test func requestsAreCountedByMethodAndTimedInBuckets() {
-        var total = RequestMeter.Total(method: "Get")
-        total.requests = 40
-        total.errors = [.unavailable: 2]
-        total.buckets[0] = 3
-        total.buckets[RequestMeter.bounds.count] = 1
-        total.nanoseconds = 3_000_000_000
+        var total = CallMeter.Total(port: .grpc, command: "Get")
+        total.errors = ["UNAVAILABLE": 2]
+        total.latency.buckets[0] = 3
+        total.latency.add(nanoseconds: 30_000_000_000)
         var reading = reading([])
-        reading.requests = [total, RequestMeter.Total(method: "Set")]
+        reading.calls = [total]
+        reading.internalRequests = [("Heartbeat", 7)]
+        reading.busySeconds = [0.5, 2]
         let lines = Set(reading.metrics(problems: []).split(separator: "\n"))
         let expected = [
-            #"shardkv_requests_total{method="Get"} 40"#, #"shardkv_requests_total{method="Set"} 0"#,
-            #"shardkv_request_errors_total{method="Get",code="UNAVAILABLE"} 2"#,
-            #"shardkv_request_seconds_bucket{method="Get",le="0.0001"} 3"#,
-            #"shardkv_request_seconds_bucket{method="Get",le="2.5"} 3"#,
-            #"shardkv_request_seconds_bucket{method="Get",le="+Inf"} 4"#,
-            #"shardkv_request_seconds_sum{method="Get"} 3"#, #"shardkv_request_seconds_count{method="Get"} 4"#,
+            #"shardkv_requests_total{port="grpc",method="Get"} 4"#,
+            #"shardkv_request_errors_total{port="grpc",method="Get",code="UNAVAILABLE"} 2"#,
+            #"shardkv_request_seconds_bucket{port="grpc",method="Get",le="0.0001"} 3"#,
+            #"shardkv_request_seconds_bucket{port="grpc",method="Get",le="2.5"} 3"#,
+            #"shardkv_request_seconds_bucket{port="grpc",method="Get",le="+Inf"} 4"#,
+            #"shardkv_request_seconds_sum{port="grpc",method="Get"} 30"#,
+            #"shardkv_request_seconds_count{port="grpc",method="Get"} 4"#,
+            #"shardkv_internal_requests_total{method="Heartbeat"} 7"#, #"shardkv_loop_busy_seconds_total{loop="1"} 2"#,
         ]
         for line in expected { #expect(lines.contains(Substring(line)), "\(line)") }
     }

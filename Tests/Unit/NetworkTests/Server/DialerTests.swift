@@ -71,6 +71,7 @@ struct DialerTests {
 
     private final class Forwarder: RequestHandler, @unchecked Sendable {
         private let dialer: Dialer
+        let meter = CallMeter { SteadyClock.stopwatch }
         private let answers: any LateAnswers
         private let thread = pthread_self()
         private var ready: [(connection: UInt64, frame: [UInt8])] = []

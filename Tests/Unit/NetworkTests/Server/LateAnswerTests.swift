@@ -1,4 +1,5 @@
 import Glibc
+import KVCluster
 import KVCore
 import KVServing
 import KVWire
@@ -19,6 +20,7 @@ struct LateAnswerTests {
         }
 
         private let shared: Shared
+        let meter = CallMeter(isShared: true) { SteadyClock.stopwatch }
         private let answers: any LateAnswers
         private let echo = EchoHandler()
 
@@ -35,8 +37,13 @@ struct LateAnswerTests {
         ) -> Int {
             let key = (try? GetRequest(decoding: requests[0].payload))?.key ?? []
             if key == Array("late".utf8) {
-                let connection = requests[0].connection
-                let address = ReplyAddress(answers: answers, connection: connection, requestID: requests[0].requestID)
+                let request = requests[0]
+                let address = ReplyAddress(
+                    answers: answers,
+                    call: request.call,
+                    requestID: request.requestID,
+                    meter: meter
+                )
                 shared.addresses.withLock { $0.append(address) }
                 return 1
             }

@@ -35,8 +35,9 @@ import Testing
                 let get = RequestFrame(
                     method: .get,
                     requestID: 0,
-                    timeoutMilliseconds: 60_000,
-                    payload: .init(start: nil, count: 0)
+                    payload: .init(start: nil, count: 0),
+                    call: ClientCall(port: .native, command: 0, connection: 0, timeoutMilliseconds: 60_000),
+                    isRouted: false
                 )
                 turns.append((connection, shedding.refuses(get)))
                 now = now.later(byNanoseconds: microseconds[connection]! * 1000)

@@ -1,4 +1,5 @@
 import Glibc
+import KVCluster
 import KVCore
 import KVServing
 import KVWire
@@ -62,6 +63,7 @@ private final class SlowHandler: RequestHandler {
     }
 
     private let log: Log
+    let meter = CallMeter { SteadyClock.stopwatch }
     private let writer = ResponseFrames()
 
     init(_ log: Log) { self.log = log }

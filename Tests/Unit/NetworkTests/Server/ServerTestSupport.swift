@@ -13,6 +13,7 @@ import Testing
 /// nothing; a Delete when it is told to. Takes anybody for a member who asks to be one.
 final class EchoHandler: RequestHandler {
     private let writer = ResponseFrames()
+    let meter = CallMeter(isShared: true) { SteadyClock.stopwatch }
     private let counters: Counters
     private let answers: (any LateAnswers)?
     private(set) var lateCount = 0
@@ -104,8 +105,9 @@ final class EchoHandler: RequestHandler {
                 lateBytes += counters.bytesOfDelete.load(ordering: .relaxed)
                 let address = ReplyAddress(
                     answers: answers,
-                    connection: request.connection,
-                    requestID: request.requestID
+                    call: request.call,
+                    requestID: request.requestID,
+                    meter: meter
                 )
                 counters.deletes.withLock { $0.append(address) }
             } else if request.method == .introduce {
