@@ -138,7 +138,7 @@ let package = Package(
         .unitTests("KVTLSTests", ["KVTLS", "TestCluster"]),
         .unitTests("KVClusterTests", ["PlannerModel", "TestCluster"]),
         .unitTests("KVMembershipTests", ["KVMembership"]),
-        .unitTests("KVRedisTests", ["KVRedis", "TestCluster"]),
+        .unitTests("KVRedisTests", ["KVRedisPort", "TestCluster"]),
         .unitTests("KVStorageTests", ["InputSizes", "KVStorage"]),
         .processTests("KVRegistryTests", ["KVRegistries", "TestCluster"]),
         .unitTests("KVDiskLogTests", ["KVHistory", "SimulatedDisk", "TestCluster"]),

@@ -10,8 +10,8 @@ import Synchronization
 @testable import KVEventLoop
 
 /// Answers a Get with its key as the value. The key `big` and a number has so many bytes; `late` is answered when the
-/// test says so; `elsewhere` is not hosted here. Fails Sets as overloaded, answers Deletes with their timeout, and
-/// GetShardContents in steps.
+/// test says so; `elsewhere` is not hosted here, and `shed` is shed. Fails Sets as overloaded, answers Deletes with
+/// their timeout, and GetShardContents in steps.
 final class EchoHandler: RequestHandler {
     final class Shared: Sendable {
         let late = Mutex<[ReplyAddress]>([])
@@ -86,6 +86,7 @@ final class EchoHandler: RequestHandler {
         let key = String(decoding: get.key, as: UTF8.self)
         if key.hasPrefix("big"), let count = Int(key.dropFirst(3)) { return [UInt8](repeating: 1, count: count) }
         if key == "elsewhere" { throw RPCError(.notFound, "not here", reason: .notHosted) }
+        if key == "shed" { throw Overload.error }
         guard key == "late" else { return get.key }
         lateCount += 1
         let address = ReplyAddress(answers: answers, call: request.call, requestID: request.requestID, meter: meter)

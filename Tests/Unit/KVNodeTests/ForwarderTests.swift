@@ -147,6 +147,29 @@ import Testing
         #expect(n2.world.takeSent().isEmpty)
     }
 
+    /// The call has spent a quarter of its timeout in the socket.
+    @Test(arguments: [400, 4000] as [UInt64], [false, true])
+    func theLastRefusalLeavesBeforeTheDeadline(timeout: UInt64, isInDoubt: Bool) throws {
+        let deadline = n2.now + timeout * 3 / 4
+        let write = n2.submit(SetRequest(key: [1], value: [1]), timeout: UInt32(timeout), age: timeout / 4)
+        let refusal = RPCError(.unavailable, "too few members", reason: .notReady)
+        try nextAttempt().sent.complete(.failure(isInDoubt ? .connectionLost : refusal))
+        while write.isWaiting, n2.now < deadline {
+            replicas.pass(milliseconds: 10)
+            for attempt in n2.world.takeSent() { attempt.complete(.failure(refusal)) }
+        }
+        #expect((timeout / 16...timeout / 4).contains(deadline.milliseconds(since: n2.now)))
+        #expect(write.error?.reason == (isInDoubt ? .indeterminate : .notReady))
+        #expect(write.error?.message.hasSuffix(refusal.message) == true)
+    }
+
+    @Test func aCallWithAnIDMayBeRetriedAfterADoubtAndAnOverload() throws {
+        let write = n2.submit(SetRequest(key: [1], value: [1], call: replicas.call()))
+        for error in [RPCError.connectionLost, Overload.error] { try nextAttempt().sent.complete(.failure(error)) }
+        #expect(write.error?.code == .unavailable)
+        #expect(write.error?.reason == .indeterminate)
+    }
+
     @Test func nothingIsRepeatedForACallerThatHasLeft() throws {
         _ = n2.submit(SetRequest(key: [1], value: [1]))
         n2.handler.ended(connection: 1)

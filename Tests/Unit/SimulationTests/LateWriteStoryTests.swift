@@ -45,6 +45,19 @@ import Testing
             #expect(executedKinds(of: writer, at: "n3", in: story) == kinds, story.log)
         }
 
+        /// A reply starts the timeout of the next command, but must not make an old one young again.
+        @Test func noCommandOvertakesADiscardedOne() throws {
+            let story = try Story(["n1"])
+            let writer = LateWriter(story.cluster)
+            var replies: [String] = []
+            story.cluster.hang("n1")
+            writer.send([["SET", "a", "1"], ["PING"], ["SET", "b", "1"]], to: "n1") { replies = $0 }
+            story.cluster.run(milliseconds: absenceMilliseconds)
+            story.cluster.resume("n1")
+            story.cluster.run(milliseconds: 100)
+            #expect(replies == ["-TRYAGAIN", "+PONG", "-TRYAGAIN"], story.log)
+        }
+
         @Test func aShortPauseDiscardsNothing() throws {
             let story = try Story(all)
             story.cluster.hang("n1")

@@ -79,6 +79,31 @@ import Testing
         #expect((2000...2030).contains(refusals))
     }
 
+    @Test func beyondThatShareAConnectionGetsOneTurnAndItsRestIsRefused() {
+        var shedder = overloaded()
+        shedder.noteTurn(nanoseconds: 1_000_000_000, refusing: 1_000_000_000, isDrained: false)
+        #expect(shedder.shedding(waited: 500, now: Self.start + 101) == Shedding(timeouts: 500))
+        #expect(shedder.shedding(waited: 500, isUnderWay: true, now: Self.start + 102) == Shedding(timeouts: 2000))
+    }
+
+    @Test func anOverloadShedsWhatHasExpiredInASocketButNoPipelinedCommand() {
+        let call = ClientCall(port: .redis, command: 0, connection: 1, arrivedAt: .zero, timeoutMilliseconds: 4000)
+        var run = RequestFrame(
+            method: .run,
+            requestID: 0,
+            payload: .init(start: nil, count: 0),
+            call: call,
+            isRouted: true
+        )
+        var shedding = Shedding(timeouts: 1)
+        shedding.overloadedAt = StopwatchTime(nanoseconds: 3_999_000_000)
+        #expect(!shedding.refuses(run))
+        shedding.overloadedAt = StopwatchTime(nanoseconds: 4_000_000_000)
+        #expect(shedding.refuses(run))
+        run.call.startedAt = StopwatchTime(nanoseconds: 1)
+        #expect(!Shedding(timeouts: 10_000).refuses(run))
+    }
+
     @Test func withoutABoundNothingIsRefused() {
         var shedder = LoadShedder(maxWaitMilliseconds: 0)
         for now: UInt64 in 0..<1000 { #expect(shedder.shedding(waited: now, now: Self.start + now) == .none) }
