@@ -1,0 +1,36 @@
+import KVCore
+import Testing
+
+@testable import KVGRPC
+
+@Suite struct StreamThrottleTests {
+    private let throttle = StreamThrottle()
+    private let start = MonotonicTime(milliseconds: 1_000_000)
+
+    private func flood(_ connection: UInt64, refused: Int = 90, at time: UInt64) -> StreamThrottle.Standing {
+        var standing = StreamThrottle.Standing()
+        _ = throttle.throttles(connection, &standing, refused: refused, of: 100, now: start + time)
+        return standing
+    }
+
+    @Test func theOnlyBusyConnectionIsNeverThrottled() {
+        for step: UInt64 in 0..<20 { #expect(!flood(1, at: 100 * step).isThrottled) }
+    }
+
+    @Test func aConnectionThatIsMostlyServedIsNotThrottled() {
+        _ = flood(1, at: 0)
+        #expect(!flood(2, refused: 49, at: 100).isThrottled)
+    }
+
+    @Test(arguments: [false, true]) func aConnectionReturnsWithTheCalmOrInItsTurn(overloadLasts: Bool) throws {
+        _ = flood(1, at: 0)
+        var standing = flood(2, at: 100)
+        try #require(standing.isThrottled)
+        var time: UInt64 = 100
+        while time < 20_000, !throttle.releases(&standing, now: start + time) {
+            time += 100
+            if overloadLasts { _ = flood(1, at: time) }
+        }
+        #expect(overloadLasts ? (5100...15_100).contains(time) : time == 500)
+    }
+}
