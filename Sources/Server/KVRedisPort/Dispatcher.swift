@@ -18,7 +18,7 @@ final class Dispatcher {
     var isWatching: Bool { transaction.isWatching }
     /// Whether the client has sent WATCH or MULTI, and will go on to EXEC on this connection.
     var isInTransaction: Bool { transaction.isOpen || transaction.isWatching }
-    var allowsFastPath: Bool { client.isKnown && !transaction.isOpen && !isSubscriber && !client.queue.isFirstRefused }
+    var allowsFastPath: Bool { !transaction.isOpen && !isSubscriber }
 
     /// Whether the client is subscribed in RESP2. That protocol cannot tell replies from published messages, so only a
     /// few commands are then allowed.

@@ -12,6 +12,7 @@ internal import KVWire
 /// the queue until they are answered, so those that did not run simply begin the next Run.
 final class Pipeline {
     private struct Batch {
+        let first: (info: CommandInfo, length: Int)
         var count = 1
         var bytes: Int
         var writes: Bool
@@ -26,7 +27,7 @@ final class Pipeline {
     private let client: Client
     private let request = OutputBuffer(capacity: OutputBuffer.sessionBytes)
     @exclusivity(unchecked) private var batch: Batch?
-    /// The commands of `batch`, with their lengths in the queue.
+    /// The commands of `batch` after its first, with their lengths in the queue. A lone command never touches them.
     private let commands = UnsafeMutablePointer<(info: CommandInfo, length: Int)>.allocate(capacity: maxCommands)
     /// Takes the place of `batch` in a Run with transactions.
     @exclusivity(unchecked) private var transactions: TransactionBatch?
@@ -63,8 +64,7 @@ final class Pipeline {
             if isIsolated { isolatedCount -= 1 }
             return !isIsolated && beginTransactions(isWatching: isWatching, maxBytes: maxBytes)
         }
-        var batch = Batch(bytes: length, writes: info.writes)
-        commands.initialize(to: (info, length))
+        var batch = Batch(first: (info, length), bytes: length, writes: info.writes)
         while !isIsolated, batch.count < Self.maxCommands, let next = client.queue.command(at: batch.bytes),
             batch.bytes + next.length <= maxBytes, let info = CommandTable.find(name: next.arguments[0])
         {
@@ -74,7 +74,9 @@ final class Pipeline {
                 break
             }
             (commands + batch.count).initialize(to: (info, next.length))
-            batch = Batch(count: batch.count + 1, bytes: batch.bytes + next.length, writes: batch.writes || info.writes)
+            batch.count += 1
+            batch.bytes += next.length
+            batch.writes = batch.writes || info.writes
         }
         if isIsolated { isolatedCount -= 1 }
         pack(client.queue.bytes.part(0..<batch.bytes), partition: partition, writes: batch.writes)
@@ -146,7 +148,7 @@ final class Pipeline {
             let isValid = Kv__WriteResponse.withUnpacked(payload) { response in
                 client.replies.append(response.value.view)
                 var reader = ReplyReader(response.value.view)
-                endCommands(batch.count - max(0, Int(response.counter))) { _ in
+                endCommands(batch.count - max(0, Int(response.counter)), of: batch) { _ in
                     client.meter.note(reply: batch.count == 1 ? response.value.view : reader.skip() ?? .empty)
                 }
             }
@@ -183,14 +185,14 @@ final class Pipeline {
 
     private func fail(_ batch: Batch, _ error: RPCError) {
         if retries(batch.count, after: error) { return }
-        endCommands(batch.count) { client.fail(ErrorReply(error, mayHaveWritten: $0.writes)) }
+        endCommands(batch.count, of: batch) { client.fail(ErrorReply(error, mayHaveWritten: $0.writes)) }
     }
 
     /// Lets `answer` reply to the batch's first commands, counts them, and removes them from the queue.
     @inline(__always)
-    private func endCommands(_ count: Int, _ answer: (CommandInfo) -> Void) {
+    private func endCommands(_ count: Int, of batch: Batch, _ answer: (CommandInfo) -> Void) {
         for index in 0..<max(0, count) {
-            let (info, length) = commands[index]
+            let (info, length) = index == 0 ? batch.first : commands[index]
             client.begin(info, length: length)
             answer(info)
             client.meter.end()

@@ -26,6 +26,9 @@ final class RedisSession: PortSession {
     @exclusivity(unchecked) private var hasInputEnded = false
     /// Whether the server is shutting down, so that the client's next operation ends the input.
     @exclusivity(unchecked) private var isDraining = false
+    /// Whether the dispatcher has neither a transaction nor a subscription. Asking it would cost each command several
+    /// cache misses.
+    @exclusivity(unchecked) private var isPlain = true
     @exclusivity(unchecked) private var hasMoved = false
     /// Whether the client has yet to read earlier replies, for which its new commands then wait.
     @exclusivity(unchecked) private var hasUnsentOutput = false
@@ -101,17 +104,18 @@ final class RedisSession: PortSession {
             let info = arguments.first.flatMap(CommandTable.find)
             if !arguments.isEmpty { client.begin(info, length: length) }
             defer { if isDraining, !Self.preludes.contains(info?.session) { endInputOutsideTransaction() } }
-            if let info, dispatcher.allowsFastPath,
+            if let info, client.isKnown, !client.queue.isFirstRefused, isPlain || dispatcher.allowsFastPath,
                 pipeline.begin(
                     with: info,
                     arguments,
                     length: length,
-                    isWatching: dispatcher.isWatching,
+                    isWatching: !isPlain && dispatcher.isWatching,
                     maxRequestBytes: limit
                 )
             {
                 return
             }
+            isPlain = false
             if let first = client.queue.command(at: 0) { dispatcher.dispatch(info, first.arguments) }
             client.queue.removeFirst(bytes: length)
         }
@@ -125,6 +129,7 @@ final class RedisSession: PortSession {
     /// Ends a command of the slow path that has its reply. The pipeline ends its own.
     private func endCommandIfAnswered() {
         guard client.meter.isOpen, !pipeline.isUnderWay, !client.calls.isCommandUnderWay else { return }
+        isPlain = !dispatcher.isInTransaction && dispatcher.subscriptions.isEmpty
         client.meter.noteProgress()
         client.meter.end()
     }
@@ -170,7 +175,7 @@ final class RedisSession: PortSession {
     var heldBytes: Int {
         client.queue.heldBytes + client.replies.chargedBytes + client.calls.heldBytes + client.collectedBytes
             + client.listedBytes + client.longReply.heldBytes + client.subscriptionBytes + pipeline.heldBytes
-            + dispatcher.heldBytes
+            + (isPlain ? 0 : dispatcher.heldBytes)
     }
 
     func takeProgress() -> Bool { exchange(&hasMoved, with: false) }
@@ -185,7 +190,7 @@ final class RedisSession: PortSession {
         client.close(with: ErrorReply("ERR this port requires TLS: connect with rediss://, or redis-cli --tls"))
     }
 
-    var needsTimer: Bool { client.calls.hasDelayed || dispatcher.subscriptions.followsPrimaries }
+    var needsTimer: Bool { client.calls.hasDelayed || !isPlain && dispatcher.subscriptions.followsPrimaries }
 
     func endStalledCalls(now: MonotonicTime) -> MonotonicTime {
         client.calls.retryDelayed()
