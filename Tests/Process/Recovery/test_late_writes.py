@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import signal
+import socket
 import time
 
 import pytest
@@ -137,6 +138,32 @@ def test_a_write_that_was_forwarded_into_a_cut_does_not_land_later(network: Netw
         settled_members(cluster)
         assert orders.undone(other) == []
         orders.go_on()
+
+
+@pytest.mark.waits
+def test_a_stall_ages_large_writes_on_new_connections_but_no_waiting_worker() -> None:
+    """Without TLS, so that a client can write to a node that has not accepted it yet."""
+    with three_ports(secure=False) as cluster:
+        _, hung, other = settled_members(cluster)
+
+        def send(node: str, *commands: bytes) -> socket.socket:
+            address = cluster.nodes[node].host, cluster.nodes[node].redis_port
+            link = cluster.enter_context(socket.create_connection(address, 60))
+            link.sendall(b"".join(commands))
+            return link
+
+        worker = send(hung, command("BLPOP", "jobs", 0))
+        eventually("it waits", lambda: b"blocked_clients:1" in send(hung, command("INFO", "clients")).recv(200))
+        cluster.send(signal.SIGSTOP, hung)
+        large = send(hung, command("SET", "large", "x" * 300_000))
+        behind = send(hung, *[command("GET", "k" * 200)] * 2000, command("SET", "behind", 1), command("QUIT"))
+        time.sleep(ABSENCE_SECONDS)
+        cluster.send(signal.SIGCONT, hung)
+        assert large.recv(9) == b"-TRYAGAIN"
+        with behind.makefile("rb") as replies:
+            assert replies.readlines()[-2].startswith(b"-TRYAGAIN")
+        assert send(other, command("RPUSH", "jobs", "one")).recv(200) == b":1\r\n"
+        assert worker.recv(200).endswith(b"one\r\n")
 
 
 @pytest.mark.waits

@@ -142,3 +142,8 @@ def test_what_clients_ask_about_the_server(cluster: Cluster, protocol: int) -> N
         assert client.wait(1, 0) == 2
         assert client.command()["mset"]["step_count"] == 2
         assert client.command_getkeys("EVAL", "", 1, "a", "b") == ["a"]
+
+
+def test_a_transaction_cannot_multiply_the_list_of_clients(cluster: Cluster) -> None:
+    with Wire(cluster) as wire:
+        assert "not allowed inside a transaction" in wire.ask("MULTI", "CLIENT LIST", "EXEC")[2]
