@@ -1,5 +1,6 @@
 import KVCore
 import KVEventLoop
+import KVRedis
 import Testing
 
 @testable import KVRedisPort
