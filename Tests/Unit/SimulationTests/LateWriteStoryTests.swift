@@ -24,6 +24,13 @@ import Testing
             return zip(kinds, values).filter { story.cluster.get($0.key, on: story.members[0]) == $1 }.map(\.0)
         }
 
+        /// The first writes after n3's return may be refused, but they show that their connections have caught up.
+        private func expectTrust(in writer: LateWriter, _ story: Story) {
+            story.waitForMembers(all)
+            _ = executedKinds(of: writer, at: "n3", in: story)
+            #expect(executedKinds(of: writer, at: "n3", in: story) == kinds, story.log)
+        }
+
         private func cut(_ node: String, from others: [String], in cluster: SimulatedCluster) {
             for other in others {
                 cluster.cut(Link(node, other), holds: true)
@@ -87,8 +94,7 @@ import Testing
             }
             // A node that is not a replica yet forwards only routed writes.
             #expect(rule == nil ? late.isEmpty : late.contains(.routed) && late.contains(.redis), story.log)
-            story.waitForMembers(all)
-            #expect(executedKinds(of: writer, at: "n3", in: story) == kinds, story.log)
+            expectTrust(in: writer, story)
         }
 
         /// n3 forwards the writes just after it was cut off. The primary itself is never absent.
@@ -103,8 +109,7 @@ import Testing
                 cluster.mendAll()
             }
             #expect(late == (rule == nil ? [] : kinds), story.log)
-            story.waitForMembers(all)
-            #expect(executedKinds(of: writer, at: "n3", in: story) == kinds, story.log)
+            expectTrust(in: writer, story)
         }
 
         /// The write waits at n2, which is taking over. Then all machines sleep.

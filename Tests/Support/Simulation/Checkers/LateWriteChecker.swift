@@ -1,3 +1,4 @@
+internal import KVCluster
 internal import KVCore
 internal import KVNode
 import KVShard
@@ -16,6 +17,7 @@ final class LateWriteChecker {
         fileprivate let sentAt: UInt64
         /// The fault that kept the node from the request's sender or from the cluster, when the request was sent.
         fileprivate let outage: Outage?
+        fileprivate let link: Link
     }
 
     /// A time in which a link is cut, or all links of a node.
@@ -73,10 +75,15 @@ final class LateWriteChecker {
         nodes.allSatisfy { $0 == node || cutLinks[Link(node, $0)] != nil && cutLinks[Link($0, node)] != nil }
     }
 
+    /// Such a node is not cut off in the sense of S11. It cannot tell its isolation from the death of the others.
+    private func servesAlone(_ node: String) -> Bool {
+        cluster.views.values.contains { $0.members.map(\.node) == [node] }
+    }
+
     // MARK: Requests
 
     func beginTransit(on link: Link) -> Transit {
-        Transit(sentAt: cluster.now, outage: isBetweenNodes(link) ? cutLinks[link] : cutOffNodes[link.to])
+        Transit(sentAt: cluster.now, outage: isBetweenNodes(link) ? cutLinks[link] : cutOffNodes[link.to], link: link)
     }
 
     /// A process is about to read a native write.
@@ -113,6 +120,7 @@ final class LateWriteChecker {
 
     private func start(of transit: Transit, arrivedAt: UInt64) -> UInt64 {
         guard let outage = transit.outage else { return arrivedAt }
+        if !isBetweenNodes(transit.link), servesAlone(transit.link.to) { return arrivedAt }
         return arrivedAt <= (outage.end ?? arrivedAt) + Self.deliveryMilliseconds ? transit.sentAt : arrivedAt
     }
 
