@@ -13,8 +13,6 @@ final class CallDeadlines {
     /// Tells from the arrivals on one connection which bytes cannot be old. TCP keeps their order, so once any have got
     /// through, all that were waiting follow within some round trips.
     private struct Progress {
-        private static var catchUpMilliseconds: UInt64 { 500 }
-
         /// All bytes that were sent before this time have arrived.
         private(set) var caughtUpAt = MonotonicTime.zero
         private var heardAt: MonotonicTime?
@@ -23,14 +21,15 @@ final class CallDeadlines {
 
         /// Returns when the bytes that came together with these began to arrive.
         mutating func note(arrival: MonotonicTime) -> MonotonicTime {
-            if let heardAt, arrival < max(heardAt, backlogAt) + Self.catchUpMilliseconds {
-                return min(arrival, heardAt + Self.catchUpMilliseconds)
+            if let heardAt, arrival < max(heardAt, backlogAt) + catchUpMilliseconds {
+                return min(arrival, heardAt + catchUpMilliseconds)
             }
             caughtUpAt = exchange(&heardAt, with: arrival) ?? .zero
             return arrival
         }
     }
 
+    private static var catchUpMilliseconds: UInt64 { 500 }
     /// By how much a write that only may be old can exceed its timeout. It covers the lag of `Progress`.
     private static var graceMilliseconds: UInt64 { 1000 }
     /// Even an idle loop runs once a second.
@@ -96,6 +95,10 @@ final class CallDeadlines {
         let left = limit - min(limit, delay - Self.graceMilliseconds)
         // A Run that only reads keeps its time.
         if left == 0 {
+            // Its caller may be there after all. Its retry should then find a connection that has caught up.
+            if !request.hasExpired, call.port != .peer {
+                request.refusalDelayMilliseconds = UInt16(min(Self.catchUpMilliseconds + 50, limit * 3 / 4))
+            }
             request.hasExpired = true
         } else if left < request.timeoutMilliseconds || request.timeoutMilliseconds == 0 {
             request.setTimeLeft(left)

@@ -13,6 +13,8 @@ struct NodeRequest {
     var hasNodeCall = false
     /// Whether the caller may have given up, so that the request must not write (S11).
     var hasExpired = false
+    /// For how long the refusal of an expired write is held back.
+    var refusalDelayMilliseconds: UInt16 = 0
     let requestID: UInt32
     /// How much longer the caller will wait, or 0 if it set no timeout.
     private(set) var timeoutMilliseconds: UInt32

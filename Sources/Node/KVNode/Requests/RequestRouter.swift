@@ -38,6 +38,10 @@ final class RequestRouter {
         switch refusal {
         case .memoryFull: node.reporter.reportFullMemory()
         case .overloaded, .tooManyWaiters: node.budget.noteRefusal()
+        case .expired where exchange.request.pointee.refusalDelayMilliseconds > 0:
+            let reply = loop.responder.deferReply(to: exchange.request.pointee)
+            let delay = UInt64(exchange.request.pointee.refusalDelayMilliseconds)
+            return node.environment.after(milliseconds: delay) { [error] in reply.send(error) }
         default: break
         }
         loop.responder.fail(error, exchange)

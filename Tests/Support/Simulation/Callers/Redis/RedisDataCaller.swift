@@ -52,15 +52,11 @@ final class RedisDataCaller {
         run(audits() + [part(scripts.inventory())]) { isDone = true }
         _ = cluster.run(atMost: 10_000) { isDone }
         let begin = cluster.instant()
-        // A shard may still be moving. After an absence, a node refuses an idle connection's writes for 0.5 s (S11).
-        var replies: [RedisReply] = []
-        for _ in 1...5 {
-            replies = clients.call([["FLUSHDB"], ["KEYS", "*"]], on: pool())
-            guard replies.contains(where: { $0.isInDoubt || $0.isRefusal }) else { break }
-            cluster.run(milliseconds: 150)
-        }
+        // A shard may still be moving.
+        let replies = (1...5).lazy.map { [self] _ in clients.call([["FLUSHDB"], ["KEYS", "*"]], on: pool()) }
+            .first { !$0.contains { $0.isInDoubt || $0.isRefusal } }
         guard replies == [.status("OK"), .list([])] else {
-            clients.doubt("FLUSHDB and KEYS give \(replies)", since: begin)
+            clients.doubt("FLUSHDB and KEYS give \(replies ?? [])", since: begin)
             return false
         }
         let start = Array("{db\(Self.database)\(clients.isSharded ? "." : "}")".utf8)
