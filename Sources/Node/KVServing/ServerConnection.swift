@@ -214,7 +214,7 @@ package struct ServerConnection: ~Copyable {
         outputLimit: Int,
         output: OutputBuffer
     ) -> Progress {
-        withUnsafeTemporaryAllocation(of: RequestFrame.self, capacity: Self.batchLimit) { requests in
+        Self.withBatch { requests in
             var count = 0
             var parsed = 0
             var progress = Progress(consumed: 0, bytesNeeded: 0, closes: false)
@@ -291,6 +291,22 @@ package struct ServerConnection: ~Copyable {
             }
             return progress
         }
+    }
+
+    /// Lends room for a batch on the stack. A temporary allocation of this size would come from the heap.
+    @inline(__always)
+    private static func withBatch(_ body: (UnsafeMutableBufferPointer<RequestFrame>) -> Progress) -> Progress {
+        let call = ClientCall(port: .native, command: 0, connection: 0, arrivedAt: .zero)
+        let blank = RequestFrame(
+            method: .get,
+            requestID: 0,
+            payload: .init(start: nil, count: 0),
+            call: call,
+            isRouted: false
+        )
+        var batch = InlineArray<32, RequestFrame>(repeating: blank)
+        assert(batch.count == batchLimit)
+        return withUnsafeMutableBytes(of: &batch) { body($0.assumingMemoryBound(to: RequestFrame.self)) }
     }
 
     @inline(__always)

@@ -407,11 +407,6 @@ struct ServerConnectionTests {
             #expect(try driver.frames().map(\.type) == [.hello, .goAway])
         }
     }
-
-    /// Swift takes temporary memory of more than 1 KiB from the heap.
-    @Test func aBatchFitsOnTheStack() {
-        #expect(MemoryLayout<RequestFrame>.stride * ServerConnection.batchLimit <= 1024)
-    }
 }
 
 extension Array where Element == UInt8 {
