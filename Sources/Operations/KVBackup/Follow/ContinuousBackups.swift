@@ -170,7 +170,8 @@ package final class ContinuousBackups: Sendable {
             after: previous,
             in: RoundFolder(series.folder),
             time: time,
-            id: .random(in: 1 ... .max)
+            id: .random(in: 1 ... .max),
+            reservedBytes: series.reservedBytes
         )
         let (round, failures) = try await writer.run()
         state.withLock { $0.lastRound = round }

@@ -20,19 +20,24 @@ package final class RoundWriter: Sendable {
     private let reader: ShardReader
     private let disk: any Disk
     private let time: ClusterTime
+    private let reservedBytes: Int
     private let state: Mutex<State>
 
-    /// - Parameter id: a random number.
+    /// - Parameters:
+    ///   - id: a random number.
+    ///   - reservedBytes: how many bytes of the volume must stay free.
     package init(
         _ reader: ShardReader,
         of cluster: String,
         after previous: Round?,
         in folder: RoundFolder,
         time: ClusterTime,
-        id: UInt64
+        id: UInt64,
+        reservedBytes: Int = 0
     ) throws {
         self.reader = reader
         self.time = time
+        self.reservedBytes = reservedBytes
         disk = folder.disk
         var pieces = reader.map.shards.map { _ in Round.Piece() }
         for (index, piece) in zip(pieces.indices, previous?.pieces ?? []) { pieces[index].position = piece.position }
@@ -71,6 +76,7 @@ package final class RoundWriter: Sendable {
     }
 
     private func read(_ shard: Int) async -> CommandFailure? {
+        guard state.withLock({ $0.failure == nil }) else { return nil }
         let since = max(ShardReader.beginning, state.withLock { $0.round.pieces[shard - 1].position })
         var layoutVersion = Version.none
         do throws(CommandFailure) {
@@ -87,7 +93,11 @@ package final class RoundWriter: Sendable {
 
     private func append(_ records: [ShardValue]) {
         let now = time.milliseconds
+        let bytes = records.reduce(0) { $0 + $1.key.count + $1.value.count }
         state.withLock { state in
+            if reservedBytes > 0, bytes > 0, disk.freeBytes ?? .max < reservedBytes + bytes {
+                state.failure = CommandFailure("a round does not fit: enlarge the volume of the backups")
+            }
             for record in records where state.failure == nil {
                 let kind = record.key.withUnsafeBytes(RecordGroup.init(ofRecord:))?.kind ?? .key
                 if kind == .message { continue }
