@@ -113,6 +113,18 @@ def test_a_killed_run_is_reported_and_can_be_cancelled(cluster: Cluster) -> None
     assert cluster.run("keys", "{db6.") == ""
 
 
+@pytest.mark.parametrize("step", STEPS[:2])
+def test_a_stalled_run_does_not_resume_after_it_was_cancelled(cluster: Cluster, step: str) -> None:
+    client = filled(cluster, 9)
+    running = stopped_at(step, cluster, 9)
+    assert "database 9" in str(cluster.problems("sharding_unfinished"))
+    cluster.run("redis", "shard", 9, "--cancel")
+    running.send(signal.SIGCONT)
+    assert running.finish() == 2
+    assert cluster.run("keys", "{db9}!") == cluster.run("keys", "{db9.") == ""
+    assert count_wrong(client, KEYS) == 0
+
+
 def test_it_warns_of_the_commands_that_would_get_crossslot(cluster: Cluster) -> None:
     def finding() -> str:
         asking = cluster.launch("redis", "shard", 7)

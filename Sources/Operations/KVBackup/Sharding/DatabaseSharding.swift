@@ -135,11 +135,16 @@ package struct DatabaseSharding: Sendable {
 
     /// Locks all other runs out, and empties the sharded layout. Returns nil if that layout is in force.
     private func claim() async throws -> ShardGuards? {
-        onProgress("preparing the shards")
         let guards = ShardGuards(of: database, routing: reader.map.routing, session, transfer)
+        // The marker comes first, so that a run notices if it is cancelled while it writes its guards.
+        let marking = TransactRequest.Operation.set(markerKey, to: guards.id)
+        guard try await whenOrdinary(marking) != nil else { return nil }
+        onProgress("preparing the shards")
         try await guards.claim()
-        guard try await whenOrdinary(.set(markerKey, to: guards.id)) != nil else {
+        guard try await whenOrdinary(marking, markedBy: guards) != nil else {
             _ = try? await guards.release()
+            let layout = try await transfer.retry { try await value(of: layoutKey) }
+            guard layout == Self.sharded else { throw ShardGuards.TakenOver() }
             return nil
         }
         try await forEachPortion(inSlots: true) { try await guards.write($0.map { RecordChange(key: $0.key) }) }
