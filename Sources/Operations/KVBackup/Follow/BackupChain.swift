@@ -40,12 +40,14 @@ package struct BackupChain: Sendable {
     /// - Parameters:
     ///   - limit: only the rounds that had ended by this time count.
     ///   - verifies: whether to read the rounds' records too, so that a damaged file counts as missing.
+    ///   - isIntact: decides that instead, by a round's time, for a caller that remembers what it has read.
     package init(
         _ label: BackupLabel,
         in folder: RoundFolder,
         through limit: UInt64 = .max,
         verifies: Bool,
-        ablations: Ablations = []
+        ablations: Ablations = [],
+        isIntact: (UInt64) -> Bool = { _ in true }
     ) {
         self.label = label
         self.ablations = ablations
@@ -55,6 +57,9 @@ package struct BackupChain: Sendable {
         let present = Set(times)
         for time in times {
             do throws(DiskError) {
+                guard time > limit || isIntact(time) else {
+                    throw DiskError("read \(Round.fileName(endedAt: time))", "it is damaged")
+                }
                 let round = try folder.round(time, verifies: verifies && time <= limit)
                 guard round.cluster == label.cluster else { continue }
                 let isLate = limit > reach + Self.usualLagMilliseconds
@@ -109,7 +114,9 @@ package struct BackupChain: Sendable {
             guard piece.since <= position || ablations.contains(.unbrokenChain), piece.position.view >= position.view
             else { continue }
             if piece.position > position { floors[index] = position }
-            shards[index] = Shard(position: max(position, piece.position), reach: max(shards[index].reach, round.began))
+            // An earlier round may have a later time, from a clock that was wrong.
+            let reach = max(round.began, min(shards[index].reach, label.takenAt.milliseconds))
+            shards[index] = Shard(position: max(position, piece.position), reach: reach)
         }
         bytes += round.bytes
         if round.bytes > 0 { links.append(Link(time: round.ended, floors: floors)) }

@@ -40,8 +40,6 @@ package final class ContinuousBackups: Sendable {
         var failures: [Job: String] = [:]
         /// The jobs that are to run before their next turn.
         var due: Set<Job> = []
-        /// The full backups that were read without a fault, by name, and their sizes at that time.
-        var verified: [String: (label: BackupLabel, bytes: Int)] = [:]
     }
 
     private static let roundInterval = Duration.seconds(10)
@@ -56,6 +54,7 @@ package final class ContinuousBackups: Sendable {
     private let series: BackupSeries
     private let cluster: String
     private let copier: OffSiteCopier?
+    private let verifier: BackupVerifier
     private let startedAt = ContinuousClock.now
     private let state: Mutex<State>
 
@@ -76,7 +75,10 @@ package final class ContinuousBackups: Sendable {
         self.options = options
         self.log = log
         giveUpAfter = transfer.giveUpAfter
-        copier = options.copyCommand.map { OffSiteCopier(CopyCommand(text: $0), for: series, of: cluster) }
+        copier = options.copyCommand.map {
+            OffSiteCopier(CopyCommand(text: $0), for: series, of: cluster, now: time.milliseconds)
+        }
+        verifier = BackupVerifier(series, log: log)
         state = Mutex(State(time: time, lastRound: RoundFolder(series.folder).newest(of: cluster)))
     }
 
@@ -97,6 +99,8 @@ package final class ContinuousBackups: Sendable {
     // MARK: Jobs
 
     private var now: UInt64 { state.withLock { $0.time }.milliseconds }
+    /// Later times come from a clock that was wrong.
+    private var horizon: UInt64 { now + 120_000 }
     private var takesRounds: Bool { state.withLock { $0.oldNodes.isEmpty } }
 
     private func wake(_ jobs: Job...) { state.withLock { $0.due.formUnion(jobs) } }
@@ -194,7 +198,7 @@ package final class ContinuousBackups: Sendable {
     // MARK: Full backups
 
     /// The full backups, without those that a wrong clock has dated ahead.
-    private var entries: [BackupSeries.Entry] { series.entries(of: cluster).filter { $0.time < now + 120_000 } }
+    private var entries: [BackupSeries.Entry] { series.entries(of: cluster).filter { $0.time < horizon } }
 
     private func takeFullBackupIfDue() async throws {
         guard let (kind, reason) = try await offload({ self.dueFullBackup() }) else { return }
@@ -216,35 +220,25 @@ package final class ContinuousBackups: Sendable {
         else { return (.scheduled, "on schedule") }
         guard Duration.milliseconds(now - min(now, last.time)) >= Self.fullSpacing else { return nil }
         if last.kind == .doubtful, !state.withLock({ $0.reportsLoss }) { return (.extra, "the last one is doubtful") }
-        guard let label = verifiedLabel(of: last) else { return (.extra, "the last one is damaged") }
+        guard let label = verifier.label(of: last) else { return (.extra, "the last one is damaged") }
         guard takesRounds else { return nil }
-        let chain = BackupChain(label, in: RoundFolder(series.folder), verifies: false)
-        return chain.reasonForFullBackup(fullBytes: last.bytes).map { (.extra, $0) }
-    }
-
-    /// Reads a backup once, and again if its size changes. Returns nil if it is damaged.
-    private func verifiedLabel(of entry: BackupSeries.Entry) -> BackupLabel? {
-        let bytes = entry.bytes
-        if let known = state.withLock({ $0.verified[entry.name] }), known.bytes == bytes { return known.label }
-        guard let label = try? entry.verifiedLabel() else { return nil }
-        state.withLock { state in
-            if state.verified.count > 8 { state.verified = [:] }
-            state.verified[entry.name] = (label, bytes)
-        }
-        return label
+        return verifier.chain(of: label).reasonForFullBackup(fullBytes: last.bytes).map { (.extra, $0) }
     }
 
     // MARK: The monitored time
 
+    private var copiedEntries: [BackupSeries.Entry] {
+        entries.filter { $0.kind != .doubtful && copier?.progress.fullBackups.contains($0.time) ?? true }
+    }
+
     /// The time up to which all shards can be restored from copied files. It is read from the folder, as a restore
-    /// would, so it also falls if a file disappears.
+    /// would, so it also falls if a file disappears or is damaged.
     private func restorableTime() -> UInt64? {
-        let copied = copier?.progress ?? OffSiteCopier.Progress(nextFull: .max, lastRound: .max)
-        for entry in entries.reversed()
-        where entry.kind != .doubtful && entry.time >= copied.firstFull && entry.time < copied.nextFull {
-            guard let label = verifiedLabel(of: entry) else { continue }
-            return BackupChain(label, in: RoundFolder(series.folder), through: copied.lastRound, verifies: false)
-                .undamagedReach
+        let lastRound = copier?.progress.lastRound ?? .max
+        for entry in copiedEntries.reversed() {
+            guard let label = verifier.label(of: entry) else { continue }
+            let reach = verifier.chain(of: label, through: lastRound).undamagedReach
+            return reach < horizon ? reach : label.takenAt.milliseconds
         }
         return nil
     }
@@ -252,7 +246,8 @@ package final class ContinuousBackups: Sendable {
     private func report() async throws {
         let time = try await offload { self.restorableTime() }
         // The first full backup may take some minutes without an alarm.
-        if time == nil, state.withLock({ $0.failures.isEmpty }), startedAt.duration(to: .now) < .seconds(240) { return }
+        let isStarting = state.withLock { $0.failures.isEmpty } && startedAt.duration(to: .now) < .seconds(240)
+        if time == nil, isStarting, copiedEntries.isEmpty { return }
         var request = ChangeSettingsRequest(lastBackupMilliseconds: time ?? 0)
         request.continuousBackups = takesRounds
         request.continuousBackupsEnded = !request.continuousBackups

@@ -10,11 +10,12 @@ import Synchronization
 final class OffSiteCopier: Sendable {
     /// Times in the files' names, in milliseconds since 1970.
     struct Progress {
-        /// The full backups from `firstFull` on and before `nextFull` are copied.
+        /// Earlier full backups are from before this command, and are left out.
         var firstFull: UInt64 = 0
-        var nextFull: UInt64 = 0
-        /// So are their rounds up to this one.
+        /// The rounds are copied up to this one.
         var lastRound: UInt64 = 0
+        /// The full backups that are copied. A later one has an earlier time if the clocks were set back.
+        var fullBackups: Set<UInt64> = []
     }
 
     private static let fileName = "copied"
@@ -28,25 +29,22 @@ final class OffSiteCopier: Sendable {
     private let fingerprint: UInt64
     private let state: Mutex<Progress>
 
-    init(_ command: CopyCommand, for series: BackupSeries, of cluster: String) {
+    init(_ command: CopyCommand, for series: BackupSeries, of cluster: String, now: UInt64) {
         self.command = command
         self.series = series
         self.cluster = cluster
         fingerprint = Array("\(cluster) \(command.text)".utf8).withUnsafeBytes(RoutingHash.fingerprint)
-        var bytes = [UInt8](repeating: 0, count: 32)
-        _ = bytes.withUnsafeMutableBytes { try? series.folder.open(Self.fileName, room: nil).read(into: $0, at: 0) }
+        let file = try? series.folder.open(Self.fileName, room: nil)
+        var bytes = [UInt8](repeating: 0, count: max(24, (try? file?.size()) ?? 0))
+        _ = bytes.withUnsafeMutableBytes { try? file?.read(into: $0, at: 0) }
         let saved = NodeNote.numbers(bytes)
         var progress = Progress()
         if saved[0] == fingerprint {
-            progress = Progress(firstFull: saved[1], nextFull: saved[2], lastRound: saved[3])
-        } else if let newest = series.entries(of: cluster).last(where: { $0.kind != .doubtful }),
+            progress = Progress(firstFull: saved[1], lastRound: saved[2], fullBackups: Set(saved.dropFirst(3)))
+        } else if let newest = series.entries(of: cluster).last(where: { $0.kind != .doubtful && $0.time <= now }),
             let label = newest.label
         {
-            progress = Progress(
-                firstFull: newest.time,
-                nextFull: newest.time,
-                lastRound: label.takenAt.milliseconds - 1
-            )
+            progress = Progress(firstFull: newest.time, lastRound: label.takenAt.milliseconds - 1)
         }
         state = Mutex(progress)
     }
@@ -63,10 +61,11 @@ final class OffSiteCopier: Sendable {
 
     /// Copies the next full backup, and returns whether there was one.
     func copyFullBackup() throws(CommandFailure) -> Bool {
-        let waiting = BackupSeries.entries(in: series.path).filter { $0.time >= progress.nextFull }
+        let entries = BackupSeries.entries(in: series.path)
+        let waiting = entries.filter { $0.time >= progress.firstFull && !progress.fullBackups.contains($0.time) }
         guard let entry = waiting.first(where: { $0.cluster == cluster }) else { return false }
         try copy(entry.name, timeoutSeconds: Self.fullTimeoutSeconds)
-        save { $0.nextFull = entry.time + 1 }
+        save { $0.fullBackups = $0.fullBackups.intersection(entries.map(\.time)).union([entry.time]) }
         return true
     }
 
@@ -75,11 +74,12 @@ final class OffSiteCopier: Sendable {
         throw CommandFailure("\(name) was not copied: the command of --copy \(outcome)")
     }
 
-    /// A note that is lost only makes the next process copy some files again.
+    /// A note that is lost only makes the next process copy some files again. The rest of a longer one stays true.
     private func save(_ change: (inout Progress) -> Void) {
         state.withLock { progress in
             change(&progress)
-            NodeNote.bytes([fingerprint, progress.firstFull, progress.nextFull, progress.lastRound]).withUnsafeBytes {
+            let numbers = [fingerprint, progress.firstFull, progress.lastRound] + progress.fullBackups.sorted()
+            NodeNote.bytes(numbers).withUnsafeBytes {
                 _ = try? series.folder.open(Self.fileName, room: 0).write([$0], at: 0)
             }
         }

@@ -1,3 +1,4 @@
+import KVCore
 import KVDiskLog
 import KVMembership
 import KVOperations
@@ -26,6 +27,7 @@ struct RestorePoint {
                 continue
             }
             guard (label.endedAt ?? label.takenAt).milliseconds <= limit else { continue }
+            if entry.time > CalendarTime.now.milliseconds, Self.hasNewer(than: label, entries, by: limit) { continue }
             self.entry = entry
             chain = BackupChain(label, in: rounds, through: limit, verifies: true)
             faults = chain.faults
@@ -49,6 +51,14 @@ struct RestorePoint {
         }
         let cause = damaged.first?.message ?? "no full backup in \(path) had ended by that time"
         throw CommandFailure("\(cause); shardkv log check \(path) shows what can be restored")
+    }
+
+    /// Whether another backup has a later state. Versions tell that even if a wrong clock has dated this one ahead.
+    private static func hasNewer(than label: BackupLabel, _ entries: [BackupSeries.Entry], by limit: UInt64) -> Bool {
+        entries.lazy.compactMap(\.label).contains { other in
+            other.cluster == label.cluster && (other.endedAt?.milliseconds ?? .max) <= limit
+                && zip(other.positions, label.positions).contains { $0 > $1 && !$1.isNone }
+        }
     }
 
     /// After the loss of a site, the newest backup may be one of the empty successor.
