@@ -125,7 +125,7 @@ struct BackupCommand: AsyncParsableCommand {
                     StandardStream.note($0.onOneLine)
                 }
             }
-            await backups.run()
+            try await backups.run()
         }
     }
 }

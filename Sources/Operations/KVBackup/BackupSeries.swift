@@ -71,6 +71,7 @@ struct BackupSeries: Sendable {
     let path: String
     /// Its lock keeps a second `shardkv backup` out of the folder.
     let folder: FileDisk
+    private let folderID: [UInt64]?
 
     /// Where to write the next backup.
     var unfinishedPath: String { "\(path)/\(Self.unfinishedName)" }
@@ -84,7 +85,19 @@ struct BackupSeries: Sendable {
         do { folder = try FileDisk(path: path, creates: true) } catch {
             throw CommandFailure("can't write a backup to \(path): \(error)")
         }
+        folderID = Self.fileID(of: path)
         try discardUnfinished()
+    }
+
+    /// Throws if the path no longer leads to the open folder, whose files no restore would then find.
+    func requireSameFolder() throws(CommandFailure) {
+        if Self.fileID(of: path) == folderID { return }
+        throw CommandFailure("\(path) was replaced or removed, such as by a mount: start the backups again")
+    }
+
+    private static func fileID(of path: String) -> [UInt64]? {
+        var file = stat()
+        return stat(path, &file) == 0 ? [UInt64(file.st_dev), UInt64(file.st_ino)] : nil
     }
 
     /// The backups in a folder, the oldest first. The list is empty if the folder cannot be read.

@@ -83,17 +83,19 @@ package final class ContinuousBackups: Sendable {
     }
 
     /// Runs until the task is cancelled.
-    package func run() async {
+    /// - Throws: if the folder is replaced. A new process can go on there.
+    package func run() async throws(CommandFailure) {
         log("following cluster \(cluster) into \(series.path)")
         await perform(.survey)
         // The rounds need their positions before the first full backup begins.
         await perform(.round)
         wake(.fullBackup, .fullCopy, .report)
-        await withDiscardingTaskGroup { tasks in
-            for job in [Job.survey, .round, .fullBackup, .roundCopy, .fullCopy, .report] {
-                tasks.addTask { await self.repeatJob(job) }
-            }
+        // A task group would wait for a copy command, which can take hours.
+        let tasks = [Job.survey, .round, .fullBackup, .roundCopy, .fullCopy, .report].map { job in
+            Task { await self.repeatJob(job) }
         }
+        defer { for task in tasks { task.cancel() } }
+        while (try? await Task.sleep(for: .seconds(1))) != nil { try series.requireSameFolder() }
     }
 
     // MARK: Jobs
