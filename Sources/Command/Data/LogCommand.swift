@@ -111,7 +111,12 @@ extension SeriesReport {
     fileprivate var text: String {
         var table = TextTable(header: ["BACKUP", "CLUSTER", "FROM", "THROUGH"])
         for span in spans { table.append([span.backup, span.cluster, span.from, span.through]) }
-        let lines = gaps + bursts.map { "\($0.deletes) keys were deleted right after \($0.after)" }
+        var lines = gaps
+        for burst in bursts {
+            lines.append("\(burst.deletes) keys were deleted right after \(burst.after)")
+            guard let earlier = burst.perhapsAfter else { continue }
+            lines.append("  the round before has deletes too: if that was the beginning, also restore \(earlier)")
+        }
         return table.text + lines.map { $0 + "\n" }.joined()
     }
 }

@@ -17,6 +17,8 @@ package struct SeriesReport: Encodable {
         /// When the round before it ended.
         package let after: String
         package var deletes: UInt64
+        /// That round may have the first deletes of a flush. If it has any, this is when the one before it ended.
+        package var perhapsAfter: String?
     }
 
     package private(set) var spans: [Span] = []
@@ -57,19 +59,23 @@ package struct SeriesReport: Encodable {
                 }
             }
         }
-        findBursts(in: rounds)
+        findBursts(in: rounds, since: backups.first?.ended ?? 0)
     }
 
     /// Sessions expire all the time, so a burst has ten times the deletes of a usual round, and at least a hundred.
-    private mutating func findBursts(in folder: RoundFolder) {
+    /// - Parameter since: the earliest time that can be restored.
+    private mutating func findBursts(in folder: RoundFolder, since: UInt64) {
         let rounds = folder.times.compactMap {
-            (try? folder.round($0)).map { (after: $0.previous, count: $0.deleteCount) }
+            (try? folder.round($0)).map {
+                (after: $0.ended > since ? max($0.previous, since) : $0.previous, count: $0.deleteCount)
+            }
         }
         guard !rounds.isEmpty else { return }
         let threshold = max(100, 10 * rounds.map(\.count).sorted()[(rounds.count - 1) / 2])
         for (index, round) in rounds.enumerated() where round.count >= threshold {
             if index == 0 || rounds[index - 1].count < threshold {
-                bursts.append(Burst(after: Self.text(round.after), deletes: 0))
+                let earlier = index > 0 && rounds[index - 1].count > 0 ? Self.text(rounds[index - 1].after) : nil
+                bursts.append(Burst(after: Self.text(round.after), deletes: 0, perhapsAfter: earlier))
             }
             bursts[bursts.count - 1].deletes += round.count
         }
