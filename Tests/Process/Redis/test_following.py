@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 import redis
-from harness import Cluster, HarnessError, Process, call, eventually
+from harness import Cluster, HarnessError, Process, SimulatedDisk, call, eventually
 from imports import contents
 from servers import connect
 from worker import Worker
@@ -22,8 +22,8 @@ from worker import Worker
 pytestmark = pytest.mark.long
 
 
-def one_node(shards: int = 4) -> Cluster:
-    return Cluster(1, redis=True, etcd_members=0, policy={"shards": shards, "replicas": 1})
+def one_node(shards: int = 4, start: bool = True) -> Cluster:
+    return Cluster(1, redis=True, etcd_members=0, policy={"shards": shards, "replicas": 1}, start=start)
 
 
 @pytest.fixture
@@ -65,6 +65,10 @@ class Follower:
         eventually("a round", lambda: self.rounds()[-1:] != before)
         time.sleep(0.05)
         return datetime.now(UTC).isoformat()
+
+
+def monitored(cluster: Cluster) -> int:
+    return cluster.status().get("last_backup_at_ms") or 0
 
 
 def show(cluster: Cluster, *words: object) -> str:
@@ -128,6 +132,18 @@ def test_a_flush_a_bad_deploy_and_the_loss_of_the_site(site: Cluster, tmp_path: 
         assert contents(connect(successor)) == expected
 
 
+def test_a_flush_that_begins_just_before_a_round_is_undone(site: Cluster, tmp_path: Path) -> None:
+    client, keys = connect(site), [str(number) for number in range(500)]
+    client.mset(dict.fromkeys(keys, 1))
+    follower = Follower(site, tmp_path, "--every", "1000d")
+    for page in (keys[:90], keys[90:], ["absent"]):
+        client.delete(*page)
+        follower.take_round()
+    for moment in re.findall(r"(?:right after|also restore) (\S+)", call(site.program, "log", "check", tmp_path)):
+        site.run("restore", tmp_path, "--at", moment, "--if-older", "--yes")
+    assert client.dbsize() == len(keys)
+
+
 def test_missing_and_damaged_files_are_named(site: Cluster, tmp_path: Path) -> None:
     client, follower = connect(site), Follower(site, tmp_path, "--every", "1000d")
     times = []
@@ -142,15 +158,77 @@ def test_missing_and_damaged_files_are_named(site: Cluster, tmp_path: Path) -> N
     assert [exported("--at", each) for each in times] == ["0", "1", "2"]
     (file,) = (each for each in follower.rounds() if b"1" * 1000 in each.read_bytes())
     whole = file.read_bytes()
+    limit = datetime.fromisoformat(times[0]).timestamp() * 1000
     for damaged in (whole.replace(b"1" * 1000, b"7" * 1000), whole[:-8], None):
         file.write_bytes(damaged) if damaged else file.unlink()
         for command in (["export"], ["log", "check"]):
             with pytest.raises(HarnessError, match=file.name):
                 call(site.program, *command, tmp_path)
         assert exported("--allow-damage") == exported("--at", times[0]) == "0"
-    follower.take_round()
-    limit = datetime.fromisoformat(times[0]).timestamp() * 1000
-    eventually("the monitored time falls", lambda: site.status()["last_backup_at_ms"] < limit)
+        follower.take_round()
+        eventually("the monitored time falls", lambda: 0 < monitored(site) < limit, 30)
+        file.write_bytes(whole)
+        follower.take_round()
+        eventually("the monitored time rises", lambda: monitored(site) > limit, 30)
+        follower.process.kill()
+
+
+def test_the_monitored_time_notices_damage_to_a_verified_backup(site: Cluster, tmp_path: Path) -> None:
+    connect(site).set("key", "1" * 1000)
+    follower = Follower(site, tmp_path, "--every", "1000d")
+    eventually("status has the backup", lambda: monitored(site))
+    (file,) = (each for each in follower.full_backups()[0].iterdir() if b"1" * 1000 in each.read_bytes())
+    file.write_bytes(file.read_bytes().replace(b"1" * 1000, b"7" * 1000))
+    eventually("status complains", lambda: site.problems("backups_behind"), 90, pause=2)
+    assert file.name in follower.process.errors
+
+
+def test_files_that_a_wrong_clock_has_dated_ahead_hide_nothing(tmp_path: Path) -> None:
+    folder, offsite = tmp_path / "backups", tmp_path / "offsite"
+    offsite.mkdir()
+    with one_node(start=False) as site:
+        machine = SimulatedDisk(site.nodes["n1"])
+        machine.set_clock_offset(86400)
+        site.start()
+        site.wait_ready()
+        follower = Follower(site, folder, "--every", "1000d", "--copy", f'cp -r "$BACKUP" {offsite}')
+        follower.take_round()
+        eventually("status has the backup", lambda: monitored(site))
+        follower.process.kill()
+        machine.set_clock_offset(0)
+        site.stop("n1")
+        site.start()
+        site.wait_ready()
+        site.run("redis", "shard", 0)  # This ends the first chain.
+        connect(site).set("key", 1)
+        follower.take_round()
+        eventually("the next full backup is copied", lambda: len(list(offsite.glob("2*Z"))) == 2, 30)
+        eventually("the monitored time is right", lambda: 0 < monitored(site) < time.time() * 1000, 30)
+        assert json.loads(call(site.program, "export", folder))["key"] == "key"
+
+
+def test_the_service_ends_when_its_folder_is_replaced(site: Cluster, tmp_path: Path) -> None:
+    """As when a volume is mounted there. The next process uses the new folder."""
+    follower = Follower(site, tmp_path / "backups")
+    follower.folder.rename(tmp_path / "hidden")
+    shutil.copytree(tmp_path / "hidden", follower.folder, ignore=shutil.ignore_patterns("*unfinished*"))
+    assert follower.process.finish(30) == 2
+    assert "was replaced" in follower.process.errors
+
+
+def test_a_large_round_leaves_room_on_the_volume(site: Cluster, tmp_path: Path) -> None:
+    folder, volume = tmp_path / "backups", tmp_path / "volume"
+    Follower(site, folder, "--every", "1000d").process.kill()
+    for number in range(19):
+        connect(site).set(str(number), "x" * (1 << 19))
+    volume.mkdir()
+    script = f'mount -t tmpfs -o size=10m none {volume} && cp -r {folder}/2* {volume} && exec "$@"'
+    words = [site.program, "backup", volume, "--follow", "--every", "1000d", "--url", site.url]
+    with Process("unshare", "--mount", "sh", "-c", script, "sh", *words, environment=site.environment) as cramped:
+        eventually("it complains", lambda: "warning" in cramped.errors or not cramped.is_running)
+        if cramped.errors.startswith(("unshare:", "mount:")):
+            pytest.skip(cramped.errors)
+        assert shutil.disk_usage(f"/proc/{cramped.id}/root{volume}").free >= 1 << 20
 
 
 def test_a_failing_copy_shows_and_old_backups_go_only_after_a_new_one(site: Cluster, tmp_path: Path) -> None:
@@ -228,6 +306,21 @@ def test_the_advised_restore_keeps_the_newest_value(own: Cluster) -> None:
     client = connect(own)
     assert client.mget(keys) == [b"refunded"] * 100 + [b"paid"] * 200
     assert (set(client.hvals("first")), set(client.hvals("second"))) == ({b"refunded"}, {b"paid"})
+
+
+def test_a_restore_does_not_take_its_own_unanswered_writes_for_newer_ones(site: Cluster, tmp_path: Path) -> None:
+    client = connect(site)
+    for part in range(10):
+        client.mset({f"{part}:{number}": number for number in range(1000)})
+    site.run("backup", tmp_path)
+    client.flushdb()
+    running = site.launch("restore", tmp_path, "--if-older", "--yes", "--timeout", "1s")
+    eventually("it writes", client.dbsize, pause=0.001)
+    site.send(signal.SIGSTOP, "n1")
+    time.sleep(4)
+    site.send(signal.SIGCONT, "n1")
+    assert running.finish() == 0, running.errors
+    assert running.output == "10000 records restored, 0 newer keys kept\n"
 
 
 def test_only_an_administrator_ends_the_protection_against_flushes(site: Cluster) -> None:
