@@ -19,9 +19,13 @@ struct CallAgeTests {
     @Test(arguments: [0, 1000] as [UInt32]) func afterAStallAnOldConnectionMustCatchUp(timeout: UInt32) {
         let server = Server()
         server.now += 20_000
-        #expect(server.submit(set, timeout: timeout).error?.reason == .notReady)
+        let first = server.submit(set, timeout: timeout)
         server.now += 499
-        #expect(server.submit(set, timeout: timeout).error?.reason == .notReady)
+        let second = server.submit(set, timeout: timeout)
+        #expect(first.isWaiting, "a retry would come too early")
+        for timer in server.world.takeTimers() { timer() }
+        #expect(first.error?.reason == .notReady)
+        #expect(second.error?.reason == .notReady)
         server.now += 1
         #expect(server.submit(set, timeout: timeout).response != nil)
     }
