@@ -129,6 +129,7 @@ package final class NodeServer: Sendable {
             node: configuration.node,
             configuration.security,
             etcd: configuration.etcdSecurity,
+            audit: node.audit,
             logger
         )
         revision = snapshot.revision

@@ -42,13 +42,15 @@ final class SecurityReloader: Sendable {
     private let node: String
     private let security: ServerSecurity
     private let etcd: EtcdSecurity?
+    private let audit: AuditLog
     private let logger: Logger
     private let state: Mutex<State>
 
-    init(node: String, _ security: ServerSecurity, etcd: EtcdSecurity?, _ logger: Logger) {
+    init(node: String, _ security: ServerSecurity, etcd: EtcdSecurity?, audit: AuditLog, _ logger: Logger) {
         self.node = node
         self.security = security
         self.etcd = etcd
+        self.audit = audit
         state = Mutex(State(rules: security.rules))
         self.logger = logger
     }
@@ -106,18 +108,8 @@ final class SecurityReloader: Sendable {
         if fault == nil { logger.info("the changed \(what) are in force") }
     }
 
-    /// Logs the administrative calls and the refused requests since the previous call.
-    func writeAuditLog(endsPeriod: Bool) {
-        for event in security.rules?.rules.audit.take(endsPeriod: endsPeriod) ?? [] {
-            var caller: Logger.Metadata = ["token": "\(event.name)"]
-            if !event.host.isEmpty { caller["address"] = "\(event.host)" }
-            if event.kind == .administrative {
-                logger.notice("an administrative call: \(event.text)", metadata: caller)
-            } else {
-                logger.warning("a request was refused: \(event.text.onOneLine)", metadata: caller)
-            }
-        }
-    }
+    /// Logs the audit log's entries since the previous call.
+    func writeAuditLog(endsPeriod: Bool) { audit.take(endsPeriod: endsPeriod).forEach(logger.write) }
 
     private func connectionProblems(_ neighbours: Neighbours) -> [Problem] {
         if security.isMapSecure, neighbours.nodes.count > 1, let refusal = security.credentials?.refusal {

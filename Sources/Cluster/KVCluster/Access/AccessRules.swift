@@ -4,7 +4,6 @@ internal import Synchronization
 package final class AccessRules: Sendable {
     private let list: Mutex<AccessList>
     private let changes = Atomic<UInt64>(0)
-    package let audit = AuditLog()
 
     package init(_ list: AccessList) { self.list = Mutex(list) }
 

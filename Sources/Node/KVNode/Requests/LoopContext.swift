@@ -55,6 +55,7 @@ final class LoopContext {
         let trustsNonMembers = node.ablations.contains(.membership)
         access = AccessControl(
             rules: rules,
+            auditLog: node.audit,
             callers: node.context.callers,
             node: node.name,
             counts: counts,

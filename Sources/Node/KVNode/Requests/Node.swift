@@ -47,6 +47,7 @@ package final class Node: Sendable {
     package var cluster: ClusterIdentity { context.cluster }
     package var shardCount: Int { context.shardCount }
     package var settings: NodeSettings { context.settings }
+    package var audit: AuditLog { context.audit }
     package var pool: MemoryPool { context.pool }
     package var budget: MemoryBudget { context.budget }
     var times: ReplicationTimes { context.times }

@@ -14,6 +14,7 @@ final class NodeContext: Sendable {
     let cluster: ClusterIdentity
     let secret: ClusterSecret
     let callers: Callers
+    let audit = AuditLog()
     let settings: NodeSettings
     let pool: MemoryPool
     let budget: MemoryBudget

@@ -28,6 +28,7 @@ final class AccessControl: Authenticator {
 
     /// The server's ACL, or nil if clients need no token.
     private let rules: AccessRules?
+    private let auditLog: AuditLog
     private let callers: Callers
     private let unrestricted: Caller
     /// The caller in the last envelope, which the next one probably has too.
@@ -43,8 +44,9 @@ final class AccessControl: Authenticator {
     /// The anonymous entry that is used for a closed connection.
     private let nobody = Entry()
 
-    init(rules: AccessRules?, callers: Callers, node: String, counts: RequestCounts, trustsNonMembers: Bool) {
+    init(rules: AccessRules?, auditLog: AuditLog, callers: Callers, node: String, counts: RequestCounts, trustsNonMembers: Bool) {
         self.rules = rules
+        self.auditLog = auditLog
         self.callers = callers
         unrestricted = callers.unrestricted
         self.node = node
@@ -266,17 +268,21 @@ final class AccessControl: Authenticator {
     func refuse(_ method: Method, on connection: UInt64) -> RPCError { denial(of: method, on: connection) }
 
     /// Writes a line to the audit log under the name of the request's caller, also if another node has forwarded it.
-    func audit(_ kind: AuditLog.Kind, _ request: NodeRequest, _ text: String) {
+    func audit(_ kind: AuditLog.Kind, _ request: NodeRequest, _ text: String) { auditor(kind, request)(text) }
+
+    /// Returns a function that does so later, on any thread. Without an ACL, only changes are logged.
+    func auditor(_ kind: AuditLog.Kind, _ request: NodeRequest) -> @Sendable (String) -> Void {
+        guard rules != nil || kind == .change else { return { _ in } }
         let credentials = credentials(request.connection)
         let name = request.caller.id == .unrestricted ? credentials.name : request.caller.name
-        rules?.audit.note(.init(kind, name: name, host: credentials.host, text))
+        return { [auditLog, host = credentials.host] in auditLog.note(.init(kind, name: name, host: host, $0)) }
     }
 
     func audited(_ error: RPCError, on connection: UInt64) -> RPCError {
         let credentials = credentials(connection)
         let kind: AuditLog.Kind =
             credentials.grant == nil && error.code != .permissionDenied ? .unauthenticated : .denied
-        rules?.audit.note(.init(kind, name: credentials.name, host: credentials.host, error.message))
+        if rules != nil { auditLog.note(.init(kind, name: credentials.name, host: credentials.host, error.message)) }
         return error
     }
 }

@@ -1,0 +1,16 @@
+import KVCluster
+import KVStatus
+import Logging
+
+extension Logger {
+    func write(_ entry: AuditLog.Entry) {
+        var caller: Metadata = ["token": "\(entry.name)"]
+        if !entry.host.isEmpty { caller["address"] = "\(entry.host)" }
+        let text = entry.text.onOneLine
+        switch entry.kind {
+        case .change: notice("a change: \(text)", metadata: caller)
+        case .administrative: notice("an administrative call: \(text)", metadata: caller)
+        case .denied, .unauthenticated: warning("a request was refused: \(text)", metadata: caller)
+        }
+    }
+}
