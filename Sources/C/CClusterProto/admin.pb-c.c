@@ -97,6 +97,96 @@ void   kv__get_status_response__free_unpacked
   assert(message->base.descriptor == &kv__get_status_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__event_report__init
+                     (Kv__EventReport         *message)
+{
+  static const Kv__EventReport init_value = KV__EVENT_REPORT__INIT;
+  *message = init_value;
+}
+size_t kv__event_report__get_packed_size
+                     (const Kv__EventReport *message)
+{
+  assert(message->base.descriptor == &kv__event_report__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__event_report__pack
+                     (const Kv__EventReport *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__event_report__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__event_report__pack_to_buffer
+                     (const Kv__EventReport *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__event_report__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__EventReport *
+       kv__event_report__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__EventReport *)
+     protobuf_c_message_unpack (&kv__event_report__descriptor,
+                                allocator, len, data);
+}
+void   kv__event_report__free_unpacked
+                     (Kv__EventReport *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__event_report__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__host_usage__init
+                     (Kv__HostUsage         *message)
+{
+  static const Kv__HostUsage init_value = KV__HOST_USAGE__INIT;
+  *message = init_value;
+}
+size_t kv__host_usage__get_packed_size
+                     (const Kv__HostUsage *message)
+{
+  assert(message->base.descriptor == &kv__host_usage__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__host_usage__pack
+                     (const Kv__HostUsage *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__host_usage__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__host_usage__pack_to_buffer
+                     (const Kv__HostUsage *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__host_usage__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__HostUsage *
+       kv__host_usage__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__HostUsage *)
+     protobuf_c_message_unpack (&kv__host_usage__descriptor,
+                                allocator, len, data);
+}
+void   kv__host_usage__free_unpacked
+                     (Kv__HostUsage *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__host_usage__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__cross_slot_use__init
                      (Kv__CrossSlotUse         *message)
 {
@@ -320,6 +410,51 @@ void   kv__load_sample__free_unpacked
   if(!message)
     return;
   assert(message->base.descriptor == &kv__load_sample__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
+void   kv__port_load__init
+                     (Kv__PortLoad         *message)
+{
+  static const Kv__PortLoad init_value = KV__PORT_LOAD__INIT;
+  *message = init_value;
+}
+size_t kv__port_load__get_packed_size
+                     (const Kv__PortLoad *message)
+{
+  assert(message->base.descriptor == &kv__port_load__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__port_load__pack
+                     (const Kv__PortLoad *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__port_load__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__port_load__pack_to_buffer
+                     (const Kv__PortLoad *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__port_load__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__PortLoad *
+       kv__port_load__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__PortLoad *)
+     protobuf_c_message_unpack (&kv__port_load__descriptor,
+                                allocator, len, data);
+}
+void   kv__port_load__free_unpacked
+                     (Kv__PortLoad *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__port_load__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
 void   kv__memory_part__init
@@ -1342,7 +1477,7 @@ void   kv__rebuild_registry_response__free_unpacked
   assert(message->base.descriptor == &kv__rebuild_registry_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-static const ProtobufCFieldDescriptor kv__get_status_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor kv__get_status_request__field_descriptors[3] =
 {
   {
     "with_load",
@@ -1368,15 +1503,29 @@ static const ProtobufCFieldDescriptor kv__get_status_request__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "with_details",
+    50,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetStatusRequest, with_details),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_status_request__field_indices_by_name[] = {
   1,   /* field[1] = node */
+  2,   /* field[2] = with_details */
   0,   /* field[0] = with_load */
 };
-static const ProtobufCIntRange kv__get_status_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__get_status_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 50, 2 },
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor kv__get_status_request__descriptor =
 {
@@ -1386,14 +1535,14 @@ const ProtobufCMessageDescriptor kv__get_status_request__descriptor =
   "Kv__GetStatusRequest",
   "kv",
   sizeof(Kv__GetStatusRequest),
-  2,
+  3,
   kv__get_status_request__field_descriptors,
   kv__get_status_request__field_indices_by_name,
-  1,  kv__get_status_request__number_ranges,
+  2,  kv__get_status_request__number_ranges,
   (ProtobufCMessageInit) kv__get_status_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[25] =
+static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[28] =
 {
   {
     "node",
@@ -1695,6 +1844,42 @@ static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "events",
+    50,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetStatusResponse, n_events),
+    offsetof(Kv__GetStatusResponse, events),
+    &kv__event_report__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "wall_ms",
+    51,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetStatusResponse, wall_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "host",
+    52,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetStatusResponse, host),
+    &kv__host_usage__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_status_response__field_indices_by_name[] = {
   10,   /* field[10] = cluster */
@@ -1703,7 +1888,9 @@ static const unsigned kv__get_status_response__field_indices_by_name[] = {
   22,   /* field[22] = databases */
   9,   /* field[9] = draining */
   21,   /* field[21] = etcd_members */
+  25,   /* field[25] = events */
   20,   /* field[20] = has_disk */
+  27,   /* field[27] = host */
   19,   /* field[19] = is_planned */
   15,   /* field[15] = load */
   2,   /* field[2] = map_epoch */
@@ -1722,14 +1909,16 @@ static const unsigned kv__get_status_response__field_indices_by_name[] = {
   16,   /* field[16] = settings */
   7,   /* field[7] = shards */
   4,   /* field[4] = uptime_ms */
+  26,   /* field[26] = wall_ms */
 };
-static const ProtobufCIntRange kv__get_status_response__number_ranges[4 + 1] =
+static const ProtobufCIntRange kv__get_status_response__number_ranges[5 + 1] =
 {
   { 1, 0 },
   { 12, 10 },
   { 15, 12 },
   { 17, 13 },
-  { 0, 25 }
+  { 50, 25 },
+  { 0, 28 }
 };
 const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
 {
@@ -1739,11 +1928,230 @@ const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
   "Kv__GetStatusResponse",
   "kv",
   sizeof(Kv__GetStatusResponse),
-  25,
+  28,
   kv__get_status_response__field_descriptors,
   kv__get_status_response__field_indices_by_name,
-  4,  kv__get_status_response__number_ranges,
+  5,  kv__get_status_response__number_ranges,
   (ProtobufCMessageInit) kv__get_status_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__event_report__field_descriptors[9] =
+{
+  {
+    "kind",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__EventReport, kind),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "node",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__EventReport, node),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "topic",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__EventReport, topic),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "text",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__EventReport, text),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "details",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__EventReport, details),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "age_ms",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__EventReport, age_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "duration_ms",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__EventReport, duration_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_ongoing",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__EventReport, is_ongoing),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "count",
+    9,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__EventReport, count),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__event_report__field_indices_by_name[] = {
+  5,   /* field[5] = age_ms */
+  8,   /* field[8] = count */
+  4,   /* field[4] = details */
+  6,   /* field[6] = duration_ms */
+  7,   /* field[7] = is_ongoing */
+  0,   /* field[0] = kind */
+  1,   /* field[1] = node */
+  3,   /* field[3] = text */
+  2,   /* field[2] = topic */
+};
+static const ProtobufCIntRange kv__event_report__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 9 }
+};
+const ProtobufCMessageDescriptor kv__event_report__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.EventReport",
+  "EventReport",
+  "Kv__EventReport",
+  "kv",
+  sizeof(Kv__EventReport),
+  9,
+  kv__event_report__field_descriptors,
+  kv__event_report__field_indices_by_name,
+  1,  kv__event_report__number_ranges,
+  (ProtobufCMessageInit) kv__event_report__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__host_usage__field_descriptors[4] =
+{
+  {
+    "disk_bytes",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HostUsage, disk_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "disk_free_bytes",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HostUsage, disk_free_bytes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "flush_microseconds",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HostUsage, flush_microseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "busy_percent",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HostUsage, busy_percent),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__host_usage__field_indices_by_name[] = {
+  3,   /* field[3] = busy_percent */
+  0,   /* field[0] = disk_bytes */
+  1,   /* field[1] = disk_free_bytes */
+  2,   /* field[2] = flush_microseconds */
+};
+static const ProtobufCIntRange kv__host_usage__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor kv__host_usage__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.HostUsage",
+  "HostUsage",
+  "Kv__HostUsage",
+  "kv",
+  sizeof(Kv__HostUsage),
+  4,
+  kv__host_usage__field_descriptors,
+  kv__host_usage__field_indices_by_name,
+  1,  kv__host_usage__number_ranges,
+  (ProtobufCMessageInit) kv__host_usage__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__cross_slot_use__field_descriptors[4] =
@@ -2145,7 +2553,7 @@ const ProtobufCMessageDescriptor kv__peer_status__descriptor =
   (ProtobufCMessageInit) kv__peer_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__load_sample__field_descriptors[6] =
+static const ProtobufCFieldDescriptor kv__load_sample__field_descriptors[7] =
 {
   {
     "age_ms",
@@ -2219,6 +2627,18 @@ static const ProtobufCFieldDescriptor kv__load_sample__field_descriptors[6] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "ports",
+    50,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__LoadSample, n_ports),
+    offsetof(Kv__LoadSample, ports),
+    &kv__port_load__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__load_sample__field_indices_by_name[] = {
   0,   /* field[0] = age_ms */
@@ -2226,12 +2646,14 @@ static const unsigned kv__load_sample__field_indices_by_name[] = {
   3,   /* field[3] = median_microseconds */
   5,   /* field[5] = memory_bytes */
   4,   /* field[4] = p99_microseconds */
+  6,   /* field[6] = ports */
   2,   /* field[2] = requests */
 };
-static const ProtobufCIntRange kv__load_sample__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__load_sample__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 50, 6 },
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor kv__load_sample__descriptor =
 {
@@ -2241,11 +2663,127 @@ const ProtobufCMessageDescriptor kv__load_sample__descriptor =
   "Kv__LoadSample",
   "kv",
   sizeof(Kv__LoadSample),
-  6,
+  7,
   kv__load_sample__field_descriptors,
   kv__load_sample__field_indices_by_name,
-  1,  kv__load_sample__number_ranges,
+  2,  kv__load_sample__number_ranges,
   (ProtobufCMessageInit) kv__load_sample__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__port_load__field_descriptors[7] =
+{
+  {
+    "port",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__PortLoad, port),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "requests",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__PortLoad, requests),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "failed",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__PortLoad, failed),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "refused",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__PortLoad, refused),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "code",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__PortLoad, code),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "median_microseconds",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__PortLoad, median_microseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "p99_microseconds",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__PortLoad, p99_microseconds),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__port_load__field_indices_by_name[] = {
+  4,   /* field[4] = code */
+  2,   /* field[2] = failed */
+  5,   /* field[5] = median_microseconds */
+  6,   /* field[6] = p99_microseconds */
+  0,   /* field[0] = port */
+  3,   /* field[3] = refused */
+  1,   /* field[1] = requests */
+};
+static const ProtobufCIntRange kv__port_load__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 7 }
+};
+const ProtobufCMessageDescriptor kv__port_load__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.PortLoad",
+  "PortLoad",
+  "Kv__PortLoad",
+  "kv",
+  sizeof(Kv__PortLoad),
+  7,
+  kv__port_load__field_descriptors,
+  kv__port_load__field_indices_by_name,
+  1,  kv__port_load__number_ranges,
+  (ProtobufCMessageInit) kv__port_load__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__memory_part__field_descriptors[2] =

@@ -18,11 +18,14 @@ PROTOBUF_C__BEGIN_DECLS
 
 typedef struct Kv__GetStatusRequest Kv__GetStatusRequest;
 typedef struct Kv__GetStatusResponse Kv__GetStatusResponse;
+typedef struct Kv__EventReport Kv__EventReport;
+typedef struct Kv__HostUsage Kv__HostUsage;
 typedef struct Kv__CrossSlotUse Kv__CrossSlotUse;
 typedef struct Kv__EtcdMember Kv__EtcdMember;
 typedef struct Kv__ProblemReport Kv__ProblemReport;
 typedef struct Kv__PeerStatus Kv__PeerStatus;
 typedef struct Kv__LoadSample Kv__LoadSample;
+typedef struct Kv__PortLoad Kv__PortLoad;
 typedef struct Kv__MemoryPart Kv__MemoryPart;
 typedef struct Kv__DatabaseMemory Kv__DatabaseMemory;
 typedef struct Kv__ConnectionUsage Kv__ConnectionUsage;
@@ -147,10 +150,14 @@ struct  Kv__GetStatusRequest
    * The node whose status is wanted; the recipient forwards the request to it. The default is the recipient itself.
    */
   char *node;
+  /*
+   * Ask for the `details` of events too. It is ignored without the permission administer.
+   */
+  protobuf_c_boolean with_details;
 };
 #define KV__GET_STATUS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_request__descriptor) \
-    , 0, (char *)protobuf_c_empty_string }
+    , 0, (char *)protobuf_c_empty_string, 0 }
 
 
 struct  Kv__GetStatusResponse
@@ -239,10 +246,84 @@ struct  Kv__GetStatusResponse
    */
   size_t n_cross_slot_uses;
   Kv__CrossSlotUse **cross_slot_uses;
+  /*
+   * What this node has witnessed since its start. Several nodes may report the same event.
+   */
+  size_t n_events;
+  Kv__EventReport **events;
+  /*
+   * The node's time, in milliseconds since 1970. A node of 0.3.0 leaves it 0.
+   */
+  uint64_t wall_ms;
+  /*
+   * Absent in the first seconds, and at a node of 0.3.0.
+   */
+  Kv__HostUsage *host;
 };
 #define KV__GET_STATUS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_response__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, 0, NULL }
+
+
+/*
+ * Something that has happened. It never has a key or a value. docs/monitor.md lists the kinds.
+ */
+struct  Kv__EventReport
+{
+  ProtobufCMessage base;
+  char *kind;
+  /*
+   * The node to which it happened.
+   */
+  char *node;
+  /*
+   * Tells the events of one kind apart, such as the cause of a failover.
+   */
+  char *topic;
+  char *text;
+  /*
+   * The text for administrators, if that says more: the names of tokens, and the addresses of clients.
+   */
+  char *details;
+  /*
+   * How long ago it began, and for how long it has lasted.
+   */
+  uint64_t age_ms;
+  uint64_t duration_ms;
+  protobuf_c_boolean is_ongoing;
+  /*
+   * How often it has happened in that time.
+   */
+  uint32_t count;
+};
+#define KV__EVENT_REPORT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__event_report__descriptor) \
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0 }
+
+
+/*
+ * A node's disk and CPU, in the last few seconds.
+ */
+struct  Kv__HostUsage
+{
+  ProtobufCMessage base;
+  /*
+   * The file system of the data directory. Both are 0 if there is none.
+   */
+  uint64_t disk_bytes;
+  uint64_t disk_free_bytes;
+  /*
+   * The mean time of the log's flushes, or 0 if no write has waited for one.
+   */
+  uint32_t flush_microseconds;
+  /*
+   * The share of the time in which the busiest event loop has worked.
+   */
+  uint32_t busy_percent;
+};
+#define KV__HOST_USAGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__host_usage__descriptor) \
+    , 0, 0, 0, 0 }
 
 
 /*
@@ -376,10 +457,43 @@ struct  Kv__LoadSample
   uint32_t median_microseconds;
   uint32_t p99_microseconds;
   uint64_t memory_bytes;
+  /*
+   * The ports that had calls.
+   */
+  size_t n_ports;
+  Kv__PortLoad **ports;
 };
 #define KV__LOAD_SAMPLE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__load_sample__descriptor) \
-    , 0, 0, 0, 0, 0, 0 }
+    , 0, 0, 0, 0, 0, 0, 0,NULL }
+
+
+/*
+ * One port's share of a LoadSample.
+ */
+struct  Kv__PortLoad
+{
+  ProtobufCMessage base;
+  /*
+   * "native", "grpc" or "redis".
+   */
+  char *port;
+  uint64_t requests;
+  /*
+   * The calls that the cluster could not serve, and those that it has refused for their credentials or arguments.
+   */
+  uint64_t failed;
+  uint64_t refused;
+  /*
+   * The most frequent code of the failed calls, or else of the refused ones.
+   */
+  char *code;
+  uint32_t median_microseconds;
+  uint32_t p99_microseconds;
+};
+#define KV__PORT_LOAD__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__port_load__descriptor) \
+    , (char *)protobuf_c_empty_string, 0, 0, 0, (char *)protobuf_c_empty_string, 0, 0 }
 
 
 /*
@@ -1183,6 +1297,44 @@ Kv__GetStatusResponse *
 void   kv__get_status_response__free_unpacked
                      (Kv__GetStatusResponse *message,
                       ProtobufCAllocator *allocator);
+/* Kv__EventReport methods */
+void   kv__event_report__init
+                     (Kv__EventReport         *message);
+size_t kv__event_report__get_packed_size
+                     (const Kv__EventReport   *message);
+size_t kv__event_report__pack
+                     (const Kv__EventReport   *message,
+                      uint8_t             *out);
+size_t kv__event_report__pack_to_buffer
+                     (const Kv__EventReport   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__EventReport *
+       kv__event_report__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__event_report__free_unpacked
+                     (Kv__EventReport *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__HostUsage methods */
+void   kv__host_usage__init
+                     (Kv__HostUsage         *message);
+size_t kv__host_usage__get_packed_size
+                     (const Kv__HostUsage   *message);
+size_t kv__host_usage__pack
+                     (const Kv__HostUsage   *message,
+                      uint8_t             *out);
+size_t kv__host_usage__pack_to_buffer
+                     (const Kv__HostUsage   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__HostUsage *
+       kv__host_usage__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__host_usage__free_unpacked
+                     (Kv__HostUsage *message,
+                      ProtobufCAllocator *allocator);
 /* Kv__CrossSlotUse methods */
 void   kv__cross_slot_use__init
                      (Kv__CrossSlotUse         *message);
@@ -1277,6 +1429,25 @@ Kv__LoadSample *
                       const uint8_t       *data);
 void   kv__load_sample__free_unpacked
                      (Kv__LoadSample *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__PortLoad methods */
+void   kv__port_load__init
+                     (Kv__PortLoad         *message);
+size_t kv__port_load__get_packed_size
+                     (const Kv__PortLoad   *message);
+size_t kv__port_load__pack
+                     (const Kv__PortLoad   *message,
+                      uint8_t             *out);
+size_t kv__port_load__pack_to_buffer
+                     (const Kv__PortLoad   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__PortLoad *
+       kv__port_load__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__port_load__free_unpacked
+                     (Kv__PortLoad *message,
                       ProtobufCAllocator *allocator);
 /* Kv__MemoryPart methods */
 void   kv__memory_part__init
@@ -1719,6 +1890,12 @@ typedef void (*Kv__GetStatusRequest_Closure)
 typedef void (*Kv__GetStatusResponse_Closure)
                  (const Kv__GetStatusResponse *message,
                   void *closure_data);
+typedef void (*Kv__EventReport_Closure)
+                 (const Kv__EventReport *message,
+                  void *closure_data);
+typedef void (*Kv__HostUsage_Closure)
+                 (const Kv__HostUsage *message,
+                  void *closure_data);
 typedef void (*Kv__CrossSlotUse_Closure)
                  (const Kv__CrossSlotUse *message,
                   void *closure_data);
@@ -1733,6 +1910,9 @@ typedef void (*Kv__PeerStatus_Closure)
                   void *closure_data);
 typedef void (*Kv__LoadSample_Closure)
                  (const Kv__LoadSample *message,
+                  void *closure_data);
+typedef void (*Kv__PortLoad_Closure)
+                 (const Kv__PortLoad *message,
                   void *closure_data);
 typedef void (*Kv__MemoryPart_Closure)
                  (const Kv__MemoryPart *message,
@@ -1920,11 +2100,14 @@ extern const ProtobufCEnumDescriptor    kv__placement_mode__descriptor;
 extern const ProtobufCEnumDescriptor    kv__recovery_outcome__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__event_report__descriptor;
+extern const ProtobufCMessageDescriptor kv__host_usage__descriptor;
 extern const ProtobufCMessageDescriptor kv__cross_slot_use__descriptor;
 extern const ProtobufCMessageDescriptor kv__etcd_member__descriptor;
 extern const ProtobufCMessageDescriptor kv__problem_report__descriptor;
 extern const ProtobufCMessageDescriptor kv__peer_status__descriptor;
 extern const ProtobufCMessageDescriptor kv__load_sample__descriptor;
+extern const ProtobufCMessageDescriptor kv__port_load__descriptor;
 extern const ProtobufCMessageDescriptor kv__memory_part__descriptor;
 extern const ProtobufCMessageDescriptor kv__database_memory__descriptor;
 extern const ProtobufCMessageDescriptor kv__connection_usage__descriptor;

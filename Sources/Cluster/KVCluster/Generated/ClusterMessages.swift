@@ -11,22 +11,27 @@ package struct GetStatusRequest: GeneratedMessage, Hashable {
     package var withLoad: Bool
     /// The node whose status is wanted; the recipient forwards the request to it. The default is the recipient itself.
     package var node: String
+    /// Ask for the `details` of events too. It is ignored without the permission administer.
+    package var withDetails: Bool
 
     package init(
         withLoad: Bool = false,
-        node: String = ""
+        node: String = "",
+        withDetails: Bool = false
     ) {
         self.withLoad = withLoad
         self.node = node
+        self.withDetails = withDetails
     }
 
     package init(_ message: Kv__GetStatusRequest) {
         self.withLoad = message.with_load != 0
         self.node = String(cString: message.node!)
+        self.withDetails = message.with_details != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 10
+        var count = 13
         count += self.node.utf8.count
         return count
     }
@@ -45,6 +50,7 @@ package struct GetStatusRequest: GeneratedMessage, Hashable {
         var message = Self.blank
         message.with_load = self.withLoad ? 1 : 0
         message.node = arena.text(self.node)
+        message.with_details = self.withDetails ? 1 : 0
         return message
     }
 }
@@ -93,6 +99,12 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     package var servesChanges: Bool
     /// The ordinary Redis databases in which this node has executed commands that a sharded one would refuse.
     package var crossSlotUses: [CrossSlotUse]
+    /// What this node has witnessed since its start. Several nodes may report the same event.
+    package var events: [EventReport]
+    /// The node's time, in milliseconds since 1970. A node of 0.3.0 leaves it 0.
+    package var wallMilliseconds: UInt64
+    /// Absent in the first seconds, and at a node of 0.3.0.
+    package var host: HostUsage?
 
     package init(
         node: String = "",
@@ -119,7 +131,10 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         etcdMembers: [EtcdMember] = [],
         databases: [DatabaseMemory] = [],
         servesChanges: Bool = false,
-        crossSlotUses: [CrossSlotUse] = []
+        crossSlotUses: [CrossSlotUse] = [],
+        events: [EventReport] = [],
+        wallMilliseconds: UInt64 = 0,
+        host: HostUsage? = nil
     ) {
         self.node = node
         self.serverVersion = serverVersion
@@ -146,6 +161,9 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.databases = databases
         self.servesChanges = servesChanges
         self.crossSlotUses = crossSlotUses
+        self.events = events
+        self.wallMilliseconds = wallMilliseconds
+        self.host = host
     }
 
     package init(_ message: Kv__GetStatusResponse) {
@@ -174,10 +192,13 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.databases = UnsafeBufferPointer(start: message.databases, count: message.n_databases).map { DatabaseMemory($0!.pointee) }
         self.servesChanges = message.serves_changes != 0
         self.crossSlotUses = UnsafeBufferPointer(start: message.cross_slot_uses, count: message.n_cross_slot_uses).map { CrossSlotUse($0!.pointee) }
+        self.events = UnsafeBufferPointer(start: message.events, count: message.n_events).map { EventReport($0!.pointee) }
+        self.wallMilliseconds = message.wall_ms
+        self.host = message.host == nil ? nil : HostUsage(message.host!.pointee)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 179
+        var count = 203
         count += self.node.utf8.count
         count += self.serverVersion.utf8.count
         count += 7 * self.shards.count
@@ -201,6 +222,9 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         for element in self.databases { count += element.maxEncodedBytes }
         count += 7 * self.crossSlotUses.count
         for element in self.crossSlotUses { count += element.maxEncodedBytes }
+        count += 7 * self.events.count
+        for element in self.events { count += element.maxEncodedBytes }
+        count += self.host?.maxEncodedBytes ?? 0
         return count
     }
 
@@ -249,6 +273,149 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         message.serves_changes = self.servesChanges ? 1 : 0
         message.n_cross_slot_uses = self.crossSlotUses.count
         message.cross_slot_uses = arena.list(self.crossSlotUses) { element, arena in element.stored(in: &arena) }
+        message.n_events = self.events.count
+        message.events = arena.list(self.events) { element, arena in element.stored(in: &arena) }
+        message.wall_ms = self.wallMilliseconds
+        message.host = self.host?.stored(in: &arena)
+        return message
+    }
+}
+
+/// Something that has happened. It never has a key or a value. docs/monitor.md lists the kinds.
+package struct EventReport: GeneratedMessage, Hashable {
+    package var kind: String
+    /// The node to which it happened.
+    package var node: String
+    /// Tells the events of one kind apart, such as the cause of a failover.
+    package var topic: String
+    package var text: String
+    /// The text for administrators, if that says more: the names of tokens, and the addresses of clients.
+    package var details: String
+    /// How long ago it began, and for how long it has lasted.
+    package var ageMilliseconds: UInt64
+    package var durationMilliseconds: UInt64
+    package var isOngoing: Bool
+    /// How often it has happened in that time.
+    package var count: Int
+
+    package init(
+        kind: String = "",
+        node: String = "",
+        topic: String = "",
+        text: String = "",
+        details: String = "",
+        ageMilliseconds: UInt64 = 0,
+        durationMilliseconds: UInt64 = 0,
+        isOngoing: Bool = false,
+        count: Int = 0
+    ) {
+        self.kind = kind
+        self.node = node
+        self.topic = topic
+        self.text = text
+        self.details = details
+        self.ageMilliseconds = ageMilliseconds
+        self.durationMilliseconds = durationMilliseconds
+        self.isOngoing = isOngoing
+        self.count = count
+    }
+
+    package init(_ message: Kv__EventReport) {
+        self.kind = String(cString: message.kind!)
+        self.node = String(cString: message.node!)
+        self.topic = String(cString: message.topic!)
+        self.text = String(cString: message.text!)
+        self.details = String(cString: message.details!)
+        self.ageMilliseconds = message.age_ms
+        self.durationMilliseconds = message.duration_ms
+        self.isOngoing = message.is_ongoing != 0
+        self.count = Int(clamping: message.count)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 65
+        count += self.kind.utf8.count
+        count += self.node.utf8.count
+        count += self.topic.utf8.count
+        count += self.text.utf8.count
+        count += self.details.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__EventReport {
+        var message = Kv__EventReport()
+        kv__event_report__init(&message)
+        return message
+    }
+
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__EventReport {
+        var message = Self.blank
+        message.kind = arena.text(self.kind)
+        message.node = arena.text(self.node)
+        message.topic = arena.text(self.topic)
+        message.text = arena.text(self.text)
+        message.details = arena.text(self.details)
+        message.age_ms = self.ageMilliseconds
+        message.duration_ms = self.durationMilliseconds
+        message.is_ongoing = self.isOngoing ? 1 : 0
+        message.count = UInt32(clamping: self.count)
+        return message
+    }
+}
+
+/// A node's disk and CPU, in the last few seconds.
+package struct HostUsage: GeneratedMessage, Hashable {
+    /// The file system of the data directory. Both are 0 if there is none.
+    package var diskBytes: UInt64
+    package var diskFreeBytes: UInt64
+    /// The mean time of the log's flushes, or 0 if no write has waited for one.
+    package var flushMicroseconds: Int
+    /// The share of the time in which the busiest event loop has worked.
+    package var busyPercent: Int
+
+    package init(
+        diskBytes: UInt64 = 0,
+        diskFreeBytes: UInt64 = 0,
+        flushMicroseconds: Int = 0,
+        busyPercent: Int = 0
+    ) {
+        self.diskBytes = diskBytes
+        self.diskFreeBytes = diskFreeBytes
+        self.flushMicroseconds = flushMicroseconds
+        self.busyPercent = busyPercent
+    }
+
+    package init(_ message: Kv__HostUsage) {
+        self.diskBytes = message.disk_bytes
+        self.diskFreeBytes = message.disk_free_bytes
+        self.flushMicroseconds = Int(clamping: message.flush_microseconds)
+        self.busyPercent = Int(clamping: message.busy_percent)
+    }
+
+    package var maxEncodedBytes: Int {
+        34
+    }
+
+    @inline(__always)
+    static var blank: Kv__HostUsage {
+        var message = Kv__HostUsage()
+        kv__host_usage__init(&message)
+        return message
+    }
+
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__HostUsage {
+        var message = Self.blank
+        message.disk_bytes = self.diskBytes
+        message.disk_free_bytes = self.diskFreeBytes
+        message.flush_microseconds = UInt32(clamping: self.flushMicroseconds)
+        message.busy_percent = UInt32(clamping: self.busyPercent)
         return message
     }
 }
@@ -532,6 +699,8 @@ package struct LoadSample: GeneratedMessage, Hashable {
     package var medianMicroseconds: Int
     package var p99Microseconds: Int
     package var memoryBytes: UInt64
+    /// The ports that had calls.
+    package var ports: [PortLoad]
 
     package init(
         ageMilliseconds: Int = 0,
@@ -539,7 +708,8 @@ package struct LoadSample: GeneratedMessage, Hashable {
         requests: UInt64 = 0,
         medianMicroseconds: Int = 0,
         p99Microseconds: Int = 0,
-        memoryBytes: UInt64 = 0
+        memoryBytes: UInt64 = 0,
+        ports: [PortLoad] = []
     ) {
         self.ageMilliseconds = ageMilliseconds
         self.durationMilliseconds = durationMilliseconds
@@ -547,6 +717,7 @@ package struct LoadSample: GeneratedMessage, Hashable {
         self.medianMicroseconds = medianMicroseconds
         self.p99Microseconds = p99Microseconds
         self.memoryBytes = memoryBytes
+        self.ports = ports
     }
 
     package init(_ message: Kv__LoadSample) {
@@ -556,10 +727,14 @@ package struct LoadSample: GeneratedMessage, Hashable {
         self.medianMicroseconds = Int(clamping: message.median_microseconds)
         self.p99Microseconds = Int(clamping: message.p99_microseconds)
         self.memoryBytes = message.memory_bytes
+        self.ports = UnsafeBufferPointer(start: message.ports, count: message.n_ports).map { PortLoad($0!.pointee) }
     }
 
     package var maxEncodedBytes: Int {
-        48
+        var count = 55
+        count += 7 * self.ports.count
+        for element in self.ports { count += element.maxEncodedBytes }
+        return count
     }
 
     @inline(__always)
@@ -580,6 +755,79 @@ package struct LoadSample: GeneratedMessage, Hashable {
         message.median_microseconds = UInt32(clamping: self.medianMicroseconds)
         message.p99_microseconds = UInt32(clamping: self.p99Microseconds)
         message.memory_bytes = self.memoryBytes
+        message.n_ports = self.ports.count
+        message.ports = arena.list(self.ports) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+/// One port's share of a LoadSample.
+package struct PortLoad: GeneratedMessage, Hashable {
+    /// "native", "grpc" or "redis".
+    package var port: String
+    package var requests: UInt64
+    /// The calls that the cluster could not serve, and those that it has refused for their credentials or arguments.
+    package var failed: UInt64
+    package var refused: UInt64
+    /// The most frequent code of the failed calls, or else of the refused ones.
+    package var code: String
+    package var medianMicroseconds: Int
+    package var p99Microseconds: Int
+
+    package init(
+        port: String = "",
+        requests: UInt64 = 0,
+        failed: UInt64 = 0,
+        refused: UInt64 = 0,
+        code: String = "",
+        medianMicroseconds: Int = 0,
+        p99Microseconds: Int = 0
+    ) {
+        self.port = port
+        self.requests = requests
+        self.failed = failed
+        self.refused = refused
+        self.code = code
+        self.medianMicroseconds = medianMicroseconds
+        self.p99Microseconds = p99Microseconds
+    }
+
+    package init(_ message: Kv__PortLoad) {
+        self.port = String(cString: message.port!)
+        self.requests = message.requests
+        self.failed = message.failed
+        self.refused = message.refused
+        self.code = String(cString: message.code!)
+        self.medianMicroseconds = Int(clamping: message.median_microseconds)
+        self.p99Microseconds = Int(clamping: message.p99_microseconds)
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 58
+        count += self.port.utf8.count
+        count += self.code.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__PortLoad {
+        var message = Kv__PortLoad()
+        kv__port_load__init(&message)
+        return message
+    }
+
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__PortLoad {
+        var message = Self.blank
+        message.port = arena.text(self.port)
+        message.requests = self.requests
+        message.failed = self.failed
+        message.refused = self.refused
+        message.code = arena.text(self.code)
+        message.median_microseconds = UInt32(clamping: self.medianMicroseconds)
+        message.p99_microseconds = UInt32(clamping: self.p99Microseconds)
         return message
     }
 }

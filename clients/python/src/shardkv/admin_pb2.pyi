@@ -140,6 +140,28 @@ class EtcdMember(_message.Message):
     name: str
     def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., address: _Optional[str] = ..., failure: _Optional[str] = ..., is_unlisted: bool = ...) -> None: ...
 
+class EventReport(_message.Message):
+    __slots__ = ["age_ms", "count", "details", "duration_ms", "is_ongoing", "kind", "node", "text", "topic"]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    DETAILS_FIELD_NUMBER: _ClassVar[int]
+    DURATION_MS_FIELD_NUMBER: _ClassVar[int]
+    IS_ONGOING_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    age_ms: int
+    count: int
+    details: str
+    duration_ms: int
+    is_ongoing: bool
+    kind: str
+    node: str
+    text: str
+    topic: str
+    def __init__(self, kind: _Optional[str] = ..., node: _Optional[str] = ..., topic: _Optional[str] = ..., text: _Optional[str] = ..., details: _Optional[str] = ..., age_ms: _Optional[int] = ..., duration_ms: _Optional[int] = ..., is_ongoing: bool = ..., count: _Optional[int] = ...) -> None: ...
+
 class GetPlanRequest(_message.Message):
     __slots__ = ["node", "without"]
     NODE_FIELD_NUMBER: _ClassVar[int]
@@ -181,22 +203,26 @@ class GetPolicyRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class GetStatusRequest(_message.Message):
-    __slots__ = ["node", "with_load"]
+    __slots__ = ["node", "with_details", "with_load"]
     NODE_FIELD_NUMBER: _ClassVar[int]
+    WITH_DETAILS_FIELD_NUMBER: _ClassVar[int]
     WITH_LOAD_FIELD_NUMBER: _ClassVar[int]
     node: str
+    with_details: bool
     with_load: bool
-    def __init__(self, with_load: bool = ..., node: _Optional[str] = ...) -> None: ...
+    def __init__(self, with_load: bool = ..., node: _Optional[str] = ..., with_details: bool = ...) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ["cluster", "connections", "cross_slot_uses", "databases", "draining", "etcd_members", "has_disk", "is_planned", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "server_version", "serves_changes", "settings", "shards", "uptime_ms"]
+    __slots__ = ["cluster", "connections", "cross_slot_uses", "databases", "draining", "etcd_members", "events", "has_disk", "host", "is_planned", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "server_version", "serves_changes", "settings", "shards", "uptime_ms", "wall_ms"]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
     CROSS_SLOT_USES_FIELD_NUMBER: _ClassVar[int]
     DATABASES_FIELD_NUMBER: _ClassVar[int]
     DRAINING_FIELD_NUMBER: _ClassVar[int]
     ETCD_MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    EVENTS_FIELD_NUMBER: _ClassVar[int]
     HAS_DISK_FIELD_NUMBER: _ClassVar[int]
+    HOST_FIELD_NUMBER: _ClassVar[int]
     IS_PLANNED_FIELD_NUMBER: _ClassVar[int]
     LOAD_FIELD_NUMBER: _ClassVar[int]
     MAP_EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -215,13 +241,16 @@ class GetStatusResponse(_message.Message):
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
     UPTIME_MS_FIELD_NUMBER: _ClassVar[int]
+    WALL_MS_FIELD_NUMBER: _ClassVar[int]
     cluster: str
     connections: ConnectionUsage
     cross_slot_uses: _containers.RepeatedCompositeFieldContainer[CrossSlotUse]
     databases: _containers.RepeatedCompositeFieldContainer[DatabaseMemory]
     draining: bool
     etcd_members: _containers.RepeatedCompositeFieldContainer[EtcdMember]
+    events: _containers.RepeatedCompositeFieldContainer[EventReport]
     has_disk: bool
+    host: HostUsage
     is_planned: bool
     load: _containers.RepeatedCompositeFieldContainer[LoadSample]
     map_epoch: int
@@ -240,7 +269,8 @@ class GetStatusResponse(_message.Message):
     settings: Settings
     shards: _containers.RepeatedCompositeFieldContainer[ShardStatus]
     uptime_ms: int
-    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ..., is_planned: bool = ..., has_disk: bool = ..., etcd_members: _Optional[_Iterable[_Union[EtcdMember, _Mapping]]] = ..., databases: _Optional[_Iterable[_Union[DatabaseMemory, _Mapping]]] = ..., serves_changes: bool = ..., cross_slot_uses: _Optional[_Iterable[_Union[CrossSlotUse, _Mapping]]] = ...) -> None: ...
+    wall_ms: int
+    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ..., is_planned: bool = ..., has_disk: bool = ..., etcd_members: _Optional[_Iterable[_Union[EtcdMember, _Mapping]]] = ..., databases: _Optional[_Iterable[_Union[DatabaseMemory, _Mapping]]] = ..., serves_changes: bool = ..., cross_slot_uses: _Optional[_Iterable[_Union[CrossSlotUse, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[EventReport, _Mapping]]] = ..., wall_ms: _Optional[int] = ..., host: _Optional[_Union[HostUsage, _Mapping]] = ...) -> None: ...
 
 class GetTopRequest(_message.Message):
     __slots__ = ["node"]
@@ -321,21 +351,35 @@ class GetTopResponse(_message.Message):
     slow_requests: _containers.RepeatedCompositeFieldContainer[GetTopResponse.SlowRequest]
     def __init__(self, requests_per_second: _Optional[float] = ..., keys: _Optional[_Iterable[_Union[GetTopResponse.Key, _Mapping]]] = ..., clients: _Optional[_Iterable[_Union[GetTopResponse.Client, _Mapping]]] = ..., record_bytes: _Optional[int] = ..., prefixes: _Optional[_Iterable[_Union[GetTopResponse.Prefix, _Mapping]]] = ..., slow_requests: _Optional[_Iterable[_Union[GetTopResponse.SlowRequest, _Mapping]]] = ..., failed_scripts: _Optional[_Iterable[_Union[GetTopResponse.FailedScript, _Mapping]]] = ...) -> None: ...
 
+class HostUsage(_message.Message):
+    __slots__ = ["busy_percent", "disk_bytes", "disk_free_bytes", "flush_microseconds"]
+    BUSY_PERCENT_FIELD_NUMBER: _ClassVar[int]
+    DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
+    DISK_FREE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    FLUSH_MICROSECONDS_FIELD_NUMBER: _ClassVar[int]
+    busy_percent: int
+    disk_bytes: int
+    disk_free_bytes: int
+    flush_microseconds: int
+    def __init__(self, disk_bytes: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., flush_microseconds: _Optional[int] = ..., busy_percent: _Optional[int] = ...) -> None: ...
+
 class LoadSample(_message.Message):
-    __slots__ = ["age_ms", "duration_ms", "median_microseconds", "memory_bytes", "p99_microseconds", "requests"]
+    __slots__ = ["age_ms", "duration_ms", "median_microseconds", "memory_bytes", "p99_microseconds", "ports", "requests"]
     AGE_MS_FIELD_NUMBER: _ClassVar[int]
     DURATION_MS_FIELD_NUMBER: _ClassVar[int]
     MEDIAN_MICROSECONDS_FIELD_NUMBER: _ClassVar[int]
     MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
     P99_MICROSECONDS_FIELD_NUMBER: _ClassVar[int]
+    PORTS_FIELD_NUMBER: _ClassVar[int]
     REQUESTS_FIELD_NUMBER: _ClassVar[int]
     age_ms: int
     duration_ms: int
     median_microseconds: int
     memory_bytes: int
     p99_microseconds: int
+    ports: _containers.RepeatedCompositeFieldContainer[PortLoad]
     requests: int
-    def __init__(self, age_ms: _Optional[int] = ..., duration_ms: _Optional[int] = ..., requests: _Optional[int] = ..., median_microseconds: _Optional[int] = ..., p99_microseconds: _Optional[int] = ..., memory_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, age_ms: _Optional[int] = ..., duration_ms: _Optional[int] = ..., requests: _Optional[int] = ..., median_microseconds: _Optional[int] = ..., p99_microseconds: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., ports: _Optional[_Iterable[_Union[PortLoad, _Mapping]]] = ...) -> None: ...
 
 class MemoryPart(_message.Message):
     __slots__ = ["bytes", "name"]
@@ -382,6 +426,24 @@ class Policy(_message.Message):
     shard_map: str
     shards: int
     def __init__(self, planned: bool = ..., shards: _Optional[int] = ..., replicas: _Optional[int] = ..., min_members: _Optional[int] = ..., replace_after_ms: _Optional[int] = ..., paused_ms: _Optional[int] = ..., removed: _Optional[_Iterable[str]] = ..., shard_map: _Optional[str] = ...) -> None: ...
+
+class PortLoad(_message.Message):
+    __slots__ = ["code", "failed", "median_microseconds", "p99_microseconds", "port", "refused", "requests"]
+    CODE_FIELD_NUMBER: _ClassVar[int]
+    FAILED_FIELD_NUMBER: _ClassVar[int]
+    MEDIAN_MICROSECONDS_FIELD_NUMBER: _ClassVar[int]
+    P99_MICROSECONDS_FIELD_NUMBER: _ClassVar[int]
+    PORT_FIELD_NUMBER: _ClassVar[int]
+    REFUSED_FIELD_NUMBER: _ClassVar[int]
+    REQUESTS_FIELD_NUMBER: _ClassVar[int]
+    code: str
+    failed: int
+    median_microseconds: int
+    p99_microseconds: int
+    port: str
+    refused: int
+    requests: int
+    def __init__(self, port: _Optional[str] = ..., requests: _Optional[int] = ..., failed: _Optional[int] = ..., refused: _Optional[int] = ..., code: _Optional[str] = ..., median_microseconds: _Optional[int] = ..., p99_microseconds: _Optional[int] = ...) -> None: ...
 
 class ProblemReport(_message.Message):
     __slots__ = ["kind", "nodes", "remedy", "severity", "shards", "subject", "summary"]
