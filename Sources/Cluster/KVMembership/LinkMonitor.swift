@@ -540,6 +540,24 @@ struct LinkMonitor: Sendable {
             .map { ($0.node, max($0.contactAt, $0.knownSince), $0.isRefused) }
     }
 
+    /// The peers of the shard map, without their shards.
+    func observations(_ roster: Roster) -> [PeerObservation] {
+        links.filter { roster.isInMap($0.node) }.map { link in
+            var peer = PeerObservation(node: link.node)
+            peer.process = roster.registrations[link.node]?.node.process ?? 0
+            peer.answeredAt = max(link.contactAt, link.knownSince)
+            peer.hasAnswered = link.contactAt > .zero
+            peer.isPartner = link.isPartner
+            peer.hasExited = link.isRefused || roster.hasExited(peer.process)
+            peer.isSilent = peer.hasExited || !isAnswering(link)
+            peer.isLost = link.isLost
+            peer.isLeaving = link.condition.isLeaving
+            peer.diskFails = link.condition.diskFails
+            peer.isSlow = slowNodes.contains(link.node)
+            return peer
+        }
+    }
+
     /// For each peer, whether it is in contact or starting.
     var contacts: [Bool] { links.map { isAnswering($0) && !isDown($0) || isStarting($0) } }
 

@@ -75,6 +75,24 @@ package struct MembershipStatus: Sendable {
         return links.statuses(roster) { roster.isInMap($0) || awaited.contains($0) }
     }
 
+    /// The other nodes of the shard map. It visits every shard.
+    package var peerObservations: [PeerObservation] {
+        var peers = links.observations(roster)
+        let indices = Dictionary(uniqueKeysWithValues: zip(peers.map(\.node), peers.indices))
+        for replica in replicas {
+            for owner in roster.owners(of: replica.shard) {
+                guard let index = indices[owner] else { continue }
+                if replica.view?.resigned == peers[index].process { peers[index].hasResigned = true }
+                switch replica.view?.member(owner)?.process {
+                case nil: peers[index].lacking.insert(replica.shard)
+                case peers[index].process: peers[index].held.insert(replica.shard)
+                default: peers[index].heldEarlier.insert(replica.shard)
+                }
+            }
+        }
+        return peers
+    }
+
     /// Whether the node has been silent for two lease periods, or has exited.
     package func isLost(_ node: String) -> Bool { links.isLost(node) }
 

@@ -22,6 +22,10 @@ private struct StatusDocument: Encodable {
     @Nullable var survives: ToleranceDocument?
     @Nullable var settings: SettingsDocument?
     @Nullable var lastBackupAtMs: ExactInteger?
+    let continuousBackups: Bool
+    let databases: [DatabaseDocument]
+    let events: [EventDocument]
+    let nowMs: UInt64?
 
     init(_ status: ClusterStatus) {
         let map = status.map
@@ -38,6 +42,47 @@ private struct StatusDocument: Encodable {
         survives = status.faultTolerance.map(ToleranceDocument.init)
         settings = status.settings.map(SettingsDocument.init)
         lastBackupAtMs = status.lastBackupMilliseconds.map { ExactInteger($0) }
+        continuousBackups = status.settings?.continuousBackups ?? false
+        let used = status.statuses.flatMap(\.databases).map(\.database)
+        let limited = status.settings?.databaseLimits.map(\.database) ?? []
+        databases = Set(used + limited).sorted().map { DatabaseDocument($0, in: status) }
+        events = status.history.map(EventDocument.init)
+        nowMs = status.wallMilliseconds
+    }
+}
+
+private struct DatabaseDocument: Encodable {
+    let database: Int
+    /// The memory at the node that has most of it. The limit holds for each node, and is 0 if there is none.
+    let bytes: Int
+    let limitBytes: Int
+    let protected: Bool
+
+    init(_ number: Int, in status: ClusterStatus) {
+        database = number
+        bytes = status.statuses.flatMap(\.databases).filter { $0.database == number }.map(\.bytes).max() ?? 0
+        limitBytes = Int(clamping: status.settings?.databaseLimits.first { $0.database == number }?.bytes ?? 0)
+        protected = status.settings?.protectedDatabases.contains(number) ?? false
+    }
+}
+
+private struct EventDocument: Encodable {
+    let kind: String
+    let nodes: [String]
+    let text: String
+    let startMs: UInt64
+    let endMs: UInt64
+    let ongoing: Bool
+    let count: Int
+
+    init(_ event: ClusterEvent) {
+        kind = event.kind.rawValue
+        nodes = event.nodes
+        text = event.text
+        startMs = event.start
+        endMs = event.end
+        ongoing = event.isOngoing
+        count = event.count
     }
 }
 
@@ -147,6 +192,8 @@ private struct NodeDetails: Encodable {
     let connections: ConnectionsDocument
     let shards: [ReplicaDocument]
     let load: LoadDocument?
+    let disk: DiskDocument?
+    let busyPercent: Int?
 
     init(_ status: GetStatusResponse) {
         serverVersion = status.serverVersion
@@ -164,6 +211,21 @@ private struct NodeDetails: Encodable {
         connections = ConnectionsDocument(status.connections ?? ConnectionUsage())
         shards = status.shards.map(ReplicaDocument.init)
         load = status.load.isEmpty ? nil : LoadDocument(status.load)
+        disk = status.host.flatMap(DiskDocument.init)
+        busyPercent = status.host?.busyPercent
+    }
+}
+
+private struct DiskDocument: Encodable {
+    let bytes: ExactInteger
+    let freeBytes: ExactInteger
+    let flushMicroseconds: Int
+
+    init?(_ host: HostUsage) {
+        guard host.diskBytes > 0 else { return nil }
+        bytes = ExactInteger(host.diskBytes)
+        freeBytes = ExactInteger(host.diskFreeBytes)
+        flushMicroseconds = host.flushMicroseconds
     }
 }
 
@@ -215,6 +277,7 @@ private struct LoadDocument: Encodable {
     let medianMicroseconds: [Int]
     let p99Microseconds: [Int]
     let memoryBytes: [UInt64]
+    let ports: [String: PortDocument]
 
     init(_ samples: [LoadSample]) {
         ageMs = samples.map(\.ageMilliseconds)
@@ -223,6 +286,28 @@ private struct LoadDocument: Encodable {
         medianMicroseconds = samples.map(\.medianMicroseconds)
         p99Microseconds = samples.map(\.p99Microseconds)
         memoryBytes = samples.map(\.memoryBytes)
+        ports = Set(samples.flatMap(\.ports).map(\.port)).reduce(into: [:]) { ports, name in
+            ports[name] = PortDocument(samples.map { $0.ports.first { $0.port == name } ?? PortLoad() })
+        }
+    }
+}
+
+/// One port's share of each load sample.
+private struct PortDocument: Encodable {
+    let requests: [UInt64]
+    let failed: [UInt64]
+    let refused: [UInt64]
+    let code: [String]
+    let medianMicroseconds: [Int]
+    let p99Microseconds: [Int]
+
+    init(_ samples: [PortLoad]) {
+        requests = samples.map(\.requests)
+        failed = samples.map(\.failed)
+        refused = samples.map(\.refused)
+        code = samples.map(\.code)
+        medianMicroseconds = samples.map(\.medianMicroseconds)
+        p99Microseconds = samples.map(\.p99Microseconds)
     }
 }
 
