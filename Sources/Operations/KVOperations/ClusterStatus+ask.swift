@@ -17,7 +17,7 @@ extension ClusterStatus {
         await gather(from: nodes ?? map.nodeNames, of: map, clock: SystemTaskClock()) { name in
             let address = map.nodes[name]?.description ?? "?"
             do throws(ShardKVError) {
-                let status = try await client.send(GetStatusRequest(), to: name, timeout: timeout)
+                let status = try await client.send(GetStatusRequest(withDetails: true), to: name, timeout: timeout)
                 return Node(name: name, address: address, answer: .success(status))
             } catch {
                 let message = error.replicaFailures.first?.message ?? error.message

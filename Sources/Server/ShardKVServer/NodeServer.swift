@@ -12,6 +12,7 @@ import KVScripting
 import KVServing
 import KVShard
 package import KVSharding
+import KVStatus
 import KVWire
 package import Logging
 import Synchronization
@@ -86,6 +87,8 @@ package final class NodeServer: Sendable {
     private let security: SecurityReloader
     private let settings: SettingsReloader
     private let mapReloader: MapReloader
+    private let recorder: EventRecorder
+    private let host: HostMeter
     /// The revision up to which the registry was read at the start.
     private let revision: UInt64
     /// Yields when the registry shows that this process must exit.
@@ -124,6 +127,8 @@ package final class NodeServer: Sendable {
         self.watchdog = watchdog
         self.data = data
         self.scripts = scripts
+        recorder = EventRecorder(node, found: data?.found, now: environment.now)
+        host = HostMeter(dataDirectory: configuration.dataDirectory)
         publisher = MapPublisher(membership.registry)
         security = SecurityReloader(
             node: configuration.node,
@@ -155,6 +160,7 @@ package final class NodeServer: Sendable {
             residentBytes: ProcessMemory.residentBytes,
             scripts: scripts.statistics,
             redisLimits: node.redis.exceededCounts,
+            eventCounts: node.events.counts,
             log: data.map {
                 .init(
                     state: $0.log.state,
@@ -183,6 +189,7 @@ package final class NodeServer: Sendable {
         server.every(milliseconds: ReplicationTimes.tick) { [self, memory = MemoryMonitor(configuration.memory)] in
             memory.follow(node, server)
             node.tick()
+            recorder.tick(now: environment.now)
             if node.readinessMayHaveChanged() { readinessChanges.continuation.yield() }
         }
         let lastCopies = await withTaskGroup(of: Void.self) { group in
@@ -199,10 +206,11 @@ package final class NodeServer: Sendable {
                 await self.repeatEvery(1000) {
                     self.followSecurity()
                     self.node.runHousekeeping()
+                    if self.recorder.isFollowingChange { self.readinessChanges.continuation.yield() }
                 }
             }
             group.addTask { await self.followReadiness() }
-            group.addTask { await self.repeatEvery(Node.loadSampleMilliseconds) { self.node.sampleLoad() } }
+            group.addTask { await self.repeatEvery(Node.loadSampleMilliseconds) { self.sampleLoad() } }
             if let data { group.addTask { await data.run(self.node) } }
             group.addTask {
                 for await _ in signals.reloads {
@@ -246,10 +254,22 @@ package final class NodeServer: Sendable {
         node.setProblems(security.refresh(neighbours), from: "security")
     }
 
-    /// Passes the node's readiness to the ports' health checks.
+    private func sampleLoad() {
+        let load = node.sampleLoad()
+        let usage = host.sample(
+            flushes: node.flushLatency,
+            busySeconds: server.busySeconds,
+            milliseconds: load.durationMilliseconds
+        )
+        node.setHostUsage(usage)
+        recorder.observe(load, usage, now: environment.now)
+    }
+
+    /// Passes the node's readiness to the ports' health checks, and records what has changed it.
     private func followReadiness() async {
         for await _ in readinessChanges.stream {
             server.setServing(node.readiness.isReady)
+            recorder.observeMembership(now: environment.now)
             // Computing readiness visits every shard, so a node with many shards does it less often.
             await Self.pause(min(node.shardCount / 10, 500))
         }

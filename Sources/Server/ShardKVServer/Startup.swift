@@ -267,6 +267,10 @@ struct Startup {
             environment: environment,
             report: { [logger] in logger.report($0) }
         )
+        node.audit.onChange = { [events = node.events, name = node.name] change in
+            let now = environment.now
+            events.note(NodeEvent(change, at: name), from: now, to: now)
+        }
         node.budget.divide(
             recordBytes: recordBytes,
             reserveBytes: configuration.memory.reserveBytes(under: settings)

@@ -28,9 +28,22 @@ import Testing
             requests: 500,
             medianMicroseconds: 51,
             p99Microseconds: 1250,
-            memoryBytes: 100
+            memoryBytes: 100,
+            ports: [PortLoad(port: "\(port)", requests: 500, medianMicroseconds: 51, p99Microseconds: 1250)]
         )
         #expect(samples.count == 60 && samples.last == last)
+    }
+
+    @Test func aPortsErrorsAreTheClustersOrTheCallers() throws {
+        var set = CallMeter.Total(port: .redis, command: "SET")
+        var history = LoadHistory(now: at(0))
+        set.errors = ["TRYAGAIN": 50]
+        history.add([set], memoryBytes: 0, now: at(5000))
+        set.latency.buckets[0] = 100
+        set.errors = ["TRYAGAIN": 51, "OOM": 2, "NOPERM": 7, "NOSCRIPT": 20]
+        history.add([set], memoryBytes: 0, now: at(10_000))
+        let port = try #require(history.newest?.ports.first)
+        #expect(port.failed == 3 && port.refused == 7 && port.code == "OOM")
     }
 
     @Test func equalProblemsOfSeveralNodesAreNamedOnce() {

@@ -12,7 +12,8 @@ struct StatusCommand: AsyncParsableCommand {
             Prints the problems, causes first, each with its remedy; or `ready`, if all nodes serve \
             all their shards and nothing is wrong. The next line says which failure the cluster can still survive. \
             Then it prints one line for each node: zone, version, shards, keys, memory, the epoch of its shard map, \
-            and how many shards move. The text is shortened to one screen.
+            and how many shards move. Last come the recent events, such as failovers, restarts and flushes. The \
+            text is shortened to one screen.
 
             The exit code is 3 if a problem is critical, 2 if a node does not answer or refuses, and otherwise 0. \
             With --wait-ready it tells only whether all shards are served.

@@ -12,6 +12,7 @@ struct StatusReport {
     private static let problemRows = 20
     private static let obstacleRows = 4
     private static let detailRows = 10
+    private static let eventRows = 12
 
     private let status: ClusterStatus
     private let problems: [Problem]
@@ -24,13 +25,15 @@ struct StatusReport {
         screen = Screen(isLimited: !showsAll)
     }
 
-    /// The report in three paragraphs: `ready` or the problems, with the fault tolerance; a table of the nodes; and
-    /// details.
+    /// The report in four paragraphs: `ready` or the problems, with the fault tolerance; a table of the nodes;
+    /// details; and the recent events.
     var text: String {
         let headline = headline
         let details = details
-        let table = table(rows: Screen.rows - Screen.height(of: headline + details) - 2)
-        let paragraphs = [headline, table, details].filter { !$0.isEmpty }
+        let free = Screen.rows - Screen.height(of: headline + details) - 2
+        let events = events(rows: min(Self.eventRows, free / 2))
+        let table = table(rows: free - (events.isEmpty ? 0 : Screen.height(of: events) + 1))
+        let paragraphs = [headline, table, details, events].filter { !$0.isEmpty }
         return paragraphs.map { $0.joined(separator: "\n") + "\n" }.joined(separator: "\n")
     }
 
@@ -118,6 +121,24 @@ struct StatusReport {
             status.serverVersion, status.isDraining ? "draining" : "up", "\(count(.serving))", "\(keys)",
             size(status.memoryBytes) + limit, "\(status.mapEpoch)", moves.isEmpty ? "-" : moves.joined(separator: ", "),
         ]
+    }
+
+    // MARK: Events
+
+    /// The recent events, the newest first. If not all fit, one of each kind is kept before a second of any.
+    private func events(rows: Int) -> [String] {
+        let history = status.history
+        guard let now = status.wallMilliseconds, !history.isEmpty else { return [] }
+        let lines = history.map { event in
+            let time = CalendarTime(milliseconds: event.start).formatted("%H:%M:%S")
+            let age = NodeEvent.text(milliseconds: max(now, event.end + 1000) - event.end)
+            let nodes = event.nodes.count > 3 ? "\(event.nodes.count) nodes" : event.nodes.joined(separator: ", ")
+            let end = event.isOngoing ? "ongoing" : "\(age) ago"
+            return screen.shortened("\(time)  \(end.padded(to: 11)) \(nodes): \(event.text)")
+        }
+        let repetitions = history.map(\.kind).repetitions
+        return ["recent events (start in UTC, and end):"]
+            + screen.fit(lines, rows: rows - 1, noun: "events") { repetitions[$0] }
     }
 
     // MARK: Details

@@ -398,11 +398,28 @@ package final class Node: Sendable {
     /// How often to call `sampleLoad`. The load history then covers five minutes.
     package static let loadSampleMilliseconds = 5000
 
-    package func sampleLoad() {
+    /// Adds a sample to the load history, and returns it.
+    package func sampleLoad() -> LoadSample {
         let totals = callTotals
         let now = environment.now
-        info.load.withLock { $0.add(totals, memoryBytes: pool.allocatedBytes, now: now) }
+        return info.load.withLock { history in
+            history.add(totals, memoryBytes: pool.allocatedBytes, now: now)
+            return history.newest ?? LoadSample()
+        }
     }
+
+    /// The recent events for the node's status. The server records them.
+    package var events: EventLog { info.events }
+
+    /// A snapshot, which can be examined without holding up the event loops.
+    package var membershipStatus: MembershipStatus { membership.read { $0 } }
+
+    package var statusWithoutShards: GetStatusResponse { reporter.statusWithoutShards(now: environment.now) }
+
+    /// The bytes of keys and values that copies have brought since the start.
+    package var copiedBytes: Int { copies.receivedBytes.load(ordering: .relaxed) }
+
+    package func setHostUsage(_ usage: HostUsage) { reporter.update { $0.host = usage } }
 
     /// Replaces the problems that one part of the server has found.
     /// - Parameter source: the name of that part, such as `registry`.

@@ -20,6 +20,13 @@ extension NodeReading {
         text.add("shardkv_ready", "1 = /readyz answers 200.", readiness.isReady ? 1 : 0)
         Self.add(problems, to: &text)
         if let tolerance { Self.add(tolerance, to: &text) }
+        text.add(
+            "shardkv_events_total",
+            "Events that this node has witnessed, such as the failovers and restarts of other nodes.",
+            .counter,
+            by: "kind",
+            NodeEvent.Kind.allCases.filter { $0 != .other }.map { ($0.rawValue, Double(eventCounts[$0] ?? 0)) }
+        )
         addEtcdMembers(to: &text)
         if let settings = status.settings { Self.add(settings, to: &text) }
         addCertificates(to: &text)
@@ -38,6 +45,13 @@ extension NodeReading {
         addScripts(to: &text)
         addShards(to: &text)
         addReplication(to: &text)
+        let host = status.host ?? HostUsage()
+        text.add(
+            "shardkv_disk_bytes",
+            "The data directory's file system; 0 = none, or unknown.",
+            Double(host.diskBytes)
+        )
+        text.add("shardkv_disk_free_bytes", "The free space of that file system.", Double(host.diskFreeBytes))
         if let log { Self.add(log, to: &text) }
         return text.text
     }

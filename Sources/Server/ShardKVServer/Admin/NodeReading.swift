@@ -35,6 +35,8 @@ struct NodeReading: Sendable {
     var scripts = ScriptSupervisor.Statistics()
     /// How often Redis commands have exceeded each limit that Redis lacks.
     var redisLimits: [(limit: String, count: Int)] = []
+    /// The events that the node has witnessed.
+    var eventCounts: [NodeEvent.Kind: Int] = [:]
     /// The state of the write-ahead log, or nil if the node keeps its records in memory only.
     var log: Log?
 

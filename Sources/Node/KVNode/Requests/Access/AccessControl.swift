@@ -44,7 +44,14 @@ final class AccessControl: Authenticator {
     /// The anonymous entry that is used for a closed connection.
     private let nobody = Entry()
 
-    init(rules: AccessRules?, auditLog: AuditLog, callers: Callers, node: String, counts: RequestCounts, trustsNonMembers: Bool) {
+    init(
+        rules: AccessRules?,
+        auditLog: AuditLog,
+        callers: Callers,
+        node: String,
+        counts: RequestCounts,
+        trustsNonMembers: Bool
+    ) {
         self.rules = rules
         self.auditLog = auditLog
         self.callers = callers

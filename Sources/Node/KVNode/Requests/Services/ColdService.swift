@@ -38,7 +38,9 @@ struct ColdService {
             respond(AuthenticateResponse())
 
         // Operators
-        case .getStatus(let request):
+        case .getStatus(var request):
+            // The details name tokens and clients, as GetTop does.
+            if handler.access.verdict(on: .getTop, of: frame.connection) != .allowed { request.withDetails = false }
             if try !relay(request, to: request.node) {
                 return loop.responder.begin(StatusAnswer(loop, request), exchange)
             }

@@ -2,6 +2,7 @@ import KVCluster
 import KVCore
 import KVServing
 import KVShard
+import KVStatus
 import KVStorage
 import KVWire
 import Synchronization
@@ -30,6 +31,7 @@ final class StatusAnswer: SteppedResponse {
         guard exchange(&hasBegun, with: true) else {
             var status = node.reporter.statusWithoutShards(now: now)
             if request.withLoad { status.load = node.info.load.withLock { $0.samples(now: now) } }
+            status.events = node.events.reports(now: now, withDetails: request.withDetails)
             parts.append(status)
             return false
         }

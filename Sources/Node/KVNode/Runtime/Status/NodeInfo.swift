@@ -3,6 +3,7 @@ import KVCore
 import KVRedis
 import KVServing
 import KVSharding
+import KVStatus
 import KVWire
 import Synchronization
 
@@ -18,6 +19,7 @@ final class NodeInfo: Sendable {
     private let loops = Mutex<[(meter: CallMeter, counts: RequestCounts)]>([])
     private let clock: @Sendable () -> StopwatchTime
     let slowLog = SlowLog()
+    let events = EventLog()
     private let samples = Mutex<[RequestSamples]>([])
     /// The cached JSON of the last shard map that a client requested, and that map's number.
     private let mapJSON = Mutex<(epoch: UInt64, text: [UInt8])>((0, []))

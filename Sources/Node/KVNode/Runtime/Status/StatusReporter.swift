@@ -21,6 +21,7 @@ final class StatusReporter: Sendable {
         var plannerOutcome: PlannerOutcome?
         var connections = ConnectionUsage()
         var etcdMembers: [EtcdMember] = []
+        var host: HostUsage?
     }
 
     private let node: NodeContext
@@ -81,6 +82,7 @@ final class StatusReporter: Sendable {
     /// The status with the digests and the load history. It is too slow for an event loop.
     func fullStatus(now: MonotonicTime) -> GetStatusResponse {
         var status = status(now: now)
+        status.events = info.events.reports(now: now, withDetails: false)
         status.load = info.load.withLock { $0.samples(now: now) }
         for index in status.shards.indices {
             status.shards[index].digest = replicas.withStores {
@@ -114,6 +116,8 @@ final class StatusReporter: Sendable {
             peers: membership.read { $0.peers }
         )
         status.connections = statusInputs.connections
+        status.host = statusInputs.host
+        status.wallMilliseconds = node.clock.wall.milliseconds
         status.isPlanned = isPlanned
         status.hasDisk = node.log != nil
         status.etcdMembers = statusInputs.etcdMembers

@@ -15,32 +15,74 @@ struct LoadHistory {
     /// These count as calls, but are left out of the latencies because they block by design.
     private static let waitingCommands = Set(Method.all.map(\.method).filter(\.mayWait).map(\.shortName) + ["BLPOP"])
 
-    private var last: (at: MonotonicTime, count: Int, latency: LatencyHistogram)
+    /// The errors that are not the caller's own. The alert ShardKVErrors has the same list.
+    private static let failures: Set = [
+        "INTERNAL", "DATA_LOSS", "RESOURCE_EXHAUSTED", "UNKNOWN", "UNAVAILABLE", "DEADLINE_EXCEEDED", "TRYAGAIN",
+        "INDETERMINATE", "OOM",
+    ]
+    /// The caller's own errors, without those that belong to a client's normal work, such as NOSCRIPT.
+    private static let refusals: Set = [
+        "UNAUTHENTICATED", "PERMISSION_DENIED", "INVALID_ARGUMENT", "ERR", "NOPERM", "NOAUTH", "WRONGPASS", "WRONGTYPE",
+        "CROSSSLOT",
+    ]
+
+    /// The calls of one port in one sample.
+    private struct Calls {
+        var count = 0
+        var latency = LatencyHistogram()
+        var errors: [String: Int] = [:]
+
+        mutating func add(_ total: CallMeter.Total, times: Int) {
+            let waits = waitingCommands.contains(total.command)
+            count += times * total.latency.count
+            if !waits { latency.add(total.latency, times: times) }
+            for (code, count) in total.errors where !waits || code != "DEADLINE_EXCEEDED" {
+                errors[code, default: 0] += times * count
+            }
+        }
+
+        func load(at port: ClientCall.Port) -> PortLoad {
+            let failed = errors.filter { $0.value > 0 && failures.contains($0.key) }
+            let refused = errors.filter { $0.value > 0 && refusals.contains($0.key) }
+            return PortLoad(
+                port: "\(port)",
+                requests: UInt64(clamping: count),
+                failed: UInt64(failed.values.reduce(0, +)),
+                refused: UInt64(refused.values.reduce(0, +)),
+                code: (failed.isEmpty ? refused : failed).max { ($0.value, $0.key) < ($1.value, $1.key) }?.key ?? "",
+                medianMicroseconds: latency.microseconds(at: 0.5),
+                p99Microseconds: latency.microseconds(at: 0.99)
+            )
+        }
+    }
+
+    private var last: (at: MonotonicTime, totals: [CallMeter.Total])
     private var samples: [(at: MonotonicTime, sample: LoadSample)] = []
 
-    init(now: MonotonicTime) { last = (now, 0, LatencyHistogram()) }
+    init(now: MonotonicTime) { last = (now, []) }
+
+    var newest: LoadSample? { samples.last?.sample }
 
     /// Adds a sample, given the cumulative `totals` since the node's start.
     mutating func add(_ totals: [CallMeter.Total], memoryBytes: Int, now: MonotonicTime) {
         let elapsed = now.milliseconds(since: last.at)
         guard elapsed > 0 else { return }
-        var count = 0
-        var latency = LatencyHistogram()
-        for total in totals where total.port == .redis || Self.methods.contains(total.command) {
-            count += total.latency.count
-            if !Self.waitingCommands.contains(total.command) { latency.add(total.latency) }
-        }
-        var recent = latency
-        recent.add(last.latency, times: -1)
+        let totals = totals.filter { $0.port == .redis || Self.methods.contains($0.command) }
+        var byPort: [ClientCall.Port: Calls] = [:]
+        for total in totals { byPort[total.port, default: Calls()].add(total, times: 1) }
+        for total in last.totals { byPort[total.port, default: Calls()].add(total, times: -1) }
+        let latency = byPort.values.reduce(into: LatencyHistogram()) { $0.add($1.latency) }
+        let ports = byPort.map { $1.load(at: $0) }.filter { $0.requests > 0 }.sorted { $0.port < $1.port }
         let sample = LoadSample(
             durationMilliseconds: Int(clamping: elapsed),
-            requests: UInt64(clamping: count - last.count),
-            medianMicroseconds: recent.microseconds(at: 0.5),
-            p99Microseconds: recent.microseconds(at: 0.99),
-            memoryBytes: UInt64(clamping: memoryBytes)
+            requests: ports.reduce(0) { $0 + $1.requests },
+            medianMicroseconds: latency.microseconds(at: 0.5),
+            p99Microseconds: latency.microseconds(at: 0.99),
+            memoryBytes: UInt64(clamping: memoryBytes),
+            ports: ports
         )
         samples = samples.suffix(Self.samplesMax - 1) + [(now, sample)]
-        last = (now, count, latency)
+        last = (now, totals)
     }
 
     /// Returns the samples with their current ages, oldest first.
