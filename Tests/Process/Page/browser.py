@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 WIDTH = 1200
+NARROW_WIDTH = 500
 
 
 class Browser:
@@ -58,8 +59,8 @@ class Browser:
                     raise RuntimeError(f"{method}: {message['error']}")
                 return message["result"]
 
-    def _resize(self, height: int) -> None:
-        self._call("Emulation.setDeviceMetricsOverride", width=WIDTH, height=height, deviceScaleFactor=1, mobile=False)
+    def _resize(self, height: int, width: int = WIDTH) -> None:
+        self._call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=False)
 
     def open(self, url: str) -> None:
         self._call("Page.navigate", url=url)
@@ -83,9 +84,14 @@ class Browser:
         return found[0]
 
     def photograph(self, stem: Path) -> None:
-        """Writes STEM-light.png and STEM-dark.png of the whole page."""
-        for scheme in ("light", "dark"):
+        """Writes STEM-light.png, STEM-dark.png and STEM-narrow.png of the whole page. Nothing may scroll sideways."""
+        for name, width in (("narrow", NARROW_WIDTH), ("dark", WIDTH), ("light", WIDTH)):
+            scheme = "dark" if name == "dark" else "light"
             self._call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
-            self._resize(self.evaluate("document.body.offsetHeight"))
+            self._resize(800, width)
+            self._resize(self.evaluate("document.body.offsetHeight"), width)
             picture = base64.b64decode(self._call("Page.captureScreenshot")["data"])
-            stem.with_name(f"{stem.name}-{scheme}.png").write_bytes(picture)
+            stem.with_name(f"{stem.name}-{name}.png").write_bytes(picture)
+            wide = "[...document.querySelectorAll('body, .card')].filter(e => e.scrollWidth > e.clientWidth)"
+            found = self.evaluate(f"{wide}.map(e => e.id || e.className)")
+            assert found == [], f"{stem.name} at {width} pixels: {found} scroll sideways"
