@@ -97,6 +97,51 @@ void   kv__get_status_response__free_unpacked
   assert(message->base.descriptor == &kv__get_status_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__tokens_in_force__init
+                     (Kv__TokensInForce         *message)
+{
+  static const Kv__TokensInForce init_value = KV__TOKENS_IN_FORCE__INIT;
+  *message = init_value;
+}
+size_t kv__tokens_in_force__get_packed_size
+                     (const Kv__TokensInForce *message)
+{
+  assert(message->base.descriptor == &kv__tokens_in_force__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__tokens_in_force__pack
+                     (const Kv__TokensInForce *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__tokens_in_force__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__tokens_in_force__pack_to_buffer
+                     (const Kv__TokensInForce *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__tokens_in_force__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__TokensInForce *
+       kv__tokens_in_force__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__TokensInForce *)
+     protobuf_c_message_unpack (&kv__tokens_in_force__descriptor,
+                                allocator, len, data);
+}
+void   kv__tokens_in_force__free_unpacked
+                     (Kv__TokensInForce *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__tokens_in_force__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__cross_slot_use__init
                      (Kv__CrossSlotUse         *message)
 {
@@ -1393,7 +1438,7 @@ const ProtobufCMessageDescriptor kv__get_status_request__descriptor =
   (ProtobufCMessageInit) kv__get_status_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[25] =
+static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[26] =
 {
   {
     "node",
@@ -1695,6 +1740,18 @@ static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "tokens",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_MESSAGE,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetStatusResponse, tokens),
+    &kv__tokens_in_force__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_status_response__field_indices_by_name[] = {
   10,   /* field[10] = cluster */
@@ -1721,15 +1778,17 @@ static const unsigned kv__get_status_response__field_indices_by_name[] = {
   23,   /* field[23] = serves_changes */
   16,   /* field[16] = settings */
   7,   /* field[7] = shards */
+  25,   /* field[25] = tokens */
   4,   /* field[4] = uptime_ms */
 };
-static const ProtobufCIntRange kv__get_status_response__number_ranges[4 + 1] =
+static const ProtobufCIntRange kv__get_status_response__number_ranges[5 + 1] =
 {
   { 1, 0 },
   { 12, 10 },
   { 15, 12 },
   { 17, 13 },
-  { 0, 25 }
+  { 40, 25 },
+  { 0, 26 }
 };
 const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
 {
@@ -1739,11 +1798,62 @@ const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
   "Kv__GetStatusResponse",
   "kv",
   sizeof(Kv__GetStatusResponse),
-  25,
+  26,
   kv__get_status_response__field_descriptors,
   kv__get_status_response__field_indices_by_name,
-  4,  kv__get_status_response__number_ranges,
+  5,  kv__get_status_response__number_ranges,
   (ProtobufCMessageInit) kv__get_status_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__tokens_in_force__field_descriptors[2] =
+{
+  {
+    "fingerprint",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TokensInForce, fingerprint),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_new",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TokensInForce, is_new),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__tokens_in_force__field_indices_by_name[] = {
+  0,   /* field[0] = fingerprint */
+  1,   /* field[1] = is_new */
+};
+static const ProtobufCIntRange kv__tokens_in_force__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor kv__tokens_in_force__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.TokensInForce",
+  "TokensInForce",
+  "Kv__TokensInForce",
+  "kv",
+  sizeof(Kv__TokensInForce),
+  2,
+  kv__tokens_in_force__field_descriptors,
+  kv__tokens_in_force__field_indices_by_name,
+  1,  kv__tokens_in_force__number_ranges,
+  (ProtobufCMessageInit) kv__tokens_in_force__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__cross_slot_use__field_descriptors[4] =
@@ -3163,7 +3273,7 @@ const ProtobufCMessageDescriptor kv__get_top_response__failed_script__descriptor
   (ProtobufCMessageInit) kv__get_top_response__failed_script__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_top_response__field_descriptors[7] =
+static const ProtobufCFieldDescriptor kv__get_top_response__field_descriptors[8] =
 {
   {
     "requests_per_second",
@@ -3249,20 +3359,34 @@ static const ProtobufCFieldDescriptor kv__get_top_response__field_descriptors[7]
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "hides_keys",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetTopResponse, hides_keys),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_top_response__field_indices_by_name[] = {
   2,   /* field[2] = clients */
   6,   /* field[6] = failed_scripts */
+  7,   /* field[7] = hides_keys */
   1,   /* field[1] = keys */
   4,   /* field[4] = prefixes */
   3,   /* field[3] = record_bytes */
   0,   /* field[0] = requests_per_second */
   5,   /* field[5] = slow_requests */
 };
-static const ProtobufCIntRange kv__get_top_response__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__get_top_response__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 7 }
+  { 40, 7 },
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor kv__get_top_response__descriptor =
 {
@@ -3272,10 +3396,10 @@ const ProtobufCMessageDescriptor kv__get_top_response__descriptor =
   "Kv__GetTopResponse",
   "kv",
   sizeof(Kv__GetTopResponse),
-  7,
+  8,
   kv__get_top_response__field_descriptors,
   kv__get_top_response__field_indices_by_name,
-  1,  kv__get_top_response__number_ranges,
+  2,  kv__get_top_response__number_ranges,
   (ProtobufCMessageInit) kv__get_top_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -4495,7 +4619,7 @@ const ProtobufCMessageDescriptor kv__recover_response__descriptor =
   (ProtobufCMessageInit) kv__recover_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__raise_versions_request__field_descriptors[2] =
+static const ProtobufCFieldDescriptor kv__raise_versions_request__field_descriptors[3] =
 {
   {
     "shard",
@@ -4521,15 +4645,29 @@ static const ProtobufCFieldDescriptor kv__raise_versions_request__field_descript
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "begins_restore",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RaiseVersionsRequest, begins_restore),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__raise_versions_request__field_indices_by_name[] = {
   1,   /* field[1] = above */
+  2,   /* field[2] = begins_restore */
   0,   /* field[0] = shard */
 };
-static const ProtobufCIntRange kv__raise_versions_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__raise_versions_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 2 }
+  { 40, 2 },
+  { 0, 3 }
 };
 const ProtobufCMessageDescriptor kv__raise_versions_request__descriptor =
 {
@@ -4539,10 +4677,10 @@ const ProtobufCMessageDescriptor kv__raise_versions_request__descriptor =
   "Kv__RaiseVersionsRequest",
   "kv",
   sizeof(Kv__RaiseVersionsRequest),
-  2,
+  3,
   kv__raise_versions_request__field_descriptors,
   kv__raise_versions_request__field_indices_by_name,
-  1,  kv__raise_versions_request__number_ranges,
+  2,  kv__raise_versions_request__number_ranges,
   (ProtobufCMessageInit) kv__raise_versions_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -3507,7 +3507,7 @@ const ProtobufCMessageDescriptor kv__run_request__descriptor =
   (ProtobufCMessageInit) kv__run_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__scan_request__field_descriptors[4] =
+static const ProtobufCFieldDescriptor kv__scan_request__field_descriptors[5] =
 {
   {
     "prefix",
@@ -3557,17 +3557,31 @@ static const ProtobufCFieldDescriptor kv__scan_request__field_descriptors[4] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "begins_deletion",
+    40,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanRequest, begins_deletion),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__scan_request__field_indices_by_name[] = {
+  4,   /* field[4] = begins_deletion */
   2,   /* field[2] = keys_only */
   3,   /* field[3] = max_page_bytes */
   1,   /* field[1] = page_token */
   0,   /* field[0] = prefix */
 };
-static const ProtobufCIntRange kv__scan_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__scan_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 40, 4 },
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor kv__scan_request__descriptor =
 {
@@ -3577,10 +3591,10 @@ const ProtobufCMessageDescriptor kv__scan_request__descriptor =
   "Kv__ScanRequest",
   "kv",
   sizeof(Kv__ScanRequest),
-  4,
+  5,
   kv__scan_request__field_descriptors,
   kv__scan_request__field_indices_by_name,
-  1,  kv__scan_request__number_ranges,
+  2,  kv__scan_request__number_ranges,
   (ProtobufCMessageInit) kv__scan_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

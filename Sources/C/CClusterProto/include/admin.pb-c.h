@@ -18,6 +18,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 typedef struct Kv__GetStatusRequest Kv__GetStatusRequest;
 typedef struct Kv__GetStatusResponse Kv__GetStatusResponse;
+typedef struct Kv__TokensInForce Kv__TokensInForce;
 typedef struct Kv__CrossSlotUse Kv__CrossSlotUse;
 typedef struct Kv__EtcdMember Kv__EtcdMember;
 typedef struct Kv__ProblemReport Kv__ProblemReport;
@@ -239,10 +240,34 @@ struct  Kv__GetStatusResponse
    */
   size_t n_cross_slot_uses;
   Kv__CrossSlotUse **cross_slot_uses;
+  /*
+   * A node of 0.3.0 does not report this.
+   */
+  Kv__TokensInForce *tokens;
 };
 #define KV__GET_STATUS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_response__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, NULL }
+
+
+/*
+ * Identifies the access list by which a node admits its clients.
+ */
+struct  Kv__TokensInForce
+{
+  ProtobufCMessage base;
+  /*
+   * A hash of the list, without its comments and its order. It is empty if the node runs without --tokens.
+   */
+  char *fingerprint;
+  /*
+   * The list has changed in the last few seconds, so other nodes may not have read their files yet.
+   */
+  protobuf_c_boolean is_new;
+};
+#define KV__TOKENS_IN_FORCE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__tokens_in_force__descriptor) \
+    , (char *)protobuf_c_empty_string, 0 }
 
 
 /*
@@ -505,7 +530,7 @@ struct  Kv__ShardStatus
 
 
 /*
- * Asks which keys and clients cause a node's load. It needs the permission administer, because keys can be secrets.
+ * Asks which keys and clients cause a node's load. It needs the permission administer, and read to see keys.
  */
 struct  Kv__GetTopRequest
 {
@@ -643,10 +668,14 @@ struct  Kv__GetTopResponse
    */
   size_t n_failed_scripts;
   Kv__GetTopResponse__FailedScript **failed_scripts;
+  /*
+   * Keys and prefixes that the caller may not read are left out.
+   */
+  protobuf_c_boolean hides_keys;
 };
 #define KV__GET_TOP_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_top_response__descriptor) \
-    , 0, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, 0,NULL }
+    , 0, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, 0,NULL, 0 }
 
 
 /*
@@ -1077,10 +1106,14 @@ struct  Kv__RaiseVersionsRequest
   ProtobufCMessage base;
   int32_t shard;
   uint64_t above;
+  /*
+   * A restore sets this once, before its first write, for the audit log.
+   */
+  protobuf_c_boolean begins_restore;
 };
 #define KV__RAISE_VERSIONS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__raise_versions_request__descriptor) \
-    , 0, 0 }
+    , 0, 0, 0 }
 
 
 struct  Kv__RaiseVersionsResponse
@@ -1182,6 +1215,25 @@ Kv__GetStatusResponse *
                       const uint8_t       *data);
 void   kv__get_status_response__free_unpacked
                      (Kv__GetStatusResponse *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__TokensInForce methods */
+void   kv__tokens_in_force__init
+                     (Kv__TokensInForce         *message);
+size_t kv__tokens_in_force__get_packed_size
+                     (const Kv__TokensInForce   *message);
+size_t kv__tokens_in_force__pack
+                     (const Kv__TokensInForce   *message,
+                      uint8_t             *out);
+size_t kv__tokens_in_force__pack_to_buffer
+                     (const Kv__TokensInForce   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__TokensInForce *
+       kv__tokens_in_force__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__tokens_in_force__free_unpacked
+                     (Kv__TokensInForce *message,
                       ProtobufCAllocator *allocator);
 /* Kv__CrossSlotUse methods */
 void   kv__cross_slot_use__init
@@ -1719,6 +1771,9 @@ typedef void (*Kv__GetStatusRequest_Closure)
 typedef void (*Kv__GetStatusResponse_Closure)
                  (const Kv__GetStatusResponse *message,
                   void *closure_data);
+typedef void (*Kv__TokensInForce_Closure)
+                 (const Kv__TokensInForce *message,
+                  void *closure_data);
 typedef void (*Kv__CrossSlotUse_Closure)
                  (const Kv__CrossSlotUse *message,
                   void *closure_data);
@@ -1920,6 +1975,7 @@ extern const ProtobufCEnumDescriptor    kv__placement_mode__descriptor;
 extern const ProtobufCEnumDescriptor    kv__recovery_outcome__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__tokens_in_force__descriptor;
 extern const ProtobufCMessageDescriptor kv__cross_slot_use__descriptor;
 extern const ProtobufCMessageDescriptor kv__etcd_member__descriptor;
 extern const ProtobufCMessageDescriptor kv__problem_report__descriptor;

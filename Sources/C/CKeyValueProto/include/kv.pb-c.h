@@ -827,10 +827,14 @@ struct  Kv__ScanRequest
    * KiB.
    */
   uint32_t max_page_bytes;
+  /*
+   * Tells the audit log that the caller is about to delete the keys that it scans. Set it for one page only.
+   */
+  protobuf_c_boolean begins_deletion;
 };
 #define KV__SCAN_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__scan_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0 }
+    , {0,NULL}, {0,NULL}, 0, 0, 0 }
 
 
 struct  Kv__ScanResponse__Item

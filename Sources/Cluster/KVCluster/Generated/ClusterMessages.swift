@@ -93,6 +93,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     package var servesChanges: Bool
     /// The ordinary Redis databases in which this node has executed commands that a sharded one would refuse.
     package var crossSlotUses: [CrossSlotUse]
+    /// A node of 0.3.0 does not report this.
+    package var tokens: TokensInForce?
 
     package init(
         node: String = "",
@@ -119,7 +121,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         etcdMembers: [EtcdMember] = [],
         databases: [DatabaseMemory] = [],
         servesChanges: Bool = false,
-        crossSlotUses: [CrossSlotUse] = []
+        crossSlotUses: [CrossSlotUse] = [],
+        tokens: TokensInForce? = nil
     ) {
         self.node = node
         self.serverVersion = serverVersion
@@ -146,6 +149,7 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.databases = databases
         self.servesChanges = servesChanges
         self.crossSlotUses = crossSlotUses
+        self.tokens = tokens
     }
 
     package init(_ message: Kv__GetStatusResponse) {
@@ -174,10 +178,11 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.databases = UnsafeBufferPointer(start: message.databases, count: message.n_databases).map { DatabaseMemory($0!.pointee) }
         self.servesChanges = message.serves_changes != 0
         self.crossSlotUses = UnsafeBufferPointer(start: message.cross_slot_uses, count: message.n_cross_slot_uses).map { CrossSlotUse($0!.pointee) }
+        self.tokens = message.tokens == nil ? nil : TokensInForce(message.tokens!.pointee)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 179
+        var count = 186
         count += self.node.utf8.count
         count += self.serverVersion.utf8.count
         count += 7 * self.shards.count
@@ -201,6 +206,7 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         for element in self.databases { count += element.maxEncodedBytes }
         count += 7 * self.crossSlotUses.count
         for element in self.crossSlotUses { count += element.maxEncodedBytes }
+        count += self.tokens?.maxEncodedBytes ?? 0
         return count
     }
 
@@ -249,6 +255,51 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         message.serves_changes = self.servesChanges ? 1 : 0
         message.n_cross_slot_uses = self.crossSlotUses.count
         message.cross_slot_uses = arena.list(self.crossSlotUses) { element, arena in element.stored(in: &arena) }
+        message.tokens = self.tokens?.stored(in: &arena)
+        return message
+    }
+}
+
+/// Identifies the access list by which a node admits its clients.
+package struct TokensInForce: GeneratedMessage, Hashable {
+    /// A hash of the list, without its comments and its order. It is empty if the node runs without --tokens.
+    package var fingerprint: String
+    /// The list has changed in the last few seconds, so other nodes may not have read their files yet.
+    package var isNew: Bool
+
+    package init(
+        fingerprint: String = "",
+        isNew: Bool = false
+    ) {
+        self.fingerprint = fingerprint
+        self.isNew = isNew
+    }
+
+    package init(_ message: Kv__TokensInForce) {
+        self.fingerprint = String(cString: message.fingerprint!)
+        self.isNew = message.is_new != 0
+    }
+
+    package var maxEncodedBytes: Int {
+        var count = 10
+        count += self.fingerprint.utf8.count
+        return count
+    }
+
+    @inline(__always)
+    static var blank: Kv__TokensInForce {
+        var message = Kv__TokensInForce()
+        kv__tokens_in_force__init(&message)
+        return message
+    }
+
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__TokensInForce {
+        var message = Self.blank
+        message.fingerprint = arena.text(self.fingerprint)
+        message.is_new = self.isNew ? 1 : 0
         return message
     }
 }
@@ -882,7 +933,7 @@ package struct ShardStatus: GeneratedMessage, Hashable {
     }
 }
 
-/// Asks which keys and clients cause a node's load. It needs the permission administer, because keys can be secrets.
+/// Asks which keys and clients cause a node's load. It needs the permission administer, and read to see keys.
 package struct GetTopRequest: GeneratedMessage, Hashable {
     /// As in GetStatusRequest.
     package var node: String
@@ -933,6 +984,8 @@ package struct GetTopResponse: GeneratedMessage, Hashable {
     package var slowRequests: [GetTopResponse.SlowRequest]
     /// The Lua scripts that have exceeded a limit in the last ten minutes.
     package var failedScripts: [GetTopResponse.FailedScript]
+    /// Keys and prefixes that the caller may not read are left out.
+    package var hidesKeys: Bool
 
     package init(
         requestsPerSecond: Double = 0,
@@ -941,7 +994,8 @@ package struct GetTopResponse: GeneratedMessage, Hashable {
         recordBytes: UInt64 = 0,
         prefixes: [GetTopResponse.Prefix] = [],
         slowRequests: [GetTopResponse.SlowRequest] = [],
-        failedScripts: [GetTopResponse.FailedScript] = []
+        failedScripts: [GetTopResponse.FailedScript] = [],
+        hidesKeys: Bool = false
     ) {
         self.requestsPerSecond = requestsPerSecond
         self.keys = keys
@@ -950,6 +1004,7 @@ package struct GetTopResponse: GeneratedMessage, Hashable {
         self.prefixes = prefixes
         self.slowRequests = slowRequests
         self.failedScripts = failedScripts
+        self.hidesKeys = hidesKeys
     }
 
     package init(_ message: Kv__GetTopResponse) {
@@ -960,10 +1015,11 @@ package struct GetTopResponse: GeneratedMessage, Hashable {
         self.prefixes = UnsafeBufferPointer(start: message.prefixes, count: message.n_prefixes).map { GetTopResponse.Prefix($0!.pointee) }
         self.slowRequests = UnsafeBufferPointer(start: message.slow_requests, count: message.n_slow_requests).map { GetTopResponse.SlowRequest($0!.pointee) }
         self.failedScripts = UnsafeBufferPointer(start: message.failed_scripts, count: message.n_failed_scripts).map { GetTopResponse.FailedScript($0!.pointee) }
+        self.hidesKeys = message.hides_keys != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 55
+        var count = 58
         count += 7 * self.keys.count
         for element in self.keys { count += element.maxEncodedBytes }
         count += 7 * self.clients.count
@@ -1001,6 +1057,7 @@ package struct GetTopResponse: GeneratedMessage, Hashable {
         message.slow_requests = arena.list(self.slowRequests) { element, arena in element.stored(in: &arena) }
         message.n_failed_scripts = self.failedScripts.count
         message.failed_scripts = arena.list(self.failedScripts) { element, arena in element.stored(in: &arena) }
+        message.hides_keys = self.hidesKeys ? 1 : 0
         return message
     }
 }
@@ -2149,22 +2206,27 @@ package struct RecoverResponse: GeneratedMessage, Hashable {
 package struct RaiseVersionsRequest: GeneratedMessage, Hashable {
     package var shard: Int
     package var above: Version
+    /// A restore sets this once, before its first write, for the audit log.
+    package var beginsRestore: Bool
 
     package init(
         shard: Int = 0,
-        above: Version = .none
+        above: Version = .none,
+        beginsRestore: Bool = false
     ) {
         self.shard = shard
         self.above = above
+        self.beginsRestore = beginsRestore
     }
 
     package init(_ message: Kv__RaiseVersionsRequest) {
         self.shard = Int(clamping: message.shard)
         self.above = Version(rawValue: message.above)
+        self.beginsRestore = message.begins_restore != 0
     }
 
     package var maxEncodedBytes: Int {
-        22
+        25
     }
 
     @inline(__always)
@@ -2181,6 +2243,7 @@ package struct RaiseVersionsRequest: GeneratedMessage, Hashable {
         var message = Self.blank
         message.shard = Int32(clamping: self.shard)
         message.above = self.above.rawValue
+        message.begins_restore = self.beginsRestore ? 1 : 0
         return message
     }
 }

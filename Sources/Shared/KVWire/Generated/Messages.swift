@@ -1252,17 +1252,21 @@ package struct ScanRequest: GeneratedMessage, Hashable {
     /// A page ends once its keys and values reach this many bytes, or earlier: it may even be empty. The default is 256
     /// KiB.
     package var maxPageBytes: Int
+    /// Tells the audit log that the caller is about to delete the keys that it scans. Set it for one page only.
+    package var beginsDeletion: Bool
 
     package init(
         prefix: [UInt8] = [],
         pageToken: [UInt8] = [],
         keysOnly: Bool = false,
-        maxPageBytes: Int = 0
+        maxPageBytes: Int = 0,
+        beginsDeletion: Bool = false
     ) {
         self.prefix = prefix
         self.pageToken = pageToken
         self.keysOnly = keysOnly
         self.maxPageBytes = maxPageBytes
+        self.beginsDeletion = beginsDeletion
     }
 
     package init(_ message: Kv__ScanRequest) {
@@ -1270,10 +1274,11 @@ package struct ScanRequest: GeneratedMessage, Hashable {
         self.pageToken = [UInt8](message.page_token.view)
         self.keysOnly = message.keys_only != 0
         self.maxPageBytes = Int(clamping: message.max_page_bytes)
+        self.beginsDeletion = message.begins_deletion != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 24
+        var count = 27
         count += self.prefix.count
         count += self.pageToken.count
         return count
@@ -1295,6 +1300,7 @@ package struct ScanRequest: GeneratedMessage, Hashable {
         message.page_token = arena.bytes(self.pageToken)
         message.keys_only = self.keysOnly ? 1 : 0
         message.max_page_bytes = UInt32(clamping: self.maxPageBytes)
+        message.begins_deletion = self.beginsDeletion ? 1 : 0
         return message
     }
 }

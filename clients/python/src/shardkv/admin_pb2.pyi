@@ -189,7 +189,7 @@ class GetStatusRequest(_message.Message):
     def __init__(self, with_load: bool = ..., node: _Optional[str] = ...) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ["cluster", "connections", "cross_slot_uses", "databases", "draining", "etcd_members", "has_disk", "is_planned", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "server_version", "serves_changes", "settings", "shards", "uptime_ms"]
+    __slots__ = ["cluster", "connections", "cross_slot_uses", "databases", "draining", "etcd_members", "has_disk", "is_planned", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "server_version", "serves_changes", "settings", "shards", "tokens", "uptime_ms"]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
     CROSS_SLOT_USES_FIELD_NUMBER: _ClassVar[int]
@@ -214,6 +214,7 @@ class GetStatusResponse(_message.Message):
     SERVES_CHANGES_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
+    TOKENS_FIELD_NUMBER: _ClassVar[int]
     UPTIME_MS_FIELD_NUMBER: _ClassVar[int]
     cluster: str
     connections: ConnectionUsage
@@ -239,8 +240,9 @@ class GetStatusResponse(_message.Message):
     serves_changes: bool
     settings: Settings
     shards: _containers.RepeatedCompositeFieldContainer[ShardStatus]
+    tokens: TokensInForce
     uptime_ms: int
-    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ..., is_planned: bool = ..., has_disk: bool = ..., etcd_members: _Optional[_Iterable[_Union[EtcdMember, _Mapping]]] = ..., databases: _Optional[_Iterable[_Union[DatabaseMemory, _Mapping]]] = ..., serves_changes: bool = ..., cross_slot_uses: _Optional[_Iterable[_Union[CrossSlotUse, _Mapping]]] = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ..., is_planned: bool = ..., has_disk: bool = ..., etcd_members: _Optional[_Iterable[_Union[EtcdMember, _Mapping]]] = ..., databases: _Optional[_Iterable[_Union[DatabaseMemory, _Mapping]]] = ..., serves_changes: bool = ..., cross_slot_uses: _Optional[_Iterable[_Union[CrossSlotUse, _Mapping]]] = ..., tokens: _Optional[_Union[TokensInForce, _Mapping]] = ...) -> None: ...
 
 class GetTopRequest(_message.Message):
     __slots__ = ["node"]
@@ -249,7 +251,7 @@ class GetTopRequest(_message.Message):
     def __init__(self, node: _Optional[str] = ...) -> None: ...
 
 class GetTopResponse(_message.Message):
-    __slots__ = ["clients", "failed_scripts", "keys", "prefixes", "record_bytes", "requests_per_second", "slow_requests"]
+    __slots__ = ["clients", "failed_scripts", "hides_keys", "keys", "prefixes", "record_bytes", "requests_per_second", "slow_requests"]
     class Client(_message.Message):
         __slots__ = ["address", "loop_share", "requests_per_second", "token"]
         ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -307,6 +309,7 @@ class GetTopResponse(_message.Message):
         def __init__(self, method: _Optional[str] = ..., key: _Optional[bytes] = ..., token: _Optional[str] = ..., address: _Optional[str] = ..., age_ms: _Optional[int] = ..., duration_ms: _Optional[int] = ..., waited_for: _Optional[str] = ...) -> None: ...
     CLIENTS_FIELD_NUMBER: _ClassVar[int]
     FAILED_SCRIPTS_FIELD_NUMBER: _ClassVar[int]
+    HIDES_KEYS_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     PREFIXES_FIELD_NUMBER: _ClassVar[int]
     RECORD_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -314,12 +317,13 @@ class GetTopResponse(_message.Message):
     SLOW_REQUESTS_FIELD_NUMBER: _ClassVar[int]
     clients: _containers.RepeatedCompositeFieldContainer[GetTopResponse.Client]
     failed_scripts: _containers.RepeatedCompositeFieldContainer[GetTopResponse.FailedScript]
+    hides_keys: bool
     keys: _containers.RepeatedCompositeFieldContainer[GetTopResponse.Key]
     prefixes: _containers.RepeatedCompositeFieldContainer[GetTopResponse.Prefix]
     record_bytes: int
     requests_per_second: float
     slow_requests: _containers.RepeatedCompositeFieldContainer[GetTopResponse.SlowRequest]
-    def __init__(self, requests_per_second: _Optional[float] = ..., keys: _Optional[_Iterable[_Union[GetTopResponse.Key, _Mapping]]] = ..., clients: _Optional[_Iterable[_Union[GetTopResponse.Client, _Mapping]]] = ..., record_bytes: _Optional[int] = ..., prefixes: _Optional[_Iterable[_Union[GetTopResponse.Prefix, _Mapping]]] = ..., slow_requests: _Optional[_Iterable[_Union[GetTopResponse.SlowRequest, _Mapping]]] = ..., failed_scripts: _Optional[_Iterable[_Union[GetTopResponse.FailedScript, _Mapping]]] = ...) -> None: ...
+    def __init__(self, requests_per_second: _Optional[float] = ..., keys: _Optional[_Iterable[_Union[GetTopResponse.Key, _Mapping]]] = ..., clients: _Optional[_Iterable[_Union[GetTopResponse.Client, _Mapping]]] = ..., record_bytes: _Optional[int] = ..., prefixes: _Optional[_Iterable[_Union[GetTopResponse.Prefix, _Mapping]]] = ..., slow_requests: _Optional[_Iterable[_Union[GetTopResponse.SlowRequest, _Mapping]]] = ..., failed_scripts: _Optional[_Iterable[_Union[GetTopResponse.FailedScript, _Mapping]]] = ..., hides_keys: bool = ...) -> None: ...
 
 class LoadSample(_message.Message):
     __slots__ = ["age_ms", "duration_ms", "median_microseconds", "memory_bytes", "p99_microseconds", "requests"]
@@ -402,12 +406,14 @@ class ProblemReport(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., severity: _Optional[str] = ..., subject: _Optional[str] = ..., nodes: _Optional[_Iterable[str]] = ..., shards: _Optional[_Iterable[int]] = ..., summary: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
 
 class RaiseVersionsRequest(_message.Message):
-    __slots__ = ["above", "shard"]
+    __slots__ = ["above", "begins_restore", "shard"]
     ABOVE_FIELD_NUMBER: _ClassVar[int]
+    BEGINS_RESTORE_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
     above: int
+    begins_restore: bool
     shard: int
-    def __init__(self, shard: _Optional[int] = ..., above: _Optional[int] = ...) -> None: ...
+    def __init__(self, shard: _Optional[int] = ..., above: _Optional[int] = ..., begins_restore: bool = ...) -> None: ...
 
 class RaiseVersionsResponse(_message.Message):
     __slots__ = []
@@ -542,6 +548,14 @@ class ShardStatus(_message.Message):
     state: ShardState
     tombstones: int
     def __init__(self, shard: _Optional[int] = ..., state: _Optional[_Union[ShardState, str]] = ..., keys: _Optional[int] = ..., bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., copied_keys: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., source: _Optional[str] = ..., awaited: _Optional[_Iterable[str]] = ..., epoch: _Optional[int] = ..., members: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., copy_elapsed_ms: _Optional[int] = ..., digest: _Optional[int] = ..., joining: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., ids_refused_ms: _Optional[int] = ..., last_version: _Optional[int] = ..., copy_remaining_ms: _Optional[int] = ...) -> None: ...
+
+class TokensInForce(_message.Message):
+    __slots__ = ["fingerprint", "is_new"]
+    FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
+    IS_NEW_FIELD_NUMBER: _ClassVar[int]
+    fingerprint: str
+    is_new: bool
+    def __init__(self, fingerprint: _Optional[str] = ..., is_new: bool = ...) -> None: ...
 
 class ShardState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []

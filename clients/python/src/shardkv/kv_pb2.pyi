@@ -335,16 +335,18 @@ class RunRequest(_message.Message):
     def __init__(self, database: _Optional[int] = ..., commands: _Optional[bytes] = ..., partition: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ..., resp3: bool = ..., atomic: bool = ..., read_only: bool = ..., with_version: bool = ..., watched: _Optional[_Iterable[_Union[RunRequest.WatchedKey, _Mapping]]] = ..., transaction_sizes: _Optional[_Iterable[int]] = ..., client_host: _Optional[str] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
-    __slots__ = ["keys_only", "max_page_bytes", "page_token", "prefix"]
+    __slots__ = ["begins_deletion", "keys_only", "max_page_bytes", "page_token", "prefix"]
+    BEGINS_DELETION_FIELD_NUMBER: _ClassVar[int]
     KEYS_ONLY_FIELD_NUMBER: _ClassVar[int]
     MAX_PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     PREFIX_FIELD_NUMBER: _ClassVar[int]
+    begins_deletion: bool
     keys_only: bool
     max_page_bytes: int
     page_token: bytes
     prefix: bytes
-    def __init__(self, prefix: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., keys_only: bool = ..., max_page_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, prefix: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., keys_only: bool = ..., max_page_bytes: _Optional[int] = ..., begins_deletion: bool = ...) -> None: ...
 
 class ScanResponse(_message.Message):
     __slots__ = ["items", "next_page_token", "next_shard"]
