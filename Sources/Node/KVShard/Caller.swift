@@ -60,6 +60,17 @@ package struct Caller: BitwiseCopyable, @unchecked Sendable {
         name.withUnsafeBytes { mayUse($0, in: RecordSpace.aclPrefix(of: database), writing: false) }
     }
 
+    /// Whether the caller may read a record, and so all that begin with its key.
+    package func mayRead(record key: UnsafeRawBufferPointer) -> Bool { allows(key, grant.readPrefixes) }
+
+    package func mayWrite(record key: UnsafeRawBufferPointer) -> Bool { allows(key, grant.writePrefixes) }
+
+    private func allows(_ key: UnsafeRawBufferPointer, _ prefixes: [[UInt8]]) -> Bool {
+        if prefixes.contains(where: { key.starts(with: $0) }) { return true }
+        guard let redisKey = RecordSpace.aclKey(ofRecord: key) else { return false }
+        return prefixes.contains { redisKey.starts(with: $0) }
+    }
+
     /// Whether one of the caller's prefixes can match keys of the database, and its part after `database` passes
     /// `test`.
     private func hasPrefix(in database: [UInt8], writing: Bool, where test: (ArraySlice<UInt8>) -> Bool) -> Bool {

@@ -139,8 +139,9 @@ struct Scans {
                 : RecordSpace.key.prefix(in: whole) + (pattern?.literalPrefix ?? [])
             readRecords(prefix, from: cursor, pageBytes: pageBytes) { page, readOn in
                 let keys = page.keys.compactMap { record -> [UInt8]? in
-                    let rest = record.drop { $0 != UInt8(ascii: "}") }
-                    return rest.starts(with: "}:".utf8) ? Array(rest.dropFirst(2)) : nil
+                    guard let tag = record.withUnsafeBytes({ DatabaseTag(of: $0) }) else { return nil }
+                    let rest = record[tag.count...]
+                    return rest.starts(with: ":".utf8) ? Array(rest.dropFirst()) : nil
                 }
                 let matching = keys.filter { $0.withUnsafeBytes { pattern?.matches($0) ?? true } }
                 if wasSharded { return visit((matching, page.cursor), readOn) }

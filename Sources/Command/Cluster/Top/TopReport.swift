@@ -64,12 +64,15 @@ struct TopReport: Encodable {
     let failedScripts: [FailedScript]
     /// The nodes that returned no figures, and so are missing from the totals.
     let failures: [Failure]
+    /// Whether keys are left out, because the caller may not read them.
+    let hidesKeys: Bool
 
     /// - Parameter rows: the maximum length of each list.
     init(_ answers: [Answer], rows: Int) {
         let tops = answers.compactMap { try? $0.result.get() }
         let rate = tops.sum(\.requestsPerSecond)
         requestsPerSecond = rate
+        hidesKeys = tops.contains(where: \.hidesKeys)
         recordBytes = Int(clamping: tops.sum(\.recordBytes))
         keys = Dictionary(grouping: tops.flatMap(\.keys), by: \.hash).values.map { parts in
             let sum = parts.sum(\.requestsPerSecond)
@@ -147,18 +150,20 @@ struct TopReport: Encodable {
         let scriptRows = failedScripts.map { [$0.sha, $0.limit, $0.key] }
         let scripts =
             scriptRows.isEmpty ? "" : "\n" + section("Failed scripts", ["script", "limit", "key"], scriptRows)
-        return [
-            failures.map { "! \($0.node) is not counted: \($0.error)\n" }.joined()
-                + "\(whole(requestsPerSecond)) requests/s, \(ByteSize(bytes: recordBytes)) of records\n",
-            section("Hot keys", ["share", "requests/s", "writes/s", "key"], keyRows),
-            section("Busy clients", ["of a loop", "requests/s", "token", "address"], clientRows),
-            section("Memory by prefix", ["share", "memory", "prefix"], prefixRows),
-            section(
-                "Slow requests",
-                ["ago", "took", "waited for", "node", "token", "address", "command", "key"],
-                slowRows
-            ),
-        ].joined(separator: "\n") + scripts
+        let note = hidesKeys ? "note: keys are left out, because this token lacks the permission read\n" : ""
+        return note
+            + [
+                failures.map { "! \($0.node) is not counted: \($0.error)\n" }.joined()
+                    + "\(whole(requestsPerSecond)) requests/s, \(ByteSize(bytes: recordBytes)) of records\n",
+                section("Hot keys", ["share", "requests/s", "writes/s", "key"], keyRows),
+                section("Busy clients", ["of a loop", "requests/s", "token", "address"], clientRows),
+                section("Memory by prefix", ["share", "memory", "prefix"], prefixRows),
+                section(
+                    "Slow requests",
+                    ["ago", "took", "waited for", "node", "token", "address", "command", "key"],
+                    slowRows
+                ),
+            ].joined(separator: "\n") + scripts
     }
 }
 

@@ -44,7 +44,14 @@ final class AccessControl: Authenticator {
     /// The anonymous entry that is used for a closed connection.
     private let nobody = Entry()
 
-    init(rules: AccessRules?, auditLog: AuditLog, callers: Callers, node: String, counts: RequestCounts, trustsNonMembers: Bool) {
+    init(
+        rules: AccessRules?,
+        auditLog: AuditLog,
+        callers: Callers,
+        node: String,
+        counts: RequestCounts,
+        trustsNonMembers: Bool
+    ) {
         self.rules = rules
         self.auditLog = auditLog
         self.callers = callers
@@ -234,13 +241,15 @@ final class AccessControl: Authenticator {
             return feed.databases.contains { frame.caller.mayFollow(feed, in: $0) }
         }
         guard let keys = request.keys, case .permission(let permission) = frame.method.need else { return false }
-        return keys.allSatisfy { key in
-            // A scan of a sharded database asks for all of its slots.
-            let wholeDatabase = DatabaseTag.database(ofSlotPrefix: key).map(RecordSpace.aclPrefix)
-            return [key, wholeDatabase].contains {
-                $0?.withUnsafeBytes { allows($0, to: permission, on: frame.connection) } == true
-            }
+        func isAllowed(_ key: [UInt8]) -> Bool {
+            key.withUnsafeBytes { allows($0, to: permission, on: frame.connection) }
         }
+        if keys.allSatisfy(isAllowed) { return true }
+        // A scan of a sharded database asks for all of its slots. Its pages leave out what else has that prefix.
+        guard case .scan(let scan) = request, let database = DatabaseTag.database(ofSlotPrefix: scan.prefix) else {
+            return false
+        }
+        return isAllowed(RecordSpace.aclPrefix(of: database))
     }
 
     @inline(__always)

@@ -69,6 +69,8 @@ final class ScanAnswer: ShardPage {
     private let loop: LoopContext
     private let service: ScanService
     private let request: ScanRequest
+    /// The caller, if it may not read all keys with the request's prefix.
+    private let limitedCaller: Caller?
     private let lastShard: Int
     /// The encoder of Redis-style numeric page tokens, or nil if the caller uses ordinary tokens.
     private let numeric: NumericCursor?
@@ -84,6 +86,7 @@ final class ScanAnswer: ShardPage {
         _ loop: LoopContext,
         service: ScanService,
         _ request: ScanRequest,
+        for caller: Caller,
         at place: Place,
         shards: ClosedRange<Int>,
         now: MonotonicTime
@@ -91,6 +94,7 @@ final class ScanAnswer: ShardPage {
         self.loop = loop
         self.service = service
         self.request = request
+        limitedCaller = request.prefix.withUnsafeBytes(caller.mayRead(record:)) ? nil : caller
         self.place = place
         expiry = PageExpiry(loop)
         lastShard = shards.upperBound
@@ -139,7 +143,8 @@ final class ScanAnswer: ShardPage {
             var added = 0
             var expired: [[UInt8]] = []
             func take(_ record: RecordView) -> Bool {
-                guard record.key.begins(with: request.prefix) else { return false }
+                guard record.key.begins(with: request.prefix), limitedCaller?.mayRead(record: record.key) != false
+                else { return false }
                 // Count omitted records too: a key's absence must not be revealed before its deletion is committed.
                 place.dependency.include(record.version)
                 guard record.hasValue(at: now) else {

@@ -30,7 +30,7 @@ struct ScanService {
         let asked = request.maxPageBytes == 0 ? 256 << 10 : request.maxPageBytes
         request.maxPageBytes = min(asked, ContentsAnswer.maxPageBytes)
         if let place = scanPlace(numeric?.redeem(token) ?? token, now: now) {
-            return ScanAnswer(loop, service: self, request, at: place, shards: shards, now: now)
+            return ScanAnswer(loop, service: self, request, for: frame.caller, at: place, shards: shards, now: now)
         }
         if token.isForwarded { throw node.directory.notReady(token.shard) }
         guard node.forwarder.hasRoom(for: request.maxPageBytes, of: frame.caller) else { throw Overload.error }

@@ -44,7 +44,7 @@ struct ColdService {
             }
         case .getTop(let request):
             if try !relay(request, to: request.node) {
-                return loop.responder.begin(TopAnswer(loop, now: now), exchange)
+                return loop.responder.begin(TopAnswer(loop, for: frame.caller, now: now), exchange)
             }
         case .raiseVersions(let request): try raiseVersions(request)
         case .recover(let request): try recover(request)

@@ -25,6 +25,7 @@ final class TopAnswer: SteppedResponse {
     }
 
     private let loop: LoopContext
+    private let caller: Caller
     private let beganAt: MonotonicTime
     /// The shards that remain to be sampled. The last one is being read.
     private var shards: [Shard]
@@ -34,8 +35,9 @@ final class TopAnswer: SteppedResponse {
     private var cursor = ScanCursor.start
     private var sizes: PrefixSizes
 
-    init(_ loop: LoopContext, now: MonotonicTime) {
+    init(_ loop: LoopContext, for caller: Caller, now: MonotonicTime) {
         self.loop = loop
+        self.caller = caller
         beganAt = now
         shards = (1...loop.table.shardCount).compactMap { number in
             guard let counts = loop.withReplica(number, { $0.role.isPrimary ? $0.records?.statistics : nil }),
@@ -53,6 +55,7 @@ final class TopAnswer: SteppedResponse {
             var top = GetTopResponse(recordBytes: UInt64(total.bytes), prefixes: sizes.largest)
             loop.node.info.reportRequests(in: &top, now: now)
             top.failedScripts = loop.node.redis.failedScripts
+            hideForbiddenKeys(in: &top)
             parts.append(top)
             return true
         }
@@ -67,6 +70,20 @@ final class TopAnswer: SteppedResponse {
             cursor = .start
         }
         return false
+    }
+
+    private func hideForbiddenKeys(in top: inout GetTopResponse) {
+        func isForbidden(_ key: [UInt8]) -> Bool { !key.withUnsafeBytes(caller.mayRead(record:)) }
+        guard isForbidden([]) else { return }
+        top.hidesKeys = true
+        top.keys.removeAll { isForbidden($0.key) }
+        top.prefixes.removeAll { isForbidden($0.prefix) }
+        for index in top.slowRequests.indices where isForbidden(top.slowRequests[index].key) {
+            top.slowRequests[index].key = []
+        }
+        for index in top.failedScripts.indices where isForbidden(top.failedScripts[index].key) {
+            top.failedScripts[index].key = []
+        }
     }
 
     /// Samples the next records of a shard. Returns the position to continue from, or nil at the shard's end.
