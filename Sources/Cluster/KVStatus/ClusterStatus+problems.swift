@@ -29,7 +29,7 @@ extension ClusterStatus {
             }
         }
         problems += statuses.flatMap(currentProblems).map { reassessed($0.onOneLine, absent: Set(absent)) }
-        problems += shardsWithOneCopy + differenceProblems
+        problems += shardsWithOneCopy + differenceProblems + tokenProblems
         problems += shardsAheadOfTheClock + (faultTolerance?.warnings ?? [])
         problems += etcdMembers.filter { !$0.failure.isEmpty }.map {
             Problem.etcdMemberDown($0.name, address: $0.address, $0.failure).onOneLine
@@ -69,6 +69,18 @@ extension ClusterStatus {
     private func hasEnded(_ name: String) -> Bool {
         let observations = statuses.flatMap { $0.peers.filter { $0.node == name } }
         return !observations.isEmpty && observations.allSatisfy(\.hasEnded)
+    }
+
+    /// Names the nodes whose access list is not the most common one. A node of 0.3.0 does not report its list.
+    private var tokenProblems: [Problem] {
+        let settled = statuses.filter { $0.tokens?.isNew == false }
+        var groups = Dictionary(grouping: settled) { $0.tokens?.fingerprint ?? "" }.mapValues { $0.map(\.node) }
+        let open = groups.removeValue(forKey: "")
+        let ranked = groups.values.sorted { ($1.count, $0[0]) < ($0.count, $1[0]) }
+        guard let common = ranked.first else { return [] }
+        var problems = ranked.dropFirst().map { Problem.tokensDiffer(at: $0, from: common) }
+        if let open { problems.append(.tokensMissing(at: open, unlike: common)) }
+        return problems
     }
 
     // MARK: Shards

@@ -47,6 +47,7 @@ extension Problem {
         case oneCopyLeft = "one_copy_left"
         case mapRefused = "map_refused"
         case fileRefused = "file_refused"
+        case tokensDiffer = "tokens_differ"
         case certificateExpires = "certificate_expires"
         case clockDiffers = "clock_differs"
         case noAgreedTime = "no_agreed_time"
@@ -767,8 +768,30 @@ extension Problem {
             .warning,
             about: .nodes,
             nodes: [node],
-            "the changed \(files) are refused, the last good ones stay: \(reason)",
+            "the changed \(files) are refused, so the old \(files) still work: \(reason)",
             remedy: "correct them before the next start"
+        )
+    }
+
+    package static func tokensDiffer(at nodes: [String], from others: [String]) -> Problem {
+        Problem(
+            .tokensDiffer,
+            .warning,
+            about: .nodes,
+            nodes: nodes,
+            "the tokens differ from those of \(others.listed), so a revoked token may work, or a new one fail",
+            remedy: "run shardkv setup install, or copy the file to all hosts; shardkv token list says which lack it"
+        )
+    }
+
+    package static func tokensMissing(at nodes: [String], unlike others: [String]) -> Problem {
+        Problem(
+            .tokensDiffer,
+            .warning,
+            about: .nodes,
+            nodes: nodes,
+            "clients need no token there, unlike at \(others.listed)",
+            remedy: "restart with --tokens"
         )
     }
 }

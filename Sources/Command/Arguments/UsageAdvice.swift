@@ -10,6 +10,7 @@ enum UsageAdvice {
             let subcommands = command.configuration.subcommands
             if subcommands.isEmpty || word.hasPrefix("-") { return nil }
             guard let next = subcommands.first(where: { $0._commandName == word }) else {
+                if command.configuration.defaultSubcommand != nil { return nil }
                 let near = nearest(to: word, in: subcommands.map { $0._commandName })
                 let advice = near.map { "did you mean '\($0)'?" } ?? "'\(path) --help' lists them"
                 return "\(path) has no command '\(word)'; \(advice)"

@@ -2,24 +2,32 @@ import KVCluster
 import KVCore
 import KVSharding
 
-/// The ACLs from the server's token file, reloaded when the file changes. If it becomes invalid, the last valid rules
-/// stay.
+/// The ACLs from the server's token file, reloaded when the file changes. If it becomes invalid or empty, the last
+/// valid rules stay.
 struct FollowedRules {
     enum Change {
         case none
-        case loaded
+        case loaded(changes: [String])
         case refused(String)
     }
+
+    /// How long the nodes need to notice a file that has reached all of them at once.
+    private static let settlingTime = Duration.seconds(3)
 
     private let path: String
     let rules: AccessRules
     private var seen: FileSnapshot.Identity?
+    private var fingerprint: String
+    private var settlesAt = ContinuousClock.now
 
     init(path: String) throws(StartFailure) {
         self.path = path
         seen = FileSnapshot.Identity(path: path)
         rules = AccessRules(try Self.load(path))
+        fingerprint = rules.current.fingerprint
     }
+
+    var inForce: TokensInForce { TokensInForce(fingerprint: fingerprint, isNew: .now < settlesAt) }
 
     /// Reloads the file if it has changed. Each version of the file is reported only once.
     mutating func poll() -> Change {
@@ -27,8 +35,15 @@ struct FollowedRules {
         if identity == seen { return .none }
         seen = identity
         do throws(StartFailure) {
-            rules.replace(with: try Self.load(path))
-            return .loaded
+            let list = try Self.load(path)
+            let changes = list.changes(since: rules.current)
+            if !changes.isEmpty {
+                if list.credentials.isEmpty { return .refused("\(path) lists no token") }
+                fingerprint = list.fingerprint
+                settlesAt = .now + Self.settlingTime
+            }
+            rules.replace(with: list)
+            return .loaded(changes: changes)
         } catch { return .refused(error.message) }
     }
 

@@ -133,6 +133,7 @@ package final class NodeServer: Sendable {
             logger
         )
         revision = snapshot.revision
+        node.setTokens(security.tokens)
         take(snapshot)
     }
 
@@ -244,6 +245,7 @@ package final class NodeServer: Sendable {
             failingDials: environment.dialer.failingDials
         )
         node.setProblems(security.refresh(neighbours), from: "security")
+        node.setTokens(security.tokens)
     }
 
     /// Passes the node's readiness to the ports' health checks.

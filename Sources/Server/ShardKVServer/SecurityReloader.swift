@@ -58,6 +58,8 @@ final class SecurityReloader: Sendable {
     /// All certificates that the server depends on, and those of its clients that expire soon.
     var certificates: [Certificate] { ownCertificates + state.withLock { $0.expiringClients } }
 
+    var tokens: TokensInForce { state.withLock { $0.rules?.inForce } ?? TokensInForce() }
+
     /// The server's own chain, the CAs, and the certificates for etcd.
     private var ownCertificates: [Certificate] {
         (security.credentials?.context.certificates ?? []) + (etcd?.certificates ?? [])
@@ -75,7 +77,9 @@ final class SecurityReloader: Sendable {
             }
             switch state.rules?.poll() ?? .none {
             case .none: break
-            case .loaded: note("tokens", nil, &state)
+            case .loaded(let changes):
+                note("tokens", nil, &state)
+                for change in changes { audit.note(.init(.change, name: "(tokens file)", host: "", change)) }
             case .refused(let why): note("tokens", why, &state)
             }
             state.refreshCount += 1

@@ -33,6 +33,9 @@ package struct AccessList: Sendable, Hashable {
             let proof = if case .token(let digest) = proof { "\(digest)" } else { "certificate" }
             return "\(name) \(permissions) \(proof)" + prefixes.map { " prefix=\($0)" }.joined()
         }
+
+        fileprivate var title: String { proof == .certificate ? "the certificate of \(name)" : "a token of \(name)" }
+        fileprivate var rights: String { prefixes.isEmpty ? "\(permissions)" : "\(permissions) for some keys" }
     }
 
     /// A one-line description of an error in the token file.
@@ -92,6 +95,36 @@ package struct AccessList: Sendable, Hashable {
             throw fault("the third word is neither a SHA-256 in 64 digits nor \"certificate\"")
         }
         return Credential(name: String(words[0]), permissions: permissions, proof: .token(digest), prefixes: prefixes)
+    }
+
+    /// All entries, ordered by their lines.
+    package var credentials: [Credential] {
+        Set(tokens.values).union(certificates.values.joined()).sorted { $0.line < $1.line }
+    }
+
+    /// Equal for files that differ only in their comments, spacing and order of lines.
+    package var fingerprint: String {
+        let text = credentials.map(\.line).joined(separator: "\n")
+        return String(TokenDigest(of: Array(text.utf8)).description.prefix(16))
+    }
+
+    /// Says which entries came, went or changed, for the audit log. It leaves out the prefixes.
+    package func changes(since old: AccessList) -> [String] {
+        let kept = Set(old.credentials).intersection(credentials)
+        var gone = old.credentials.filter { !kept.contains($0) }
+        var lines: [String] = []
+        for new in credentials where !kept.contains(new) {
+            guard let index = gone.firstIndex(where: { $0.name == new.name && $0.proof == new.proof }) else {
+                lines.append("added \(new.title) (\(new.rights))")
+                continue
+            }
+            let before = gone.remove(at: index).rights
+            lines.append(
+                before == new.rights
+                    ? "changed the prefixes of \(new.title)" : "changed \(new.title) from \(before) to \(new.rights)"
+            )
+        }
+        return gone.map { "revoked \($0.title) (\($0.rights))" } + lines
     }
 
     /// Returns a token's permissions, or nil if the token is unknown.

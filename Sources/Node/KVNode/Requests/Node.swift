@@ -418,6 +418,8 @@ package final class Node: Sendable {
         setProblems(message.map { [.registryFails(at: name, $0)] } ?? [], from: "registry")
     }
 
+    package func setTokens(_ tokens: TokensInForce) { reporter.update { $0.tokens = tokens } }
+
     /// Reports the result of the last probe of etcd.
     package func setEtcdMembers(_ members: [EtcdMember]) { reporter.update { $0.etcdMembers = members } }
 

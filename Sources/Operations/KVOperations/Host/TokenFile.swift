@@ -18,6 +18,12 @@ package struct TokenFile {
         lines = try Self.read(path).split(whereSeparator: \.isNewline)
     }
 
+    /// Reads a file that must exist.
+    package init(existing path: String) throws(CommandFailure) {
+        self.path = path
+        lines = try Self.read(path).split(whereSeparator: \.isNewline)
+    }
+
     package static func read(_ path: String) throws(CommandFailure) -> String {
         do throws(ShardMapError) { return String(decoding: try FileSnapshot(path: path).content, as: UTF8.self) } catch
         {
@@ -50,8 +56,44 @@ package struct TokenFile {
         }
         lines.append(Substring(credential.line))
         guard known.count >= AccessList.maxTokensPerName else { return false }
-        lines.remove(at: known[0].line)
+        try remove([known[0].line], of: name)
         return true
+    }
+
+    /// The list that a server makes of the file.
+    package func accessList() throws(CommandFailure) -> AccessList {
+        do { return try AccessList(lines.joined(separator: "\n")) } catch { throw CommandFailure("\(path): \(error)") }
+    }
+
+    /// The valid entries, in the file's order.
+    package var credentials: [AccessList.Credential] { lines.compactMap(Self.entry) }
+
+    private static func entry(_ line: Substring) -> AccessList.Credential? { try? AccessList.entry(line, number: 0) }
+
+    /// Revokes the tokens and the certificate of a name, or only the older of its two tokens.
+    /// - Throws: if there is none, or if no administrator or no entry would be left.
+    package mutating func revoke(_ name: String, onlyOlder: Bool) throws(CommandFailure) {
+        let own = lines.indices.filter { Self.entry(lines[$0])?.name == name }
+        if own.isEmpty { throw CommandFailure("\(path) does not list \(name): see shardkv token list") }
+        guard onlyOlder else { return try remove(own, of: name) }
+        let tokens = own.filter { Self.entry(lines[$0])?.proof != .certificate }
+        guard tokens.count > 1 else { throw CommandFailure("nothing was changed: \(name) has no older token") }
+        try remove([tokens[0]], of: name)
+    }
+
+    private mutating func remove(_ indices: [Int], of name: String) throws(CommandFailure) {
+        func administers(_ entry: AccessList.Credential) -> Bool { entry.permissions.contains(.administer) }
+        let rest = lines.indices.filter { !indices.contains($0) }.map { lines[$0] }
+        let left = rest.compactMap(Self.entry)
+        if credentials.contains(where: administers), !left.contains(where: administers) {
+            throw CommandFailure(
+                "nothing was changed: \(name) is the last administrator; first make another token that may administer"
+            )
+        }
+        if left.isEmpty {
+            throw CommandFailure("nothing was changed: servers refuse an empty list; first make another token")
+        }
+        lines = rest
     }
 
     /// Removes all entries of a name. Returns whether it had any.
@@ -75,15 +117,13 @@ package struct TokenFile {
 
     /// The names of the client certificates that the file admits.
     package var certificateNames: Set<String> {
-        let entries = lines.compactMap { try? AccessList.entry($0, number: 0) }
-        return Set(entries.filter { $0.proof == .certificate }.map(\.name))
+        Set(credentials.filter { $0.proof == .certificate }.map(\.name))
     }
 
     /// Adds an entry for a client certificate's name. An existing entry is kept, with any restrictions that it has.
     /// - Parameter allow: the permissions. It may be nil only if the name is already listed.
     package mutating func listCertificate(_ name: String, allow: Permissions?) throws(CommandFailure) {
-        let entries = lines.compactMap { try? AccessList.entry($0, number: 0) }
-        if let listed = entries.first(where: { $0.name == name && $0.proof == .certificate }) {
+        if let listed = credentials.first(where: { $0.name == name && $0.proof == .certificate }) {
             if allow == nil || allow == listed.permissions { return }
             throw CommandFailure("\(name) has the permissions \(listed.permissions): to change them, edit \(path)")
         }

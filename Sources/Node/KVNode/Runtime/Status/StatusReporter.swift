@@ -16,6 +16,7 @@ final class StatusReporter: Sendable {
         /// Why the newest shard map was rejected. It is empty if that map is in force.
         var mapError = ""
         var isDraining = false
+        var tokens: TokensInForce?
         /// Keyed by the part of the server that found them.
         var problems: [String: [Problem]] = [:]
         var plannerOutcome: PlannerOutcome?
@@ -114,6 +115,7 @@ final class StatusReporter: Sendable {
             peers: membership.read { $0.peers }
         )
         status.connections = statusInputs.connections
+        status.tokens = statusInputs.tokens
         status.isPlanned = isPlanned
         status.hasDisk = node.log != nil
         status.etcdMembers = statusInputs.etcdMembers

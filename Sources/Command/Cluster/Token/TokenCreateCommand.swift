@@ -4,16 +4,16 @@ import KVOperations
 import KVSharding
 import KVWire
 
-struct TokenCommand: ParsableCommand {
+struct TokenCreateCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "token",
+        commandName: "create",
         abstract: "Make a token for a client, and list it in the servers' file.",
         discussion: """
             Prints a new token, and adds its SHA-256 to the end of the file. Servers reload their --tokens FILE \
             within a second.
 
             A name has at most two tokens: a third one revokes the oldest. So clients can switch without an outage. \
-            To revoke a leaked token, delete its line.
+            The word create can be left out.
 
             EXAMPLES
               shardkv token web --allow read,write --file tokens > web.token
