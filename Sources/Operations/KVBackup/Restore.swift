@@ -137,11 +137,12 @@ package struct Restore: Sendable {
         // The backup's cluster has gone on after the backup, but its views are no newer than the present time.
         let now = ShardView.leastNumber(wallMilliseconds: await ClusterTime(session).milliseconds)
         let version = max(archive.survey.greatestVersion, Version(view: now, count: 0))
-        try await session.raiseVersions(
-            of: map.shards.filter { !map.members(of: $0).isEmpty },
-            above: version,
-            transfer
-        )
+        let shards = map.shards.filter { !map.members(of: $0).isEmpty }
+        try await session.raiseVersions(of: shards, above: version, transfer)
+        // This call comes last, because one that has to wait for a view is repeated, and would be logged each time.
+        guard let shard = shards.first else { return }
+        let request = RaiseVersionsRequest(shard: shard, above: version, beginsRestore: true)
+        _ = try await transfer.retry { try await session.send(request, toShard: shard, timeout: session.timeouts.read) }
     }
 
     private func restoreAll(in layout: RestoreLayout, isDryRun: Bool, _ transfer: Transfer) async throws -> Counts {

@@ -88,8 +88,14 @@ final class Client {
 
     /// The client's name and permissions. The port uses them only to count subscribers and to avoid needless requests.
     var grant: CallerGrant {
-        guard let authenticator else { return CallerGrant(readPrefixes: [[]]) }
+        guard let authenticator else { return CallerGrant(readPrefixes: [[]], writePrefixes: [[]]) }
         return authenticator.grant(of: number) ?? CallerGrant()
+    }
+
+    /// Whether the client may list the keys with this prefix, and write some of them.
+    func mayWrite(_ prefix: [UInt8]) -> Bool {
+        grant.readPrefixes.contains { prefix.starts(with: $0) }
+            && grant.writePrefixes.contains { prefix.starts(with: $0) || $0.starts(with: prefix) }
     }
 
     func reviewAccess() {

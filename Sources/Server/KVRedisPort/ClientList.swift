@@ -14,7 +14,7 @@ final class ClientList: Sendable {
 
         let number: UInt64
         let identity = Mutex(Identity())
-        private let address: String
+        let address: String
         private let openedAt: StopwatchTime
         private let commandCount = Atomic(0)
         private let lastCommand = Atomic(Int.max)

@@ -1,3 +1,4 @@
+package import KVCluster
 package import KVCore
 package import KVEventLoop
 package import KVRedis
@@ -14,6 +15,7 @@ package protocol RedisHost: Sendable {
     var expensiveCalls: [SlowCall] { get }
     /// The databases that refuse flushes.
     var protectedDatabases: [Int] { get }
+    var audit: AuditLog { get }
 
     func shard(of key: [UInt8]) -> Int
     /// The nodes of the shard that has a key.

@@ -1,3 +1,4 @@
+internal import KVCluster
 internal import KVCore
 internal import KVRedis
 internal import KVWire
@@ -86,13 +87,23 @@ struct Scans {
     func flush(_ arguments: Arguments, all: Bool) throws(ErrorReply) {
         try Self.checkMode(arguments.dropFirst())
         let numbers = all ? 0..<RedisPartition.databaseCount : client.database..<client.database + 1
+        let command = all ? "FLUSHALL" : "FLUSHDB in database \(client.database)"
         if let number = client.port.host.protectedDatabases.first(where: numbers.contains) {
+            audit(.denied, "\(command), because database \(number) is protected")
             throw ErrorReply(
                 "ERR database \(number) is protected against flushes, so nothing was deleted: "
                     + "an operator can allow them with shardkv redis protect \(number) --off"
             )
         }
+        if client.mayWrite(RecordSpace.aclPrefix(of: numbers.lowerBound)) { audit(.change, "ran \(command)") }
         flush(numbers)
+    }
+
+    private func audit(_ kind: AuditLog.Kind, _ text: String) {
+        let name = client.grant.name
+        client.port.host.audit.note(
+            .init(kind, name: name.isEmpty ? "(none)" : name, host: client.listing.address, text)
+        )
     }
 
     private func flush(_ numbers: Range<Int>) {
@@ -106,6 +117,7 @@ struct Scans {
     func flushScripts(_ arguments: Arguments) throws(ErrorReply) {
         try Self.checkMode(arguments.dropFirst(2))
         let prefix = RecordSpace.script.prefix(in: RedisPartition(whole: database.number))
+        if client.mayWrite(prefix) { audit(.change, "ran SCRIPT FLUSH in database \(database.number)") }
         readRecords(prefix, from: 0, pageBytes: Self.pageBytes) { page, readOn in
             database.forEach(page.keys) { key, done in
                 database.send(DeleteRequest(key: key), writes: true) { _ in done() }

@@ -2,6 +2,11 @@ import KVCluster
 import KVStatus
 import Logging
 
+extension AuditLog.Entry {
+    /// A change that somebody has made by editing this node's map file.
+    static func ofMapFile(_ text: String) -> Self { Self(.change, name: "(map file)", host: "", text) }
+}
+
 extension Logger {
     func write(_ entry: AuditLog.Entry) {
         var caller: Metadata = ["token": "\(entry.name)"]

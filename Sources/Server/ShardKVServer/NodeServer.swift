@@ -124,7 +124,7 @@ package final class NodeServer: Sendable {
         self.watchdog = watchdog
         self.data = data
         self.scripts = scripts
-        publisher = MapPublisher(membership.registry)
+        publisher = MapPublisher(membership.registry) { node.audit.note(.ofMapFile($0)) }
         security = SecurityReloader(
             node: configuration.node,
             configuration.security,

@@ -52,6 +52,7 @@ private struct NodeAsRedisHost: RedisHost {
     var subscribers: any SubscriberRegistry { node.redis.subscribers }
     var expensiveCalls: [SlowCall] { node.expensiveCalls }
     var protectedDatabases: [Int] { node.protectedDatabases }
+    var audit: AuditLog { node.audit }
 
     func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes(node.cluster.routing.shard) }
     func noteExceeded(_ limit: ExceededLimit.Kind) { node.redis.noteExceeded(limit) }

@@ -141,9 +141,10 @@ final class ServerEnvironment: NodeEnvironment {
     func administer<Request: AdminRequest>(
         _ request: Request,
         planner: PlannerDriver,
+        onChange: @escaping ChangeObserver,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
-        let service = AdminService(registry) {
+        let service = AdminService(registry, onChange: onChange) {
             let observation = planner.observation
             let statuses: [GetStatusResponse] = await withCheckedContinuation { continuation in
                 planner.survey(observation.conditions) { continuation.resume(returning: $0) }

@@ -151,7 +151,7 @@ struct Startup {
     private func publishMap(_ identity: ClusterIdentity, _ record: ClusterRecord) async throws -> String {
         let isRequired = configuration.runFolder != nil
         let refusal = try await mapReloader.publishInitialMap(
-            with: MapPublisher(membership.registry),
+            with: MapPublisher(membership.registry) { [logger] in logger.write(.ofMapFile($0)) },
             routing: identity.routing,
             isPlanned: record.isPlanned,
             isChange: isRequired || membership.isMapEdited

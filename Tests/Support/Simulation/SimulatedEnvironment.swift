@@ -163,11 +163,12 @@ final class SimulatedEnvironment: NodeEnvironment, ReplicaObserver, @unchecked S
     func administer<Request: AdminRequest>(
         _ request: Request,
         planner: PlannerDriver,
+        onChange: @escaping ChangeObserver,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
         guard let server = cluster.living(process) else { return }
         SimulatedTask(on: name, as: server, in: cluster) { task in
-            let service = AdminService(RegistryConnection(task), clock: task) {
+            let service = AdminService(RegistryConnection(task), clock: task, onChange: onChange) {
                 let observation = planner.observation
                 let statuses: [GetStatusResponse]? = await task.wait { resume in
                     nonisolated(unsafe) let resume = resume

@@ -21,6 +21,7 @@ struct SimulatedRedisHost: RedisHost {
     var expensiveCalls: [SlowCall] { node.expensiveCalls }
     var subscribers: any SubscriberRegistry { node.redis.subscribers }
     var protectedDatabases: [Int] { node.protectedDatabases }
+    var audit: AuditLog { node.audit }
 
     func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes(node.cluster.routing.shard) }
     func noteExceeded(_ limit: ExceededLimit.Kind) { node.redis.noteExceeded(limit) }

@@ -18,15 +18,18 @@ package struct AdminService: Sendable {
 
     let registry: any Registry
     let clock: any TaskClock
+    fileprivate let onChange: ChangeObserver
     fileprivate let survey: @Sendable () async -> Survey
 
     package init(
         _ registry: any Registry,
         clock: any TaskClock = SystemTaskClock(),
+        onChange: @escaping ChangeObserver = { _ in },
         survey: @escaping @Sendable () async -> Survey = { ([], nil) }
     ) {
         self.registry = registry
         self.clock = clock
+        self.onChange = onChange
         self.survey = survey
     }
 
@@ -44,7 +47,7 @@ extension ChangeSettingsRequest: AdminRequest {
         var change = change
         // A time in the future would silence the alert about overdue backups until then.
         change.lastBackupMilliseconds = change.lastBackupMilliseconds.map { min($0, service.clock.wall.milliseconds) }
-        return try await StoredSettings(service.registry).change(change)
+        return try await StoredSettings(service.registry, onChange: service.onChange).change(change)
     }
 }
 
@@ -59,9 +62,10 @@ extension ChangePolicyRequest: AdminRequest {
         if let fault { throw RPCError(.invalidArgument, fault) }
         let record = try await service.record()
         if !record.isPlanned, let map = record.map, fitsMapFile {
-            return try await MapEdit(self, of: map, in: record).write(to: service.registry)
+            let publisher = MapPublisher(service.registry, onChange: service.onChange)
+            return try await MapEdit(self, of: map, in: record).write(with: publisher)
         }
-        return try await StoredPolicy(service.registry).change(self, at: service.clock.wall)
+        return try await StoredPolicy(service.registry, onChange: service.onChange).change(self, at: service.clock.wall)
     }
 }
 

@@ -21,7 +21,7 @@ struct MapEdit {
 
     /// Publishes the next map, unless the request is a dry run or changes nothing.
     /// - Returns: a report with that map.
-    func write(to registry: any Registry) async throws(RPCError) -> PolicyReport {
+    func write(with publisher: MapPublisher) async throws(RPCError) -> PolicyReport {
         try record.requireKnown(change.remove)
         let next: ShardMap
         do throws(ShardMapError) {
@@ -30,14 +30,13 @@ struct MapEdit {
             if !faults.isEmpty { throw ShardMapError(faults: faults) }
             try requireOwnAddresses(in: next)
         } catch { throw RPCError(.failedPrecondition, "the shard map in force can't be changed so: \(error.summary)") }
-        if !change.isDryRun, !next.hasSameContent(as: current) { try await publish(next, to: registry) }
+        if !change.isDryRun, !next.hasSameContent(as: current) { try await publish(next, with: publisher) }
         return PolicyReport(shardMap: next.json())
     }
 
-    private func publish(_ next: ShardMap, to registry: any Registry) async throws(RPCError) {
+    private func publish(_ next: ShardMap, with publisher: MapPublisher) async throws(RPCError) {
         let outcome: MapPublisher.Outcome
         do throws(RegistryError) {
-            let publisher = MapPublisher(registry)
             outcome = try await publisher.publish(next, isChange: true, routing: current.routing, after: current)
         } catch { throw RPCError(.unavailable, "the shard map may or may not have changed: \(error.message)") }
         switch outcome {

@@ -24,8 +24,12 @@ package struct MapPublisher: Sendable {
     private static let earlierMax = 64
 
     private let registry: any Registry
+    private let onChange: ChangeObserver
 
-    package init(_ registry: any Registry) { self.registry = registry }
+    package init(_ registry: any Registry, onChange: @escaping ChangeObserver = { _ in }) {
+        self.registry = registry
+        self.onChange = onChange
+    }
 
     /// Makes `map` the cluster's map, unless it is stale or invalid for this cluster.
     /// - Parameter isChange: true for a deliberate change, such as an edit of a watched file. False for the file that a
@@ -48,6 +52,7 @@ package struct MapPublisher: Sendable {
                 earlierEntry.map { String(decoding: $0.value, as: UTF8.self).split(separator: " ").map(String.init) }
                 ?? []
             let mark = String(map.fingerprint, radix: 16)
+            var auditLine: String?
             if let entry {
                 guard let current = try? ShardMap(json: entry.value) else {
                     throw registry.unreadable(entry, "it is not a shard map")
@@ -65,13 +70,21 @@ package struct MapPublisher: Sendable {
                 // Record the current map's fingerprint too. That map may come from the planner, which records none.
                 let last = String(current.fingerprint, radix: 16)
                 if !earlier.contains(last) { earlier.append(last) }
+                auditLine = map.publication(after: current)
             }
             let marks = (earlier.filter { $0 != mark } + [mark]).suffix(Self.earlierMax).joined(separator: " ")
-            let outcomes = try await registry.replace([
-                RegistryChange(key: "map", expected: entry?.revision ?? 0, value: Array(map.json().utf8)),
-                RegistryChange(key: "maps", expected: earlierEntry?.revision ?? 0, value: Array(marks.utf8)),
-            ])
-            if case .written? = outcomes.first { return .inForce }
+            do {
+                let outcomes = try await registry.replace([
+                    RegistryChange(key: "map", expected: entry?.revision ?? 0, value: Array(map.json().utf8)),
+                    RegistryChange(key: "maps", expected: earlierEntry?.revision ?? 0, value: Array(marks.utf8)),
+                ])
+                guard case .written? = outcomes.first else { continue }
+            } catch {
+                if let auditLine { onChange("may have \(auditLine)") }
+                throw error
+            }
+            if let auditLine { onChange(auditLine) }
+            return .inForce
         }
     }
 

@@ -10,8 +10,12 @@ package import KVWire
 /// shard map comes from the planner and not from a file.
 package struct StoredPolicy: Sendable {
     private let registry: any Registry
+    private let onChange: ChangeObserver
 
-    package init(_ registry: any Registry) { self.registry = registry }
+    package init(_ registry: any Registry, onChange: @escaping ChangeObserver = { _ in }) {
+        self.registry = registry
+        self.onChange = onChange
+    }
 
     /// Applies a change, unless it would leave too few nodes for the replicas.
     /// - Returns: the policy in force. An empty change only reads it.
@@ -19,7 +23,21 @@ package struct StoredPolicy: Sendable {
         if change.isDryRun || change == ChangePolicyRequest() {
             return PolicyReport(try await registry.record().policy(after: change, at: wall), at: wall)
         }
-        let policy = try await replace { record throws(RPCError) in try record.policy(after: change, at: wall) }
+        var lines: [String] = []
+        let policy: ClusterPolicy
+        do {
+            policy = try await replace { record throws(RPCError) in
+                let next = try record.policy(after: change, at: wall)
+                var old = (record.isPlanned ? record.policy : record.policyKeepingMap) ?? next
+                old.isPlanned = record.isPlanned
+                lines = AuditedPolicy(policy: next, wall: wall).changes(since: AuditedPolicy(policy: old, wall: wall))
+                return next
+            }
+        } catch {
+            for line in lines where error.code == .unavailable { onChange("may have \(line)") }
+            throw error
+        }
+        lines.forEach(onChange)
         var report = PolicyReport(policy, at: wall)
         if change.mode == .file, let map = try await registry.record().map { report.shardMap = map.json() }
         return report

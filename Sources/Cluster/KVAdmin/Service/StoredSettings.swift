@@ -6,8 +6,12 @@ import KVWire
 /// Reads and writes the cluster's settings in the registry.
 package struct StoredSettings: Sendable {
     private let registry: any Registry
+    private let onChange: ChangeObserver
 
-    package init(_ registry: any Registry) { self.registry = registry }
+    package init(_ registry: any Registry, onChange: @escaping ChangeObserver = { _ in }) {
+        self.registry = registry
+        self.onChange = onChange
+    }
 
     /// Applies a change, unless the result is invalid or a node of the cluster cannot meet it.
     /// - Returns: the settings in force. An empty change only reads them.
@@ -37,9 +41,13 @@ package struct StoredSettings: Sendable {
             }
             do throws(RegistryError) {
                 if let written = try await replace(revision, by: next) {
+                    next.changes(since: settings).forEach(onChange)
                     return SettingsReport(next, revision: written)
                 }
-            } catch { throw RPCError(.unavailable, "the settings may or may not have changed: \(error.message)") }
+            } catch {
+                for line in next.changes(since: settings) { onChange("may have \(line)") }
+                throw RPCError(.unavailable, "the settings may or may not have changed: \(error.message)")
+            }
         }
     }
 

@@ -62,6 +62,7 @@ package protocol NodeEnvironment: HostClocks {
     func administer<Request: AdminRequest>(
         _ request: Request,
         planner: PlannerDriver,
+        onChange: @escaping ChangeObserver,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     )
 }
@@ -98,6 +99,7 @@ extension NodeEnvironment {
     package func administer<Request: AdminRequest>(
         _ request: Request,
         planner: PlannerDriver,
+        onChange: @escaping ChangeObserver,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
         completion(.failure(RPCError(.failedPrecondition, "the settings and the policy of this cluster are fixed")))

@@ -1,5 +1,7 @@
+import KVCluster
 import KVCore
 import KVMembership
+import KVRedis
 import KVServing
 import KVShard
 import KVStorage
@@ -27,6 +29,7 @@ struct ScanService {
         else {
             throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page, with its prefix")
         }
+        if exchange(&request.beginsDeletion, with: false) { auditDeletion(of: request.prefix, frame) }
         let asked = request.maxPageBytes == 0 ? 256 << 10 : request.maxPageBytes
         request.maxPageBytes = min(asked, ContentsAnswer.maxPageBytes)
         if let place = scanPlace(numeric?.redeem(token) ?? token, now: now) {
@@ -45,6 +48,20 @@ struct ScanService {
         )
         node.forwarder.read(request, for: origin)
         return nil
+    }
+
+    /// Logs where a caller deletes keys, if it may. The prefix stays out of the log, because it can be a whole key.
+    private func auditDeletion(of prefix: [UInt8], _ frame: NodeRequest) {
+        let sharded = DatabaseTag.database(ofSlotPrefix: prefix)
+        guard (sharded.map(RecordSpace.aclPrefix) ?? prefix).withUnsafeBytes(frame.caller.mayWrite(record:)) else {
+            return
+        }
+        var keys = prefix.isEmpty ? "all keys" : "keys by prefix"
+        if let database = sharded ?? RedisPartition(ofRecord: prefix)?.database {
+            if prefix == RecordSpace.aclPrefix(of: database) { keys = "all keys" }
+            keys += " in database \(database)"
+        }
+        loop.access.audit(.change, frame, "began to delete \(keys)")
     }
 
     /// Where the token's page starts in the local replica, or nil if this node cannot answer.

@@ -75,6 +75,11 @@ struct ColdService {
 
     private func raiseVersions(_ request: RaiseVersionsRequest) throws(RPCError) {
         try cluster.checkPermission(for: request, on: frame.connection)
+        var request = request
+        if request.beginsRestore {
+            handler.access.audit(.change, frame, "began a restore")
+            request.beginsRestore = false
+        }
         let isRouted = frame.isRouted && node.isShard(request.shard)
         let primary = isRouted ? node.directory.view(of: request.shard)?.members.first?.node : nil
         if try !relay(request, to: primary ?? "") { respond(try cluster.raiseVersions(request)) }
@@ -88,7 +93,8 @@ struct ColdService {
     }
 
     private func administer<Request: AdminRequest>(_ request: Request) where Request.Response: UngatedResponse {
-        node.environment.administer(request, planner: node.planner, respondLater())
+        let audit = handler.access.auditor(.change, frame)
+        node.environment.administer(request, planner: node.planner, onChange: audit, respondLater())
     }
 
     /// Sends the request on to the node `name`.
