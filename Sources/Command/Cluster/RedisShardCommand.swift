@@ -16,7 +16,8 @@ struct RedisShardCommand: AsyncParsableCommand {
             whether the applications have sent such commands, and asks.
 
             It copies the keys, so the nodes need memory for both layouts. Commands wait for a moment at the switch. \
-            An interruption loses nothing: run the command again, or add --cancel.
+            An interruption loses nothing: run the command again, or add --cancel. It needs the permissions write \
+            and administer.
 
             EXAMPLES
               shardkv redis shard 1
@@ -65,6 +66,9 @@ struct RedisShardCommand: AsyncParsableCommand {
         }
         defer { display.cancel() }
         let result = try await options.withSession { session throws(CommandFailure) -> String in
+            guard try await RedisDatabase(database, in: session).mayBeSharded(transfer) else {
+                throw CommandFailure("nothing was changed: sharding needs the permissions write and administer")
+            }
             let sharding = try await DatabaseSharding(database, in: session, transfer)
             guard cancel else { return try await shard(sharding) }
             try await sharding.cancel()

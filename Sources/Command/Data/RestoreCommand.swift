@@ -100,6 +100,9 @@ struct RestoreCommand: AsyncParsableCommand {
             var restore = Restore(archive, into: session, rule: rule, database: into) {
                 StandardStream.note("cannot restore: \($0.onOneLine)")
             }
+            restore.onSharding = {
+                StandardStream.note("note: this restore shards database \($0), as in the backup; that cannot be undone")
+            }
             if yes || dryRun {
                 StandardStream.note("note: \(caution)")
             } else if try await transferOptions.withTransfer(restore.clusterHasKeys) {

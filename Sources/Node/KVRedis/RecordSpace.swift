@@ -115,4 +115,16 @@ package enum DatabaseLayout: String, Sendable {
     package static func markerKey(of database: Int) -> [UInt8] {
         RedisPartition(whole: database).tag + "!unfinished".utf8
     }
+
+    /// What follows a slot's hash tag in the key of the record that locks other attempts at sharding out.
+    package static let guardName = Array("!guard".utf8)
+
+    /// The database whose layout, marker or guard a record is. Only administrators may write these.
+    package static func database(controlledBy key: Bytes) -> Int? {
+        guard let tag = DatabaseTag(of: key), key[tag.count...].first == UInt8(ascii: "!") else { return nil }
+        let isControl =
+            key.elementsEqual(Self.key(of: tag.database)) || key[tag.count...].elementsEqual(guardName)
+            || RecordGroup(ofRecord: key)?.kind == .marker
+        return isControl ? tag.database : nil
+    }
 }

@@ -36,6 +36,17 @@ package struct RedisDatabase: Sendable {
         }
     }
 
+    /// Whether the session's token may change the layout. It asks with a transaction that writes nothing.
+    package func mayBeSharded(_ transfer: Transfer) async throws(CommandFailure) -> Bool {
+        try await transfer.retry {
+            do {
+                let request = TransactRequest(checks: [], then: [.get(DatabaseLayout.key(of: number))])
+                _ = try await session.write(request, timeout: session.timeouts.read)
+                return true
+            } catch let error as ShardKVError where error.code == .permissionDenied { return false }
+        }
+    }
+
     func hasOrdinaryKeys() async throws(CommandFailure) -> Bool {
         try await CommandFailure.catching { try await session.hasKeys(withPrefix: keyPrefix(isSharded: false)) }
     }

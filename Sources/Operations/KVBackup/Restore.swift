@@ -35,6 +35,8 @@ package struct Restore: Sendable {
     package var rule: RestoreRule
     /// Is told of each key that `RestoreRule.ifOlder` leaves, by the name under which `--prefix` knows it.
     package var onNewer: @Sendable ([UInt8]) -> Void = { _ in }
+    /// Is told of each empty database that the restore shards, because the archive has it so.
+    package var onSharding: @Sendable (_ database: Int) -> Void = { _ in }
 
     private let archive: SurveyedArchive
     private let session: any TransferSession
@@ -62,6 +64,13 @@ package struct Restore: Sendable {
     /// Restores the records. After a failure some may have been written, and it is safe to run it again.
     package func run(_ transfer: Transfer) async throws(CommandFailure) -> Counts {
         let layout = try await check(transfer)
+        if let database = layout.databasesToShard.first, try await !database.mayBeSharded(transfer) {
+            let number = database.number
+            throw CommandFailure(
+                "nothing was changed: this restore would shard database \(number), which needs the permissions write "
+                    + "and administer; use such a token, or keep the layout with --database \(number) --into \(number)"
+            )
+        }
         try await CommandFailure.catching { try await raiseVersions(transfer) }
         do {
             for database in layout.databasesToShard {
@@ -98,6 +107,7 @@ package struct Restore: Sendable {
         let layout = try await transfer.persist { _ throws(CommandFailure) in
             try await RestoreLayout(of: archive, in: session, into: database)
         }
+        for database in layout.databasesToShard { onSharding(database.number) }
         var capacity = try await ClusterCapacity(session, transfer)
         let survey = archive.survey
         // The survey's figures are upper bounds, so most archives need not be read again.

@@ -11,7 +11,7 @@ package enum SimulatedToken: String {
     static let tenantScope = (database: 12, prefix: "own:")
     static let accessList = try! AccessList(
         """
-        application read,write \(TokenDigest(of: application.bytes))
+        application read,write,administer \(TokenDigest(of: application.bytes))
         hostile read,write \(TokenDigest(of: hostile.bytes)) prefix=\(hostilePrefix)
         tenant read,write \(TokenDigest(of: tenant.bytes)) prefix={db\(tenantScope.database)}:\(tenantScope.prefix)
         """

@@ -62,7 +62,7 @@ final class BatchDecoder {
     @inline(never)
     func decode(authorized request: NodeRequest) -> Command {
         decoder.reset(firstPayloadBytes: request.payload.count)
-        return command(request, .allowed)
+        return command(request, .admitted)
     }
 
     @inline(__always)
@@ -76,9 +76,9 @@ final class BatchDecoder {
             }
             return command(at: locator.locate(get), key: get.key) { .get(get, $0) }
         case .write:
-            let command = write(request.method, request.payload, verdict, on: request.connection)
+            let command = write(request.method, request.payload, verdict, of: request)
             return request.hasExpired ? command.expired : command
-        case .replicate: return replicate(request.payload, verdict, on: request.connection)
+        case .replicate: return replicate(request, verdict)
         case .appendEntries:
             return AppendEntriesRequest.Borrowed(request.payload, decoder).map { .appendEntries($0) }
                 ?? .refused(.malformed)
@@ -89,13 +89,11 @@ final class BatchDecoder {
 
     /// Decodes a replicating client's copy of a write, and checks it like the write itself.
     @inline(never)
-    private func replicate(_ payload: UnsafeRawBufferPointer, _ verdict: AccessControl.Verdict, on connection: UInt64)
-        -> Command
-    {
-        guard let request = ReplicateRequest.Borrowed(payload, decoder) else { return .refused(.malformed) }
+    private func replicate(_ frame: NodeRequest, _ verdict: AccessControl.Verdict) -> Command {
+        guard let request = ReplicateRequest.Borrowed(frame.payload, decoder) else { return .refused(.malformed) }
         let method = Method(rawValue: UInt16(clamping: request.writeMethod))
         guard method.path == .write else { return .refused(.notReplicable) }
-        let command = write(method, request.write, verdict, on: connection)
+        let command = write(method, request.write, verdict, of: frame)
         guard case .write(let mutation, let target) = command else { return command }
         guard mutation.options.hasID else { return .refused(.notReplicable) }
         // The view of another shard may have the same number, and other members.
@@ -112,14 +110,15 @@ final class BatchDecoder {
         _ method: Method,
         _ payload: UnsafeRawBufferPointer,
         _ verdict: AccessControl.Verdict,
-        on connection: UInt64
+        of request: NodeRequest
     ) -> Command {
         guard let mutation = Mutation.decode(method, payload, decoder) else {
             return .refused(method == .transact && decoder.isFull ? .invalid(.longTransaction) : .malformed)
         }
-        if verdict == .limited, !mutation.allKeys(satisfy: { access.allows($0, to: .write, on: connection) }) {
+        if verdict == .limited, !mutation.allKeys(satisfy: { access.allows($0, to: .write, on: request.connection) }) {
             return .denied
         }
+        if verdict != .admitted, !LayoutWrites(access: access).admit(mutation, request) { return .layoutDenied }
         return command(at: locator.locate(mutation), key: mutation.key) { .write(mutation, $0) }
     }
 

@@ -19,6 +19,8 @@ enum Command {
     case elsewhere(key: UnsafeRawBufferPointer, shard: Int)
     /// The caller lacks the permission for the request.
     case denied
+    /// The caller may write, but not a database's layout.
+    case layoutDenied
 
     /// The key by which the request is routed. It is empty if the request has none.
     var key: UnsafeRawBufferPointer {
@@ -26,7 +28,8 @@ enum Command {
         case .get(let get, _): get.key
         case .write(let mutation, _): mutation.key
         case .elsewhere(let key, _): key
-        case .replicate, .run, .appendEntries, .cold, .refused, .denied: UnsafeRawBufferPointer(start: nil, count: 0)
+        case .replicate, .run, .appendEntries, .cold, .refused, .denied, .layoutDenied:
+            UnsafeRawBufferPointer(start: nil, count: 0)
         }
     }
 
@@ -40,7 +43,7 @@ enum Command {
     var target: Target? {
         switch self {
         case .get(_, let target), .write(_, let target): target
-        case .replicate, .run, .appendEntries, .cold, .refused, .elsewhere, .denied: nil
+        case .replicate, .run, .appendEntries, .cold, .refused, .elsewhere, .denied, .layoutDenied: nil
         }
     }
 }

@@ -200,6 +200,9 @@ package final class NodeHandler: RequestHandler {
         case .denied:
             deny(exchange)
             refusal = nil
+        case .layoutDenied:
+            denyLayout(exchange)
+            refusal = nil
         case .cold:
             // A response that is built in steps cannot yield to other requests inside a batch, so run all its steps
             // now.
@@ -222,7 +225,8 @@ package final class NodeHandler: RequestHandler {
             case .run: runs.run(exchange)
             case .elsewhere(_, let shard): .notHosted(shard: shard)
             case .refused(let found): found
-            case .get, .replicate, .appendEntries, .denied, .cold: preconditionFailure("only writes wait for takeovers")
+            case .get, .replicate, .appendEntries, .denied, .layoutDenied, .cold:
+                preconditionFailure("only writes wait for takeovers")
             }
         }
         if let refusal { router.refuse(refusal, exchange) }
@@ -232,6 +236,11 @@ package final class NodeHandler: RequestHandler {
     private func deny(_ exchange: Exchange) {
         let error = access.denial(of: exchange.request.pointee.method, on: exchange.request.pointee.connection)
         loop.responder.fail(error, exchange)
+    }
+
+    @inline(never)
+    private func denyLayout(_ exchange: Exchange) {
+        loop.responder.fail(access.audited(LayoutWrites.refusal, on: exchange.request.pointee.connection), exchange)
     }
 
     @inline(never)

@@ -47,7 +47,8 @@ enum RecordRole {
             self = .script(database: tag.database)
         } else if isIn(.message) {
             self = .message
-        } else if rest.elementsEqual(ShardGuards.name) || key.elementsEqual(DatabaseLayout.markerKey(of: tag.database))
+        } else if rest.elementsEqual(DatabaseLayout.guardName)
+            || key.elementsEqual(DatabaseLayout.markerKey(of: tag.database))
             || key.elementsEqual(RedisDatabase.importStateKey(of: tag.database))
         {
             self = .procedureState

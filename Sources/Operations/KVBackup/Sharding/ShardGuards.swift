@@ -21,9 +21,6 @@ final class ShardGuards: Sendable {
         var bytes: Int { change.bytes }
     }
 
-    /// What follows the hash tag in a guard's key.
-    static let name = Array("!guard".utf8)
-
     /// Its length is fixed, so that a full node can replace it.
     let id: [UInt8]
     private let session: any TransferSession
@@ -39,7 +36,7 @@ final class ShardGuards: Sendable {
         id = Self.digits(UInt64(transfer.random(0 ... .max)))
         var keys: [Int: [UInt8]] = [:]
         for slot in 0..<RedisPartition.slotCount {
-            let key = RedisPartition(sharded: database, slot: slot).tag + Self.name
+            let key = RedisPartition(sharded: database, slot: slot).tag + DatabaseLayout.guardName
             let shard = key.withUnsafeBytes(routing.shard(of:))
             if keys[shard] == nil { keys[shard] = key }
             if keys.count == routing.shardCount { break }

@@ -15,6 +15,8 @@ final class AccessControl: Authenticator {
         /// For ChangeSettings it means that the caller may only record a backup.
         case limited
         case denied
+        /// The request has passed all checks before it began to wait.
+        case admitted
     }
 
     /// The state of one connection. It is a class so that consecutive requests can reuse it without a dictionary
@@ -172,6 +174,8 @@ final class AccessControl: Authenticator {
         return (entry.caller ?? unrestricted, verdict(on: method, of: entry))
     }
 
+    func mayAdminister(_ connection: UInt64) -> Bool { verdict(on: .changeSettings, of: connection) == .allowed }
+
     func verdict(on method: Method, of connection: UInt64) -> Verdict { verdict(on: method, of: entry(connection)) }
 
     @inline(__always)
@@ -222,7 +226,7 @@ final class AccessControl: Authenticator {
             guard isWithinLimits(request, frame) else { throw denial(of: method, on: connection) }
             if method.isAudited { audit(.administrative, frame, method.name) }
             return request
-        case .allowed:
+        case .allowed, .admitted:
             if method.isAudited { audit(.administrative, frame, method.name) }
             return try decode()
         }

@@ -134,7 +134,7 @@ struct ClusterService {
     /// them. Two seconds allow for the caller's clock, and for the views of a rebuild.
     func checkPermission(for request: RaiseVersionsRequest, on connection: UInt64) throws(RPCError) {
         let present = ShardView.leastNumber(wallMilliseconds: node.clock.wall.milliseconds + 2000)
-        guard request.above.view > present, loop.access.verdict(on: .changeSettings, of: connection) != .allowed
+        guard request.above.view > present, !loop.access.mayAdminister(connection)
         else { return }
         throw RPCError(
             .permissionDenied,
