@@ -723,15 +723,16 @@ extension Problem {
         )
     }
 
-    package static func scriptFails(at node: String, sha: String, database: Int, limit: String) -> Problem {
+    package static func scriptFails(at node: String, sha: String, database: Int, limit: String, remedy: String)
+        -> Problem
+    {
         Problem(
             .scriptFails,
             .notice,
             about: .nodes,
             nodes: [node],
             "script \(sha) of database \(database) has recently exceeded the limit \(limit)",
-            remedy: "shardkv top names its key; if the script always fails, trim that key by a command of its own, "
-                + "such as ZREMRANGEBYSCORE or LTRIM, or remove it with UNLINK"
+            remedy: remedy
         )
     }
 

@@ -12,6 +12,32 @@ package struct ExceededLimit: Error, Equatable {
         case scriptTime = "script_time"
         case scriptMemory = "script_memory"
         case scriptWorker = "script_worker"
+
+        /// Whether a stored key that has grown, or is damaged, can be the cause.
+        package var mayComeFromKey: Bool {
+            switch self {
+            case .collection, .reply, .work, .damagedCollection, .scriptTime, .scriptMemory: true
+            case .value, .key, .pattern, .request, .blockingKeys, .scanInScript, .scriptWorker: false
+            }
+        }
+
+        /// What an operator can do about a script that fails at this limit.
+        /// - Parameter hasKey: whether `shardkv top` names a key for it.
+        package func remedyForScript(hasKey: Bool) -> String {
+            switch self {
+            case .scanInScript: "a script cannot call KEYS or SCAN; let the application scan, and pass it the keys"
+            case .scriptWorker: "the node's log says why it cannot start a script worker"
+            case .value: "split the value, or raise --max-value-bytes with shardkv settings"
+            case .key, .pattern: "let the script use a shorter \(rawValue)"
+            case .blockingKeys: "let the script pop from one key at a time"
+            case .damagedCollection: "a native client has changed one of its collections; restore or delete that key"
+            case .collection, .request, .reply, .work, .scriptTime, .scriptMemory:
+                hasKey
+                    ? "let it do less in one call; if the key that shardkv top names has grown, trim it by a command "
+                        + "of its own, such as ZREMRANGEBYSCORE or LTRIM"
+                    : "let it do less in one call"
+            }
+        }
     }
 
     /// The limit's value, in the unit of `message`. It is 0 if the message names none.
@@ -33,7 +59,7 @@ package struct ExceededLimit: Error, Equatable {
         return "\(cause), so nothing was written: \(remedy)"
     }
 
-    private static var wayOut: String { "or trim or delete the key that has grown; the server's log names it" }
+    private static var wayOut: String { "or if a key has grown, trim it; shardkv top names it" }
 
     private var causeAndRemedy: (String, String) {
         switch kind {

@@ -62,7 +62,7 @@ extension Logger {
                 "the memory limit of \(limitBytes) bytes is reached, so writes that need more are refused: delete keys, raise --max-memory or add a node"
             )
         case .scriptFailed(let sha, let database, let limit):
-            warning("script \(sha) of database \(database) has exceeded the limit \(limit): see shardkv top")
+            warning("script \(sha) of database \(database) has exceeded the limit \(limit): see shardkv status")
         case .diskDamaged(let fault): error("\(fault); rewriting the files from memory: check the disk")
         case .diskWell: notice("the disk has all records again")
         }

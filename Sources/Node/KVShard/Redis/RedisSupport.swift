@@ -119,6 +119,7 @@ package final class RedisSupport: Sendable {
     /// - Parameter key: the record that has most likely caused the failure.
     func note(_ script: FailedScript, key: [UInt8]?) {
         let now = host.now
+        let key = script.limit.mayComeFromKey ? key : nil
         let isLogged = reports.withLock { reports in
             if let index = reports.firstIndex(where: { $0.script == script }) {
                 reports[index].failedAt = now
@@ -154,9 +155,18 @@ package final class RedisSupport: Sendable {
     package var problems: [Problem] {
         let now = host.now
         let recent = exceeded.withLock { $0 }.filter { now < $0.value.reportsUntil }.map(\.key.rawValue)
-        let scripts = recentReports.map(\.script)
-        return (recent.isEmpty ? [] : [.redisLimit(at: node, limits: recent.sorted())])
-            + scripts.map { .scriptFails(at: node, sha: $0.sha, database: $0.database, limit: $0.limit.rawValue) }
+        let scripts = recentReports.map { report -> Problem in
+            let script = report.script
+            let remedy = script.limit.remedyForScript(hasKey: report.key != nil)
+            return .scriptFails(
+                at: node,
+                sha: script.sha,
+                database: script.database,
+                limit: script.limit.rawValue,
+                remedy: remedy
+            )
+        }
+        return (recent.isEmpty ? [] : [.redisLimit(at: node, limits: recent.sorted())]) + scripts
     }
 
     package var shape: TreeShape { options.withLock { $0.shape } }
