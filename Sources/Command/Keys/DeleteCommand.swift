@@ -1,5 +1,8 @@
 import ArgumentParser
+import KVBackup
 import KVOperations
+import KVRedis
+import KVWire
 import ShardKV
 
 struct DeleteCommand: AsyncParsableCommand {
@@ -12,7 +15,7 @@ struct DeleteCommand: AsyncParsableCommand {
             --if-present or --get, only one succeeds.
 
             --prefix and --all count the keys and ask for confirmation first. They are not atomic: keys that are \
-            written meanwhile may stay.
+            written meanwhile may stay. Redis databases keep their layouts.
 
             EXAMPLES
               shardkv delete greeting
@@ -35,7 +38,7 @@ struct DeleteCommand: AsyncParsableCommand {
     @Option(help: "Remove all keys that begin with this.")
     var prefix: String?
 
-    @Flag(help: "Remove all keys of the cluster.")
+    @Flag(help: "Remove all keys of the cluster, or of --database.")
     var all = false
 
     @Flag(help: "Do not ask for confirmation.")
@@ -44,6 +47,8 @@ struct DeleteCommand: AsyncParsableCommand {
     @OptionGroup var replicate: ReplicateOption
 
     @OptionGroup var json: JSONOption
+
+    @OptionGroup var database: DatabaseOption
 
     @OptionGroup var options: ClientOptions
 
@@ -59,10 +64,10 @@ struct DeleteCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        try await options.withAccess(replicate.apply) { access in
+        try await options.withAccess(in: database, replicate.apply) { access in
             guard let key else { return try await deleteAll(access) }
             let delete = KeyOperation.delete(RawArgument.bytes(of: key), if: conditions.condition, returnsValue: get)
-            try await replicate.prepare(access.client, for: delete.key, options)
+            try await replicate.prepare(access.client, for: access.scope.record(of: delete.key), options)
             let result = try await access.perform(delete)
             try json.print(KeyDocument(delete, result))
             if result.isRefused { throw CommandFailure.conditionFailed }
@@ -74,8 +79,14 @@ struct DeleteCommand: AsyncParsableCommand {
     }
 
     private func deleteAll(_ access: KeyValueAccess) async throws {
-        let scan = try access.keys(withPrefix: RawArgument.bytes(of: prefix ?? ""))
+        let wanted = RawArgument.bytes(of: prefix ?? "")
+        let scan = try access.keys(withPrefix: wanted).map { access.scope.record(of: $0.key) }.filter {
+            $0.withUnsafeBytes(DatabaseLayout.database(controlledBy:)) == nil
+        }
         if !yes { try confirm(count: try await scan.reduce(0) { count, _ in count + 1 }) }
+        var announcement = ScanRequest(prefix: access.scope.recordPrefix(of: wanted), keysOnly: true, maxPageBytes: 1)
+        announcement.beginsDeletion = true
+        _ = try await access.session.scan(announcement, shard: 1)
         var batch = [[UInt8]]()
         var count = 0
         defer { StandardStream.note("keys deleted: \(count)") }
@@ -85,8 +96,8 @@ struct DeleteCommand: AsyncParsableCommand {
             batch = []
             for result in results { _ = try result.get() }
         }
-        for try await item in scan {
-            batch.append(item.key)
+        for try await record in scan {
+            batch.append(record)
             if batch.count == Self.batchCount { try await deleteBatch() }
         }
         try await deleteBatch()
@@ -99,7 +110,8 @@ struct DeleteCommand: AsyncParsableCommand {
             try json.print(["deleted": 0])
             throw CommandFailure("", exitCode: 0)
         }
-        let keys = (count == 1 ? "1 key" : "\(count) keys") + (prefix.map { " with the prefix '\($0)'" } ?? "")
+        var keys = (count == 1 ? "1 key" : "\(count) keys") + (prefix.map { " with the prefix '\($0)'" } ?? "")
+        if let number = database.number { keys += " in database \(number)" }
         guard StandardStream.input.isTerminal else {
             throw CommandFailure("nothing was changed: this would delete \(keys); add --yes to confirm")
         }

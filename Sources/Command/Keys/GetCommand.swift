@@ -14,6 +14,7 @@ struct GetCommand: AsyncParsableCommand {
 
             EXAMPLES
               shardkv get greeting
+              shardkv get cart:17 --database 1
               shardkv get picture > picture.png
               shardkv get greeting --node n2
               shardkv get greeting --show-ttl --show-version
@@ -43,6 +44,8 @@ struct GetCommand: AsyncParsableCommand {
 
     @OptionGroup var json: JSONOption
 
+    @OptionGroup var database: DatabaseOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -56,10 +59,16 @@ struct GetCommand: AsyncParsableCommand {
 
     func run() async throws {
         let key = RawArgument.bytes(of: key)
-        let output = try await options.withAccess(staleAllowed: stale) { access -> [UInt8]? in
+        let output = try await options.withAccess(in: database, staleAllowed: stale) { access -> [UInt8]? in
             guard let value = try await value(of: key, access) else { return nil }
             if raw || json.isOn { return value }
-            return try await CollectionText.lines(key: key, value: value, access.client, timeout: options.timeouts.read)
+            let record = access.scope.record(of: key)
+            return try await CollectionText.lines(
+                key: record,
+                value: value,
+                access.client,
+                timeout: options.timeouts.read
+            )
                 ?? value
         }
         guard let output else { throw CommandFailure.notFound }

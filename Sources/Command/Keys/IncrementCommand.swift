@@ -36,6 +36,8 @@ struct IncrementCommand: AsyncParsableCommand {
 
     @OptionGroup var json: JSONOption
 
+    @OptionGroup var database: DatabaseOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -55,7 +57,7 @@ struct IncrementCommand: AsyncParsableCommand {
 
     func run() async throws {
         let increment = KeyOperation.increment(RawArgument.bytes(of: key), by: amount!, limit: limit, ttl: ttl)
-        let result = try await options.withAccess { try await $0.perform(increment) }
+        let result = try await options.withAccess(in: database) { try await $0.perform(increment) }
         try json.print(KeyDocument(increment, result), or: result.isRefused ? "" : "\(result.counter)\n")
         if result.isRefused, let limit {
             let end = result.ttl.map { "; it expires in \($0.shortDescription)" } ?? ""

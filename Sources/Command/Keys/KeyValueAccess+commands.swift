@@ -11,12 +11,17 @@ extension KeyValueAccess {
 extension ClientOptions {
     /// Like `withSession`, for a command that reads and writes keys. Errors from `body` become a `CommandFailure`.
     func withAccess<Result>(
+        in database: DatabaseOption,
         _ configure: (inout ShardKVClient.Configuration) -> Void = { _ in },
         staleAllowed: Bool = false,
         _ body: (KeyValueAccess) async throws -> Result
     ) async throws(CommandFailure) -> Result {
         try await withSession(configure) { session throws(CommandFailure) in
-            do { return try await body(KeyValueAccess(session, staleAllowed: staleAllowed)) } catch {
+            do {
+                return try await database.withScope(in: session) {
+                    try await body(KeyValueAccess(session, scope: $0, staleAllowed: staleAllowed))
+                }
+            } catch {
                 throw error as? CommandFailure ?? (error as? ShardKVError).map { CommandFailure($0) }
                     ?? CommandFailure("\(error)")
             }

@@ -30,6 +30,8 @@ struct KeysCommand: AsyncParsableCommand {
 
     @OptionGroup var json: JSONOption
 
+    @OptionGroup var database: DatabaseOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -38,7 +40,7 @@ struct KeysCommand: AsyncParsableCommand {
 
     func run() async throws {
         let wanted = prefix ?? prefixOption ?? ""
-        try await options.withAccess { access in
+        try await options.withAccess(in: database) { access in
             var lines = [UInt8]()
             var isEmpty = true
             for try await item in try access.keys(withPrefix: RawArgument.bytes(of: wanted)) {

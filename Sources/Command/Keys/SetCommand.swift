@@ -55,6 +55,8 @@ struct SetCommand: AsyncParsableCommand {
 
     @OptionGroup var json: JSONOption
 
+    @OptionGroup var database: DatabaseOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -85,8 +87,8 @@ struct SetCommand: AsyncParsableCommand {
         let condition = ifAbsent ? .absent : conditions.condition
         var set = KeyOperation.set(key, value, ttl: ttl?.duration, keepsTTL: keepTtl, if: condition, returnsValue: get)
         set.returnsVersion = showVersion || json.isOn
-        let result = try await options.withAccess(replicate.apply) { access in
-            try await replicate.prepare(access.client, for: key, options)
+        let result = try await options.withAccess(in: database, replicate.apply) { access in
+            try await replicate.prepare(access.client, for: access.scope.record(of: key), options)
             return try await access.perform(set)
         }
         try json.print(KeyDocument(set, result))

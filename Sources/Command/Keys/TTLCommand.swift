@@ -20,10 +20,12 @@ struct TTLCommand: AsyncParsableCommand {
 
     @OptionGroup var json: JSONOption
 
+    @OptionGroup var database: DatabaseOption
+
     @OptionGroup var options: ClientOptions
 
     func run() async throws {
-        let ttl = try await options.withAccess { try await $0.ttl(of: RawArgument.bytes(of: key)) }
+        let ttl = try await options.withAccess(in: database) { try await $0.ttl(of: RawArgument.bytes(of: key)) }
         let document = KeyDocument(key: RawArgument.bytes(of: key), ttl: ttl?.duration, found: ttl != nil)
         try json.print(document, or: ttl.map { "\($0.roundedDescription)\n" } ?? "")
         if ttl == nil { throw CommandFailure.notFound }

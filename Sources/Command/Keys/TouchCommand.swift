@@ -35,6 +35,8 @@ struct TouchCommand: AsyncParsableCommand {
 
     @OptionGroup var json: JSONOption
 
+    @OptionGroup var database: DatabaseOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -47,7 +49,7 @@ struct TouchCommand: AsyncParsableCommand {
         let duration = (ttl ?? ttlOption)?.duration
         let key = RawArgument.bytes(of: key)
         let touch = KeyOperation.touch(key, ttl: duration, slack: slack.duration, if: conditions.condition)
-        let result = try await options.withAccess { try await $0.perform(touch) }
+        let result = try await options.withAccess(in: database) { try await $0.perform(touch) }
         try json.print(KeyDocument(touch, result))
         if result.isRefused { throw CommandFailure.conditionFailed }
         if !result.wasFound { throw CommandFailure("nothing has changed: the key has no value", exitCode: 1) }

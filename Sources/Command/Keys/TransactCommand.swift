@@ -28,6 +28,8 @@ struct TransactCommand: AsyncParsableCommand {
 
     @OptionGroup var json: JSONOption
 
+    @OptionGroup var database: DatabaseOption
+
     @OptionGroup var options: ClientOptions
 
     private struct Document: Encodable {
@@ -68,7 +70,7 @@ struct TransactCommand: AsyncParsableCommand {
 
     func run() async throws {
         let transaction = try transaction()
-        let outcome = try await options.withAccess { access in
+        let outcome = try await options.withAccess(in: database) { access in
             do throws(ShardKVError) { return try await access.commit(transaction) } catch {
                 if json.isOn, let step = error.refusedStep {
                     try StandardStream.output.writeReply(RefusalDocument(step).jsonLine)

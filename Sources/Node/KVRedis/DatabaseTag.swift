@@ -38,6 +38,8 @@ package struct DatabaseTag {
         slotPrefixes.firstIndex { $0.elementsEqual(prefix) }
     }
 
+    package static func slotPrefix(of database: Int) -> [UInt8] { slotPrefixes[database] }
+
     private static let slotPrefixes = (0..<RedisPartition.databaseCount).map { Array("{db\($0).".utf8) }
 
     /// Reads a decimal number without leading zeros. Another byte must follow it, at which `index` then points.

@@ -16,6 +16,12 @@ package enum ValueType: UInt8, Sendable {
         return (type, value.part(headerBytes..<value.count))
     }
 
+    /// The stored value of a string. Only one that could be mistaken for a header gets a header.
+    package static func stored(string: [UInt8]) -> [UInt8] {
+        guard string.withUnsafeBytes(hasMagic) else { return string }
+        return withUnsafeBytes(of: magic) { Array($0) } + [ValueType.string.rawValue] + string
+    }
+
     static func hasMagic(_ value: Bytes) -> Bool { value.count >= 4 && value.loadUnaligned(as: UInt32.self) == magic }
 
     /// Builds a value of this type in a temporary buffer, and passes it to `body`. `fill` must write exactly

@@ -18,7 +18,7 @@ package struct RedisDatabase: Sendable {
 
     /// The prefix of the records that hold the database's keys. Those of a sharded one share it with their pages.
     package func keyPrefix(isSharded: Bool) -> [UInt8] {
-        isSharded ? Array("{db\(number).".utf8) : RecordSpace.key.prefix(in: RedisPartition(whole: number))
+        isSharded ? DatabaseTag.slotPrefix(of: number) : RecordSpace.key.prefix(in: RedisPartition(whole: number))
     }
 
     /// Asks with an empty Run, which a sharded database refuses. A token for some of the database's keys may send that,

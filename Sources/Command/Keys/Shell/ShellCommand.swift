@@ -35,6 +35,8 @@ struct ShellCommand: AsyncParsableCommand {
 
     @OptionGroup var replicate: ReplicateOption
 
+    @OptionGroup var database: DatabaseOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws { try replicate.check(options) }
@@ -46,10 +48,9 @@ struct ShellCommand: AsyncParsableCommand {
         defer { editor?.close() }
         let input: any LineSource = editor ?? LineReader()
         try await options.withSession(replicate.apply) { session throws(CommandFailure) in
-            let access = KeyValueAccess(session)
             var failures = 0
             reading: while let line = try await input.next() {
-                switch await perform(line, access) {
+                switch await perform(line, session) {
                 case .reply(let bytes):
                     try StandardStream.output.writeReply(bytes)
                 case .failure(let code, let message):
@@ -72,38 +73,56 @@ struct ShellCommand: AsyncParsableCommand {
         static func line(_ words: [[UInt8]]) -> Outcome { .reply(Quoting.line(words)) }
     }
 
-    private func perform(_ line: LineSplitter.Line, _ access: KeyValueAccess) async -> Outcome {
+    private func perform(_ line: LineSplitter.Line, _ session: ClusterSession) async -> Outcome {
         guard case .text(let bytes) = line else {
             return .failure(code: "INVALID_ARGUMENT", message: "the line is longer than 100 MiB")
         }
         do {
-            switch try ShellRequest(line: bytes) {
-            case .nothing: return .reply([])
-            case .quit: return .quit
-            case .help: return .reply(Array(ShellRequest.helpText.utf8))
-            case .operation(let operation): return .line([operation.reply(try await access.perform(operation))])
-            case .transact(let transaction): return .line(transaction.replies(try await access.commit(transaction)))
-            case .ttl(let key): return .line([(try await access.ttl(of: key)?.description ?? "(nil)").bytes])
-            case .keys(let prefix):
-                let keys = try await access.keys(withPrefix: prefix).reduce(into: Set<[UInt8]>()) { $0.insert($1.key) }
-                let words = keys.sorted { $0.lexicographicallyPrecedes($1) }.map { Quoting.reply($0) }
-                return .line(words.isEmpty ? [Quoting.reply(nil)] : words)
-            case .watch(let key):
-                _ = try await access.store.watch(key).first { _ in true }
-                return .line([Quoting.reply(try await access.get(key))])
-            case .lock(let key, let owner, let ttl):
-                let claim = LockClaim(key: key, owner: owner, ttl: ttl, wait: .seconds(10), ticket: 0)
-                guard case .granted(let token) = try await access.store.claim(claim, options: CallOptions()) else {
-                    return .line([Array("(refused)".utf8)])
-                }
-                return .line([Array("\(token)".utf8)])
+            let request = try ShellRequest(line: bytes)
+            if [.nothing, .quit, .help].contains(request) {
+                return try await perform(request, KeyValueAccess(session))
             }
+            return try await database.withScope(in: session) {
+                try await perform(request, KeyValueAccess(session, scope: $0))
+            }
+        } catch let failure as CommandFailure {
+            return .failure(code: "UNKNOWN", message: failure.message)
         } catch let error as ShellSyntaxError {
             return .failure(code: "INVALID_ARGUMENT", message: error.message)
         } catch let error as ShardKVError {
             return .failure(code: "\(error.code)", message: error.message)
         } catch {
             return .failure(code: "INTERNAL", message: "\(error)")
+        }
+    }
+
+    private func perform(_ request: ShellRequest, _ access: KeyValueAccess) async throws -> Outcome {
+        switch request {
+        case .nothing: return .reply([])
+        case .quit: return .quit
+        case .help: return .reply(Array(ShellRequest.helpText.utf8))
+        case .operation(let operation): return .line([operation.reply(try await access.perform(operation))])
+        case .transact(let transaction): return .line(transaction.replies(try await access.commit(transaction)))
+        case .ttl(let key): return .line([(try await access.ttl(of: key)?.description ?? "(nil)").bytes])
+        case .keys(let prefix):
+            let keys = try await access.keys(withPrefix: prefix).reduce(into: Set<[UInt8]>()) { $0.insert($1.key) }
+            let words = keys.sorted { $0.lexicographicallyPrecedes($1) }.map { Quoting.reply($0) }
+            return .line(words.isEmpty ? [Quoting.reply(nil)] : words)
+        case .watch(let key):
+            _ = try await access.store.watch(access.scope.record(of: key)).first { _ in true }
+            return .line([Quoting.reply(try await access.get(key))])
+        case .lock(let key, let owner, let ttl):
+            let claim = LockClaim(
+                key: access.scope.record(of: key),
+                owner: owner,
+                ttl: ttl,
+                wait: .seconds(10),
+                ticket: 0
+            )
+            guard case .granted(let token) = try await access.store.claim(claim, options: CallOptions()) else {
+                return .line([Array("(refused)".utf8)])
+            }
+            return .line([Array("\(token)".utf8)])
         }
     }
 }
