@@ -1,13 +1,16 @@
 import KVCluster
 import KVOperations
+import KVRedis
 import KVWire
 import ShardKV
 
 /// The answers of all nodes to GetTop, added up. Keys are quoted as in the shell, and shares are from 0 to 1.
+/// A Redis key has its own name, and the number of its database.
 struct TopReport: Encodable {
     typealias Answer = (node: String, result: Result<GetTopResponse, ShardKVError>)
 
     struct Key: Encodable {
+        let database: Int?
         let key: String
         let requestsPerSecond: Double
         let writesPerSecond: Double
@@ -24,6 +27,7 @@ struct TopReport: Encodable {
     }
 
     struct Prefix: Encodable {
+        let database: Int?
         let prefix: String
         let bytes: Int
         let share: Double
@@ -37,6 +41,7 @@ struct TopReport: Encodable {
         let method: String
         let token: String
         let address: String
+        let database: Int?
         let key: String
 
         /// Whether it has kept its event loop busy, and has not only waited.
@@ -46,6 +51,7 @@ struct TopReport: Encodable {
     struct FailedScript: Encodable {
         let sha: String
         let limit: String
+        let database: Int?
         let key: String
     }
 
@@ -77,6 +83,7 @@ struct TopReport: Encodable {
         keys = Dictionary(grouping: tops.flatMap(\.keys), by: \.hash).values.map { parts in
             let sum = parts.sum(\.requestsPerSecond)
             return Key(
+                database: Self.database(parts[0].key),
                 key: Self.text(parts[0].key),
                 requestsPerSecond: sum,
                 writesPerSecond: parts.sum(\.writesPerSecond),
@@ -104,13 +111,14 @@ struct TopReport: Encodable {
                     method: $0.method,
                     token: $0.token,
                     address: $0.address,
+                    database: Self.database($0.key),
                     key: Self.text($0.key)
                 )
             }
         }.sorted { $0.ageMilliseconds < $1.ageMilliseconds }
         slowRequests = Array(slow.filter(\.isCulprit).prefix(rows)) + slow.filter { !$0.isCulprit }.prefix(rows)
         failedScripts = tops.flatMap(\.failedScripts).map {
-            FailedScript(sha: $0.sha, limit: $0.limit, key: Self.text($0.key))
+            FailedScript(sha: $0.sha, limit: $0.limit, database: Self.database($0.key), key: Self.text($0.key))
         }
         failures = answers.compactMap { node, result in
             guard case .failure(let error) = result else { return nil }
@@ -123,31 +131,52 @@ struct TopReport: Encodable {
         let sizes = Dictionary(parts.map { ($0.prefix, Int(clamping: $0.bytes)) }, uniquingKeysWith: +)
         return sizes.filter { prefix, bytes in
             !sizes.contains { $0.key != prefix && $0.key.starts(with: prefix) && $0.value >= bytes - bytes / 20 }
-        }.map { Prefix(prefix: text($0), bytes: $1, share: min(1, Double($1) / Double(totalBytes))) }
+        }.map {
+            Prefix(database: database($0), prefix: text($0), bytes: $1, share: min(1, Double($1) / Double(totalBytes)))
+        }
     }
 
-    private static func text(_ key: [UInt8]) -> String {
-        key.isEmpty ? "" : String(decoding: Quoting.reply(key), as: UTF8.self)
+    private static func database(_ record: [UInt8]) -> Int? {
+        RedisPartition(ofRecord: record)?.database ?? DatabaseTag.database(ofSlotPrefix: record)
+    }
+
+    private static func text(_ record: [UInt8]) -> String {
+        var key = record
+        if database(record) != nil { key = RedisKey(record: record)?.name ?? [] }
+        switch record.withUnsafeBytes(RecordGroup.init)?.kind {
+        case .message: return "(messages)"
+        case .script: return "(scripts)"
+        case .structure where record.last != UInt8(ascii: "}"), .marker: return "(internal records)"
+        default: return key.isEmpty ? "" : String(decoding: Quoting.reply(key), as: UTF8.self)
+        }
     }
 
     var text: String {
         func whole(_ number: Double) -> String { "\(Int(number.rounded()))" }
         func percent(_ share: Double) -> String { (100 * share).fixed(decimals: 1) + " %" }
+        func name(_ key: String, _ database: Int?) -> String {
+            guard let database else { return key }
+            return key.isEmpty ? "database \(database)" : "database \(database): \(key)"
+        }
         func section(_ title: String, _ header: [String], _ rows: [[String]]) -> String {
             var table = TextTable(header: header)
             for row in rows { table.append(row) }
             return rows.isEmpty ? "\(title): none\n" : "\(title)\n\(table.text)"
         }
-        let keyRows = keys.map { [percent($0.share), whole($0.requestsPerSecond), whole($0.writesPerSecond), $0.key] }
+        let keyRows = keys.map {
+            [percent($0.share), whole($0.requestsPerSecond), whole($0.writesPerSecond), name($0.key, $0.database)]
+        }
         let clientRows = clients.map { [percent($0.loopShare), whole($0.requestsPerSecond), $0.token, $0.address] }
-        let prefixRows = prefixes.map { [percent($0.share), ByteSize(bytes: $0.bytes).description, $0.prefix] }
+        let prefixRows = prefixes.map {
+            [percent($0.share), ByteSize(bytes: $0.bytes).description, name($0.prefix, $0.database)]
+        }
         let slowRows: [[String]] = slowRequests.map {
             [
                 "\($0.ageMilliseconds / 1000) s", "\($0.durationMilliseconds) ms", $0.waitedFor, $0.node, $0.token,
-                $0.address, $0.method, $0.key,
+                $0.address, $0.method, name($0.key, $0.database),
             ]
         }
-        let scriptRows = failedScripts.map { [$0.sha, $0.limit, $0.key] }
+        let scriptRows = failedScripts.map { [$0.sha, $0.limit, name($0.key, $0.database)] }
         let scripts =
             scriptRows.isEmpty ? "" : "\n" + section("Failed scripts", ["script", "limit", "key"], scriptRows)
         let note = hidesKeys ? "note: keys are left out, because this token lacks the permission read\n" : ""

@@ -29,7 +29,9 @@ struct CallSubject {
     }
 
     func describe(in call: inout SlowCall) {
-        call.command = redis.map { CommandTable.all[Int($0.number)].name.uppercased() } ?? method.shortName
+        call.command =
+            redis.map { CommandTable.all[Int($0.number)].name.uppercased() }
+            ?? (method == .run ? "(Redis)" : method.shortName)
         call.database = redis.map { Int($0.database) }
         call.key = Array(key.prefix(RequestSamples.keyBytes))
     }

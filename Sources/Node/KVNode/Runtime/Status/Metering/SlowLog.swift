@@ -56,7 +56,7 @@ final class SlowLog: Sendable {
         entries.withLock { $0.culprits + $0.victims }.map { call in
             GetTopResponse.SlowRequest(
                 method: call.command,
-                key: call.key.isEmpty ? [] : (call.database.map(RecordSpace.aclPrefix) ?? []) + call.key,
+                key: (call.database.map(RecordSpace.aclPrefix) ?? []) + call.key,
                 token: call.caller.token,
                 address: call.caller.host,
                 ageMilliseconds: now.milliseconds(since: call.endedAt),
