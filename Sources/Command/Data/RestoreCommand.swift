@@ -107,6 +107,7 @@ struct RestoreCommand: AsyncParsableCommand {
                 StandardStream.note("note: \(caution)")
             } else if try await transferOptions.withTransfer(restore.clusterHasKeys) {
                 try await confirm(restore)
+                restore.onSharding = { _ in }
             } else if rule == .overwrite {
                 // Nobody was asked, so a client that begins to write meanwhile must keep its values.
                 restore.rule = .ifAbsent
@@ -117,7 +118,9 @@ struct RestoreCommand: AsyncParsableCommand {
                 guard listNewer || listedCount.add(1, ordering: .relaxed).newValue <= Self.listedByDefault else {
                     return
                 }
-                StandardStream.note("newer: \(String(decoding: Quoting.quoted(key), as: UTF8.self))")
+                let redisKey = RedisKey(record: key)
+                let name = String(decoding: Quoting.quoted(redisKey?.name ?? key), as: UTF8.self)
+                StandardStream.note("newer: \(name)" + (redisKey.map { " of database \($0.partition.database)" } ?? ""))
             }
             if dryRun { return try await transferOptions.withTransfer(restore.forecast) }
             return try await transferOptions.withTransfer(restore.run)

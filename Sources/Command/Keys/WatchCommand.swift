@@ -73,7 +73,7 @@ struct WatchCommand: AsyncParsableCommand {
             scope.key(of: record).flatMap { $0.starts(with: prefix) ? $0 : nil }
         }
         switch event {
-        case .set(let record, let entry): return key(of: record).map { .set(key: $0, entry: scope.shown(entry)) }
+        case .set(let record, let entry): return key(of: record).map { .set(key: $0, scope.shown(entry)) }
         case .deleted(let record, let version): return key(of: record).map { .deleted(key: $0, version: version) }
         case .reset: return event
         }

@@ -128,7 +128,7 @@ package struct Restore: Sendable {
                     continue
                 }
                 if archive.allowsDamage { continue }
-                report("key \(Quoting.excerpt(record.key)): \(excess)")
+                report("key \(Quoting.excerpt(record: record.key)): \(excess)")
                 oversizedCount += 1
             }
         }
@@ -181,7 +181,7 @@ package struct Restore: Sendable {
             }
             for (key, outcome) in isDryRun ? try await writer.predict(records) : try await writer.write(records) {
                 switch outcome {
-                case .failure(let failure): fail("key \(Quoting.excerpt(key)): \(failure.message)")
+                case .failure(let failure): fail("key \(Quoting.excerpt(record: key)): \(failure.message)")
                 case .success(.newer):
                     // A script is named after its content, so a newer one is no different.
                     guard case .key(let userKey) = RecordRole(ofRecord: key) else {

@@ -23,7 +23,9 @@ struct ErrorReply: Error {
         let code: String
         // A node treats every Run as a write, so its message would alarm the caller of a read.
         let isReadInDoubt = error.reason == .indeterminate && !mayHaveWritten
-        let message = isReadInDoubt ? "the shard has not answered in time" : error.message
+        var message = isReadInDoubt ? "the shard has not answered in time" : error.message
+        // The client has never heard of the method that carries out its command.
+        if message.hasPrefix("kv.Kv.") { message = "this command" + message.drop { $0 != " " } }
         switch (error.code, error.reason) {
         case (_, .indeterminate), (.unknown, _), (.deadlineExceeded, _), (.cancelled, _), (.internal, _):
             code = mayHaveWritten ? "INDETERMINATE" : "TRYAGAIN"

@@ -1,6 +1,7 @@
 internal import KVCluster
 internal import KVCore
 internal import KVRedis
+internal import KVSharding
 internal import KVWire
 
 /// The commands that iterate over all keys of a database. They read one page at a time with Scan requests to the node.
@@ -95,15 +96,18 @@ struct Scans {
                     + "an operator can allow them with shardkv redis protect \(number) --off"
             )
         }
-        if client.mayWrite(RecordSpace.aclPrefix(of: numbers.lowerBound)) { audit(.change, "ran \(command)") }
+        if client.mayWrite(RecordSpace.aclPrefix(of: numbers.lowerBound)) {
+            audit(.change, "ran \(command)")
+        } else {
+            audit(.denied, command)
+        }
         flush(numbers)
     }
 
     private func audit(_ kind: AuditLog.Kind, _ text: String) {
-        let name = client.grant.name
-        client.port.host.audit.note(
-            .init(kind, name: name.isEmpty ? "(none)" : name, host: client.listing.address, text)
-        )
+        let name = client.grant.name.isEmpty ? "(none)" : client.grant.name
+        let host = NodeAddress(parsing: client.listing.address)?.host ?? ""
+        client.port.host.audit.note(.init(kind, name: name, host: host, text))
     }
 
     private func flush(_ numbers: Range<Int>) {

@@ -82,7 +82,7 @@ struct AccessListTests {
     }
 
     @Test func aFloodNeitherFillsTheAuditLogNorHidesAName() {
-        let audit = AccessRules(AccessList()).audit
+        let audit = AuditLog()
         for host in 0..<1000 { audit.note(.init(.denied, name: "noisy", host: "\(host)", "Get")) }
         audit.note(.init(.denied, name: "quiet", host: "", "Delete"))
         audit.note(.init(.administrative, name: "ops", host: "", "Recover"))
@@ -94,6 +94,6 @@ struct AccessListTests {
             ]
         )
         for _ in 0..<100 { audit.note(.init(.denied, name: "noisy", host: "1", "Get")) }
-        #expect(audit.take(endsPeriod: false).count == AuditLog.linesPerEvent)
+        #expect(audit.take(endsPeriod: false).count == AuditLog.linesPerEntry)
     }
 }

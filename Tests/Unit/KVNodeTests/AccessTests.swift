@@ -170,16 +170,16 @@ struct AccessTests {
         guarded.handler.identified(connection: 7, names: ["web"])
         guarded.handler.identified(connection: 8, names: ["stranger"])
         _ = guarded.send(.get, connection: 7)
-        #expect(guarded.rules.audit.take(endsPeriod: false).isEmpty)
+        #expect(guarded.server.node.audit.take(endsPeriod: false).isEmpty)
         _ = guarded.send(.set, connection: 7)
         _ = guarded.send(.set, connection: 8)
         guarded.handler.identified(connection: 9, names: ["other"])
         _ = guarded.handler.authenticator?.refuse(.set, on: 9)
-        let refusals = guarded.rules.audit.take(endsPeriod: false)
+        let refusals = guarded.server.node.audit.take(endsPeriod: false)
         #expect(refusals.map(\.name) == ["web", "(none)", "(none)"])
         #expect(refusals.last?.text.hasSuffix("n1 lists no certificate of other: add it to --tokens") == true)
         #expect(guarded.server.node.callsByToken == ["web": 2])
-        #expect(guarded.rules.audit.take(endsPeriod: false).isEmpty)
+        #expect(guarded.server.node.audit.take(endsPeriod: false).isEmpty)
         // A port counts the calls that it refuses itself.
         let sets = try #require(guarded.server.node.callTotals.first { $0.command == "Set" })
         #expect(sets.latency.count == 2 && sets.errors == ["PERMISSION_DENIED": 1, "UNAUTHENTICATED": 1])
@@ -332,7 +332,7 @@ struct AccessTests {
         #expect(guarded.send([(.run, run.encoded())], connection: 7) == [.ok])
         let stored = ["{db0}:shop:1", "{db0}:blog", "{db1}:shop:1"].map { guarded.server.record(Array($0.utf8)) != nil }
         #expect(stored == [true, false, false])
-        #expect(guarded.rules.audit.take(endsPeriod: false).first?.name == "shop")
+        #expect(guarded.server.node.audit.take(endsPeriod: false).first?.name == "shop")
 
         let prefixes = [
             "{db0.17}:shop:": true, "{db0}!mshop:": false, "{db0.": false, "{db0}!s": false,
@@ -373,8 +373,8 @@ struct AccessTests {
         guarded.handler.accepted(connection: 7, from: "10.0.0.9")
         guarded.handler.identified(connection: 7, names: ["ops"])
         for method in [Method.getStatus, .changeSettings] { _ = guarded.send(method, connection: 7) }
-        let expected = AuditLog.Event(.administrative, name: "ops", host: "10.0.0.9", "kv.AdminService.ChangeSettings")
-        #expect(guarded.rules.audit.take(endsPeriod: false) == [expected])
+        let expected = AuditLog.Entry(.administrative, name: "ops", host: "10.0.0.9", "kv.AdminService.ChangeSettings")
+        #expect(guarded.server.node.audit.take(endsPeriod: false) == [expected])
     }
 
     @Test func aNodesCertificateProvesMembership() throws {

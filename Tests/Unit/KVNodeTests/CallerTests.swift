@@ -126,7 +126,7 @@ import Testing
     @Test func thePrimaryEnforcesThePrefixesOfAForwardedRun() {
         _ = send(RunRequest([["SET", "cart:1", "v"], ["SET", "blog", "v"]]), as: "cart", at: 1)
         #expect(["{db0}:cart:1", "{db0}:blog"].map { n1.record(Array($0.utf8)) != nil } == [true, false])
-        #expect(rules.audit.take(endsPeriod: false).map(\.name) == ["cart"])
+        #expect(n1.node.audit.take(endsPeriod: false).map(\.name) == ["cart"])
     }
 
     @Test(arguments: [0, 1]) func aReaderLeavesNoResult(node: Int) {

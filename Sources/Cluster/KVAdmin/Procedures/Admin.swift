@@ -37,7 +37,7 @@ package struct Admin {
         guard let service, (try? await service.record())?.map != nil else { return try await call(request) }
         if let plan = try? await nodes.sendToAny(request) { return plan }
         let statuses = try await nodes.status(of: nil).statuses
-        let informed = AdminService(service.registry, clock: clock) { (statuses, nil) }
+        let informed = AdminService(service.registry, clock: clock, survey: { (statuses, nil) })
         do throws(RPCError) { return try await informed.call(request) } catch { throw AdminFailure(error) }
     }
 

@@ -41,6 +41,8 @@ struct LockCommand: AsyncParsableCommand {
     @Option(help: "How long to wait for the lock: 0, 30s, 5m. (default: no limit)")
     var wait: Duration?
 
+    @OptionGroup var database: DatabaseOption
+
     @OptionGroup var options: ClientOptions
 
     func validate() throws {
@@ -78,9 +80,9 @@ struct LockCommand: AsyncParsableCommand {
         let configure = { (configuration: inout ShardKVClient.Configuration) in
             configuration.timeout = options.timeouts.plain
         }
-        return try await options.withAccess(configure) { access in
+        return try await options.withAccess(in: database, configure) { access in
             do {
-                let key = RawArgument.bytes(of: name)
+                let key = access.scope.record(of: RawArgument.bytes(of: name))
                 return try await access.store.withLock(key, owner: owner, ttl: ttl, wait: wait) { lock in
                     try await program.run(environment: ["SHARDKV_LOCK_TOKEN": "\(lock.token)"])
                 }

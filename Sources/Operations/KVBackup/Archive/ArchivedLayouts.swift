@@ -15,7 +15,8 @@ struct ArchivedLayouts: Sendable {
     mutating func note(key: Bytes, value: Bytes?) {
         guard let group = RecordGroup(ofRecord: key) else { return }
         if group.kind == .marker
-            || group.kind == .structure && key.suffix(ShardGuards.name.count).elementsEqual(ShardGuards.name)
+            || group.kind == .structure
+                && key.suffix(DatabaseLayout.guardName.count).elementsEqual(DatabaseLayout.guardName)
         {
             beingSharded.insert(group.database)
         }

@@ -74,7 +74,7 @@ extension RecordArchive {
                     }
                 }
                 for key in trees.join(add) {
-                    let fault = "the collection \(Quoting.excerpt(key)) lacks pages, and was left out"
+                    let fault = "the collection \(Quoting.excerpt(record: key)) lacks pages, and was left out"
                     if let onDamage {
                         onDamage(fault)
                     } else {

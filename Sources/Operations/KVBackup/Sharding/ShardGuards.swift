@@ -69,7 +69,7 @@ final class ShardGuards: Sendable {
             return batch.map { _ in () }
         }
         for case (let step, .failure(let failure)) in results {
-            throw CommandFailure("key \(Quoting.excerpt(step.change.key)): \(failure)")
+            throw CommandFailure("key \(Quoting.excerpt(record: step.change.key)): \(failure)")
         }
     }
 

@@ -1,9 +1,16 @@
+import KVWire
+
 /// Formats keys and values for the shell. Bytes are printed bare if that is unambiguous, and otherwise in double quotes
 /// with the escapes `\n`, `\"`, `\\` and `\xNN` (two hexadecimal digits).
 package enum Quoting {
     /// The beginning of a key, quoted for an error message.
     package static func excerpt(_ key: [UInt8]) -> String {
         String(decoding: quoted(Array(key.prefix(100))), as: UTF8.self)
+    }
+
+    /// Like `excerpt`, but names a Redis key as its clients do: `"cart" of database 1`.
+    package static func excerpt(record: [UInt8]) -> String {
+        RedisKey(record: record).map { "\(excerpt($0.name)) of database \($0.partition.database)" } ?? excerpt(record)
     }
 
     /// Formats a value as a reply. It is quoted if it has special characters, or looks like `OK`, `(nil)` or an error.

@@ -1,5 +1,6 @@
 import KVCluster
 import KVCore
+import KVRedis
 import KVServing
 import KVWire
 
@@ -31,14 +32,15 @@ struct Credentials {
     /// Returns an error that explains which credential or permission the caller lacks.
     func refusal(of method: Method, at node: String) -> RPCError {
         let needed: Permissions = if case .permission(let permission) = method.need { permission } else { [] }
-        let what = "\(method.name) needs \(needed.isEmpty ? "a token" : "the permission \(needed)")"
+        let call = method == .run ? "a Redis command" : method.name
+        let what = "\(call) needs \(needed.isEmpty ? "a token" : "the permission \(needed)")"
         guard let grant else { return RPCError(.unauthenticated, "\(what), and \(missingProof(at: node))") }
         guard grant.permissions.isSuperset(of: needed) else {
             return RPCError(.permissionDenied, "\(what), and this caller has \(grant.permissions)")
         }
         let prefixes = (needed == .write ? grant.writePrefixes : grant.readPrefixes) ?? []
-        let listed = prefixes.map { "\"\($0)\"" }.joined(separator: " or ")
-        let limit = "\(grant.name) may \(needed) only keys that begin with \(listed)"
+        let listed = prefixes.map(Self.keys).joined(separator: " or ")
+        let limit = "\(grant.name) may \(needed) only \(listed)"
         let remedy = method == .getShardContents ? "scan that prefix, or use" : "use"
         return RPCError(
             .permissionDenied,
@@ -46,6 +48,14 @@ struct Credentials {
                 ? "\(method.name) names other keys, and \(limit)"
                 : "\(method.name) covers a whole shard, and \(limit): \(remedy) a token without prefixes"
         )
+    }
+
+    private static func keys(with prefix: KeyPrefix) -> String {
+        guard let database = RedisPartition(ofRecord: prefix.bytes)?.database,
+            case let start = RecordSpace.aclPrefix(of: database), prefix.bytes.starts(with: start)
+        else { return "keys that begin with \"\(prefix)\"" }
+        let name = prefix.description.dropFirst(start.count)
+        return "keys of database \(database)" + (name.isEmpty ? "" : " that begin with \"\(name)\"")
     }
 
     func missingProof(at node: String) -> String {

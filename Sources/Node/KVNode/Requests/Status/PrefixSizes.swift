@@ -1,4 +1,5 @@
 import KVCluster
+import KVRedis
 import KVWire
 
 /// Estimates memory use by key prefix, from a sample of the records. Shards are sampled one at a time.
@@ -34,7 +35,10 @@ struct PrefixSizes {
         shardBytes = range.upperBound
         shardRecordCount += 1
         guard Self.strides(in: range, strideBits) > 0 else { return }
-        samples.append((Array(key.prefix(RequestSamples.keyBytes)), range))
+        let start = Bytes(rebasing: key.prefix(RequestSamples.keyBytes))
+        // The slots of a sharded database count together.
+        let name = DatabaseTag(of: start).map { RedisPartition(whole: $0.database).tag + start[$0.count...] }
+        samples.append((name ?? Array(start), range))
         while samples.count > max(4, Self.sampleCount * wholeShardBytes / totalBytes) {
             strideBits += 1
             samples.removeAll { [strideBits] in Self.strides(in: $0.bytes, strideBits) == 0 }
@@ -71,7 +75,10 @@ struct PrefixSizes {
             if !isDigit && !isLetter || index == key.count - 1 { lengths.append(index + 1) }
             letterCount = isLetter ? letterCount + 1 : 0
         }
-        return lengths
+        // A Redis database comes first, and then the prefixes of the key's own name, or the kind of another record.
+        guard let tag = key.withUnsafeBytes({ DatabaseTag(of: $0) }), key.count >= tag.count + 2 else { return lengths }
+        return [tag.count]
+            + (key[tag.count] == UInt8(ascii: ":") ? lengths.filter { $0 > tag.count + 1 } : [tag.count + 2])
     }
 
     /// The prefixes that take at least 0.25 % of the memory, largest first.
