@@ -18,7 +18,7 @@ package struct RedisDatabase: Sendable {
 
     /// The prefix of the records that hold the database's keys. Those of a sharded one share it with their pages.
     package func keyPrefix(isSharded: Bool) -> [UInt8] {
-        isSharded ? Array("{db\(number).".utf8) : RecordSpace.key.prefix(in: RedisPartition(whole: number))
+        isSharded ? DatabaseTag.slotPrefix(of: number) : RecordSpace.key.prefix(in: RedisPartition(whole: number))
     }
 
     /// Asks with an empty Run, which a sharded database refuses. A token for some of the database's keys may send that,
@@ -33,6 +33,17 @@ package struct RedisDatabase: Sendable {
             if error.code == .invalidArgument { return nil }
             guard error.code == .failedPrecondition else { throw CommandFailure(error) }
             return true
+        }
+    }
+
+    /// Whether the session's token may change the layout. It asks with a transaction that writes nothing.
+    package func mayBeSharded(_ transfer: Transfer) async throws(CommandFailure) -> Bool {
+        try await transfer.retry {
+            do {
+                let request = TransactRequest(checks: [], then: [.get(DatabaseLayout.key(of: number))])
+                _ = try await session.write(request, timeout: session.timeouts.read)
+                return true
+            } catch let error as ShardKVError where error.code == .permissionDenied { return false }
         }
     }
 

@@ -1,5 +1,7 @@
+internal import KVCluster
 internal import KVCore
 internal import KVRedis
+internal import KVSharding
 internal import KVWire
 
 /// The commands that iterate over all keys of a database. They read one page at a time with Scan requests to the node.
@@ -86,13 +88,26 @@ struct Scans {
     func flush(_ arguments: Arguments, all: Bool) throws(ErrorReply) {
         try Self.checkMode(arguments.dropFirst())
         let numbers = all ? 0..<RedisPartition.databaseCount : client.database..<client.database + 1
+        let command = all ? "FLUSHALL" : "FLUSHDB in database \(client.database)"
         if let number = client.port.host.protectedDatabases.first(where: numbers.contains) {
+            audit(.denied, "\(command), because database \(number) is protected")
             throw ErrorReply(
                 "ERR database \(number) is protected against flushes, so nothing was deleted: "
                     + "an operator can allow them with shardkv redis protect \(number) --off"
             )
         }
+        if client.mayWrite(RecordSpace.aclPrefix(of: numbers.lowerBound)) {
+            audit(.change, "ran \(command)")
+        } else {
+            audit(.denied, command)
+        }
         flush(numbers)
+    }
+
+    private func audit(_ kind: AuditLog.Kind, _ text: String) {
+        let name = client.grant.name.isEmpty ? "(none)" : client.grant.name
+        let host = NodeAddress(parsing: client.listing.address)?.host ?? ""
+        client.port.host.audit.note(.init(kind, name: name, host: host, text))
     }
 
     private func flush(_ numbers: Range<Int>) {
@@ -106,6 +121,7 @@ struct Scans {
     func flushScripts(_ arguments: Arguments) throws(ErrorReply) {
         try Self.checkMode(arguments.dropFirst(2))
         let prefix = RecordSpace.script.prefix(in: RedisPartition(whole: database.number))
+        if client.mayWrite(prefix) { audit(.change, "ran SCRIPT FLUSH in database \(database.number)") }
         readRecords(prefix, from: 0, pageBytes: Self.pageBytes) { page, readOn in
             database.forEach(page.keys) { key, done in
                 database.send(DeleteRequest(key: key), writes: true) { _ in done() }
@@ -139,8 +155,9 @@ struct Scans {
                 : RecordSpace.key.prefix(in: whole) + (pattern?.literalPrefix ?? [])
             readRecords(prefix, from: cursor, pageBytes: pageBytes) { page, readOn in
                 let keys = page.keys.compactMap { record -> [UInt8]? in
-                    let rest = record.drop { $0 != UInt8(ascii: "}") }
-                    return rest.starts(with: "}:".utf8) ? Array(rest.dropFirst(2)) : nil
+                    guard let tag = record.withUnsafeBytes({ DatabaseTag(of: $0) }) else { return nil }
+                    let rest = record[tag.count...]
+                    return rest.starts(with: ":".utf8) ? Array(rest.dropFirst()) : nil
                 }
                 let matching = keys.filter { $0.withUnsafeBytes { pattern?.matches($0) ?? true } }
                 if wasSharded { return visit((matching, page.cursor), readOn) }

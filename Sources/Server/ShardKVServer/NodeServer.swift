@@ -129,7 +129,7 @@ package final class NodeServer: Sendable {
         self.scripts = scripts
         recorder = EventRecorder(node, found: data?.found, now: environment.now)
         host = HostMeter(dataDirectory: configuration.dataDirectory)
-        publisher = MapPublisher(membership.registry)
+        publisher = MapPublisher(membership.registry) { node.audit.note(.ofMapFile($0)) }
         security = SecurityReloader(
             node: configuration.node,
             configuration.security,
@@ -138,6 +138,7 @@ package final class NodeServer: Sendable {
             logger
         )
         revision = snapshot.revision
+        node.setTokens(security.tokens)
         take(snapshot)
     }
 
@@ -252,6 +253,7 @@ package final class NodeServer: Sendable {
             failingDials: environment.dialer.failingDials
         )
         node.setProblems(security.refresh(neighbours), from: "security")
+        node.setTokens(security.tokens)
     }
 
     private func sampleLoad() {

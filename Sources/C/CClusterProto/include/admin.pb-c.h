@@ -20,6 +20,7 @@ typedef struct Kv__GetStatusRequest Kv__GetStatusRequest;
 typedef struct Kv__GetStatusResponse Kv__GetStatusResponse;
 typedef struct Kv__EventReport Kv__EventReport;
 typedef struct Kv__HostUsage Kv__HostUsage;
+typedef struct Kv__TokensInForce Kv__TokensInForce;
 typedef struct Kv__CrossSlotUse Kv__CrossSlotUse;
 typedef struct Kv__EtcdMember Kv__EtcdMember;
 typedef struct Kv__ProblemReport Kv__ProblemReport;
@@ -247,6 +248,10 @@ struct  Kv__GetStatusResponse
   size_t n_cross_slot_uses;
   Kv__CrossSlotUse **cross_slot_uses;
   /*
+   * A node of 0.3.0 does not report this.
+   */
+  Kv__TokensInForce *tokens;
+  /*
    * What this node has witnessed since its start. Several nodes may report the same event.
    */
   size_t n_events;
@@ -262,7 +267,7 @@ struct  Kv__GetStatusResponse
 };
 #define KV__GET_STATUS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_response__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, 0, NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, NULL, 0,NULL, 0, NULL }
 
 
 /*
@@ -324,6 +329,26 @@ struct  Kv__HostUsage
 #define KV__HOST_USAGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__host_usage__descriptor) \
     , 0, 0, 0, 0 }
+
+
+/*
+ * Identifies the access list by which a node admits its clients.
+ */
+struct  Kv__TokensInForce
+{
+  ProtobufCMessage base;
+  /*
+   * A hash of the list, without its comments and its order. It is empty if the node runs without --tokens.
+   */
+  char *fingerprint;
+  /*
+   * The list has changed in the last few seconds, so other nodes may not have read their files yet.
+   */
+  protobuf_c_boolean is_new;
+};
+#define KV__TOKENS_IN_FORCE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__tokens_in_force__descriptor) \
+    , (char *)protobuf_c_empty_string, 0 }
 
 
 /*
@@ -619,7 +644,7 @@ struct  Kv__ShardStatus
 
 
 /*
- * Asks which keys and clients cause a node's load. It needs the permission administer, because keys can be secrets.
+ * Asks which keys and clients cause a node's load. It needs the permission administer, and read to see keys.
  */
 struct  Kv__GetTopRequest
 {
@@ -757,10 +782,14 @@ struct  Kv__GetTopResponse
    */
   size_t n_failed_scripts;
   Kv__GetTopResponse__FailedScript **failed_scripts;
+  /*
+   * Keys and prefixes that the caller may not read are left out.
+   */
+  protobuf_c_boolean hides_keys;
 };
 #define KV__GET_TOP_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_top_response__descriptor) \
-    , 0, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, 0,NULL }
+    , 0, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, 0,NULL, 0 }
 
 
 /*
@@ -1191,10 +1220,14 @@ struct  Kv__RaiseVersionsRequest
   ProtobufCMessage base;
   int32_t shard;
   uint64_t above;
+  /*
+   * A restore sets this once, before its first write, for the audit log.
+   */
+  protobuf_c_boolean begins_restore;
 };
 #define KV__RAISE_VERSIONS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__raise_versions_request__descriptor) \
-    , 0, 0 }
+    , 0, 0, 0 }
 
 
 struct  Kv__RaiseVersionsResponse
@@ -1334,6 +1367,25 @@ Kv__HostUsage *
                       const uint8_t       *data);
 void   kv__host_usage__free_unpacked
                      (Kv__HostUsage *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__TokensInForce methods */
+void   kv__tokens_in_force__init
+                     (Kv__TokensInForce         *message);
+size_t kv__tokens_in_force__get_packed_size
+                     (const Kv__TokensInForce   *message);
+size_t kv__tokens_in_force__pack
+                     (const Kv__TokensInForce   *message,
+                      uint8_t             *out);
+size_t kv__tokens_in_force__pack_to_buffer
+                     (const Kv__TokensInForce   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__TokensInForce *
+       kv__tokens_in_force__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__tokens_in_force__free_unpacked
+                     (Kv__TokensInForce *message,
                       ProtobufCAllocator *allocator);
 /* Kv__CrossSlotUse methods */
 void   kv__cross_slot_use__init
@@ -1896,6 +1948,9 @@ typedef void (*Kv__EventReport_Closure)
 typedef void (*Kv__HostUsage_Closure)
                  (const Kv__HostUsage *message,
                   void *closure_data);
+typedef void (*Kv__TokensInForce_Closure)
+                 (const Kv__TokensInForce *message,
+                  void *closure_data);
 typedef void (*Kv__CrossSlotUse_Closure)
                  (const Kv__CrossSlotUse *message,
                   void *closure_data);
@@ -2102,6 +2157,7 @@ extern const ProtobufCMessageDescriptor kv__get_status_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__event_report__descriptor;
 extern const ProtobufCMessageDescriptor kv__host_usage__descriptor;
+extern const ProtobufCMessageDescriptor kv__tokens_in_force__descriptor;
 extern const ProtobufCMessageDescriptor kv__cross_slot_use__descriptor;
 extern const ProtobufCMessageDescriptor kv__etcd_member__descriptor;
 extern const ProtobufCMessageDescriptor kv__problem_report__descriptor;

@@ -15,6 +15,8 @@ final class AccessControl: Authenticator {
         /// For ChangeSettings it means that the caller may only record a backup.
         case limited
         case denied
+        /// The request has passed all checks before it began to wait.
+        case admitted
     }
 
     /// The state of one connection. It is a class so that consecutive requests can reuse it without a dictionary
@@ -172,6 +174,8 @@ final class AccessControl: Authenticator {
         return (entry.caller ?? unrestricted, verdict(on: method, of: entry))
     }
 
+    func mayAdminister(_ connection: UInt64) -> Bool { verdict(on: .changeSettings, of: connection) == .allowed }
+
     func verdict(on method: Method, of connection: UInt64) -> Verdict { verdict(on: method, of: entry(connection)) }
 
     @inline(__always)
@@ -222,7 +226,7 @@ final class AccessControl: Authenticator {
             guard isWithinLimits(request, frame) else { throw denial(of: method, on: connection) }
             if method.isAudited { audit(.administrative, frame, method.name) }
             return request
-        case .allowed:
+        case .allowed, .admitted:
             if method.isAudited { audit(.administrative, frame, method.name) }
             return try decode()
         }
@@ -241,13 +245,15 @@ final class AccessControl: Authenticator {
             return feed.databases.contains { frame.caller.mayFollow(feed, in: $0) }
         }
         guard let keys = request.keys, case .permission(let permission) = frame.method.need else { return false }
-        return keys.allSatisfy { key in
-            // A scan of a sharded database asks for all of its slots.
-            let wholeDatabase = DatabaseTag.database(ofSlotPrefix: key).map(RecordSpace.aclPrefix)
-            return [key, wholeDatabase].contains {
-                $0?.withUnsafeBytes { allows($0, to: permission, on: frame.connection) } == true
-            }
+        func isAllowed(_ key: [UInt8]) -> Bool {
+            key.withUnsafeBytes { allows($0, to: permission, on: frame.connection) }
         }
+        if keys.allSatisfy(isAllowed) { return true }
+        // A scan of a sharded database asks for all of its slots. Its pages leave out what else has that prefix.
+        guard case .scan(let scan) = request, let database = DatabaseTag.database(ofSlotPrefix: scan.prefix) else {
+            return false
+        }
+        return isAllowed(RecordSpace.aclPrefix(of: database))
     }
 
     @inline(__always)
