@@ -4,7 +4,7 @@ import Logging
 
 extension AuditLog.Entry {
     /// A change that somebody has made by editing this node's map file.
-    static func ofMapFile(_ text: String) -> Self { Self(.change, name: "(map file)", host: "", text) }
+    static func ofMapFile(_ text: String) -> Self { Self(.change, name: mapFile, host: "", text) }
 }
 
 extension Logger {

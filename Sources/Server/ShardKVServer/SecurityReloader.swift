@@ -79,7 +79,7 @@ final class SecurityReloader: Sendable {
             case .none: break
             case .loaded(let changes):
                 note("tokens", nil, &state)
-                for change in changes { audit.note(.init(.change, name: "(tokens file)", host: "", change)) }
+                for change in changes { audit.note(.init(.change, name: AuditLog.Entry.tokensFile, host: "", change)) }
             case .refused(let why): note("tokens", why, &state)
             }
             state.refreshCount += 1

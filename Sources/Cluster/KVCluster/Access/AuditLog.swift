@@ -18,6 +18,10 @@ package final class AuditLog: Sendable {
 
     /// One audited call. It contains no keys or tokens, because those may be secrets.
     package struct Entry: Sendable, Hashable {
+        /// The names for changes that come from a file.
+        package static let tokensFile = "(tokens file)"
+        package static let mapFile = "(map file)"
+
         package let kind: Kind
         /// The caller's name in the access list, or a placeholder such as `(none)`.
         package let name: String

@@ -61,8 +61,8 @@ package struct NodeEvent: Sendable, Hashable {
     package init(_ change: AuditLog.Entry, at node: String) {
         let text =
             switch change.name {
-            case "(tokens file)": "the tokens file has changed"
-            case "(map file)": "the map file \(change.text)"
+            case AuditLog.Entry.tokensFile: "the tokens file has changed"
+            case AuditLog.Entry.mapFile: "the map file \(change.text)"
             default: "somebody \(change.text)"
             }
         let details = "\(Self.caller(name: change.name, host: change.host)) \(change.text)"
