@@ -196,3 +196,121 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: kv }
             exp_annotations: { summary: the continuous backups are over five minutes behind }
+  # A cluster dies whose job has another name. Other programs are none of its business.
+  - interval: 1m
+    input_series:
+      - series: 'up{job="kv", instance="a"}'
+        values: "1x4 0x200"
+      - series: 'shardkv_uptime_seconds{job="kv", instance="a"}'
+        values: "60+60x4 stale"
+      - series: 'up{job="kv", instance="another program"}'
+        values: "0x200"
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: ShardKVClusterDown
+      - eval_time: 7m
+        alertname: ShardKVClusterDown
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kv }
+            exp_annotations:
+              summary: "no node of kv answers"
+      - eval_time: 3h
+        alertname: ShardKVNodeDown
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kv, instance: a }
+            exp_annotations:
+              summary: "a does not answer"
+  # One node crashes every two minutes, and answers every scrape. Another is restarted once.
+  - interval: 1m
+    input_series:
+      - series: 'shardkv_uptime_seconds{job="kv", instance="a"}'
+        values: "900 960 30 90 30 90 30 90"
+      - series: 'shardkv_uptime_seconds{job="kv", instance="b"}'
+        values: "900 20+60x6"
+      - series: 'shardkv_events_total{job="kv", instance="b", kind="failover"}'
+        values: "0 0 1 1 2 2 3x30"
+      - series: 'shardkv_events_total{job="kv", instance="a", kind="shutdown"}'
+        values: "0 1"
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: ShardKVFailover
+      - eval_time: 3m
+        alertname: ShardKVFailover
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kv }
+            exp_annotations:
+              summary: "shards have failed over: the events of shardkv status name the node and the cause"
+      - eval_time: 30m
+        alertname: ShardKVFailover
+      - eval_time: 5m
+        alertname: ShardKVCrashLoop
+      - eval_time: 7m
+        alertname: ShardKVCrashLoop
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kv, instance: a }
+            exp_annotations:
+              summary: "a has restarted 3 times in 20 minutes"
+  # The connections are used up for a while. Later a burst between two scrapes is turned away.
+  - interval: 1m
+    input_series:
+      - series: 'shardkv_connections{job="kv", instance="a"}'
+        values: "50x4 90x4 50x20"
+      - series: 'shardkv_connections_limit{job="kv", instance="a"}'
+        values: "100x30"
+      - series: 'shardkv_connections_reserved{job="kv", instance="a"}'
+        values: "10x30"
+      - series: 'shardkv_connections_ended_total{job="kv", instance="a", limit="connections"}'
+        values: "0x19 7x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: ShardKVConnectionLimit
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kv, instance: a }
+            exp_annotations:
+              summary: "a turns clients away at --max-connections"
+      - eval_time: 15m
+        alertname: ShardKVConnectionLimit
+      - eval_time: 22m
+        alertname: ShardKVConnectionLimit
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kv, instance: a }
+            exp_annotations:
+              summary: "a turns clients away at --max-connections"
+  # A slow and nearly full disk, beside a node without one; and slow scripts.
+  - interval: 1m
+    input_series:
+      - series: 'shardkv_disk_bytes{job="kv", instance="a"}'
+        values: "100x10"
+      - series: 'shardkv_disk_free_bytes{job="kv", instance="a"}'
+        values: "5x10"
+      - series: 'shardkv_disk_bytes{job="kv", instance="b"}'
+        values: "0x10"
+      - series: 'shardkv_disk_free_bytes{job="kv", instance="b"}'
+        values: "0x10"
+      - series: 'shardkv_log_flush_seconds_sum{job="kv", instance="a"}'
+        values: "0+8x10"
+      - series: 'shardkv_log_flush_seconds_count{job="kv", instance="a"}'
+        values: "0+100x10"
+      - series: 'shardkv_events_total{job="kv", instance="a", kind="slow_call"}'
+        values: "0+2x10"
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: ShardKVDiskNearlyFull
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kv, instance: a }
+            exp_annotations:
+              summary: "only 5% of the disk of a are free"
+      - eval_time: 9m
+        alertname: ShardKVDiskSlow
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kv, instance: a }
+            exp_annotations:
+              summary: "a flush of the disk of a takes 80ms"
+      - eval_time: 2m
+        alertname: ShardKVExpensiveCalls
+      - eval_time: 9m
+        alertname: ShardKVExpensiveCalls
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kv, instance: a }
+            exp_annotations:
+              summary: "single calls keep holding up an event loop of a: see shardkv top"

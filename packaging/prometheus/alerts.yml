@@ -7,12 +7,31 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} shards may have lost acknowledged writes, says {{ $labels.instance }}: see shardkv status"
+      # A target is a node if it has been one in the last week, whatever the name of its job.
       - alert: ShardKVNodeDown
-        expr: up{job="shardkv"} == 0
+        expr: up{job="shardkv"} == 0 or (up == 0 and on (job, instance) max_over_time(shardkv_uptime_seconds[1w]))
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not answer"
+      # This also fires if service discovery has dropped all targets.
+      - alert: ShardKVClusterDown
+        expr: count by (job) (max_over_time(shardkv_uptime_seconds[1d])) unless count by (job) (shardkv_uptime_seconds)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "no node of {{ $labels.job }} answers"
+      - alert: ShardKVCrashLoop
+        expr: resets(shardkv_uptime_seconds[20m]) >= 3
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has restarted {{ $value }} times in 20 minutes"
+      # A node that is shut down hands its shards over, which is no failover.
+      - alert: ShardKVFailover
+        expr: max by (job) (increase(shardkv_events_total{kind="failover"}[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "shards have failed over: the events of shardkv status name the node and the cause"
       - alert: ShardKVUnderReplicated
         expr: shardkv_under_replicated_shards > 0
         for: 10m
@@ -80,6 +99,18 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "the disk of {{ $labels.instance }} lacks records"
+      - alert: ShardKVDiskNearlyFull
+        expr: shardkv_disk_free_bytes / (shardkv_disk_bytes > 0) < 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "only {{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} are free"
+      - alert: ShardKVDiskSlow
+        expr: rate(shardkv_log_flush_seconds_sum[2m]) / rate(shardkv_log_flush_seconds_count[2m]) > 0.05
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "a flush of the disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
       - alert: ShardKVDiskDamaged
         expr: max by (job, nodes) (shardkv_problem{kind="disk_damaged"})
         labels: { severity: warning }
@@ -97,6 +128,19 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the clock of {{ $labels.peer }} is {{ $value }} s away from that of {{ $labels.instance }}"
+      - alert: ShardKVConnectionLimit
+        expr: >
+          sum without (limit) (increase(shardkv_connections_ended_total{limit="connections"}[5m])) > 0
+            or shardkv_connections >= (shardkv_connections_limit > 0) - shardkv_connections_reserved
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} turns clients away at --max-connections"
+      - alert: ShardKVExpensiveCalls
+        expr: sum without (kind) (increase(shardkv_events_total{kind="slow_call"}[10m])) >= 10
+        labels: { severity: warning }
+        annotations:
+          summary: "single calls keep holding up an event loop of {{ $labels.instance }}: see shardkv top"
       - alert: ShardKVShedsLoad
         expr: rate(shardkv_shed_requests_total[5m]) > 0
         for: 5m

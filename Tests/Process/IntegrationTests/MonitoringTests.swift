@@ -69,8 +69,8 @@ extension ProcessTests {
             #expect(check.exitCode == 0 && !queries.isEmpty, "\(check.text) \(check.errors)")
 
             try await eventually("n1 has probed etcd") { await metrics().contains("shardkv_etcd_member_up") }
-            let exported = await metrics().matches(of: /# TYPE (\w+) (\w+)/).map {
-                $0.2 == "histogram" ? "\($0.1)_bucket" : "\($0.1)"
+            let exported = await metrics().matches(of: /# TYPE (\w+) (\w+)/).flatMap { type -> [String] in
+                (type.2 == "histogram" ? ["_bucket", "_sum", "_count"] : [""]).map { "\(type.1)\($0)" }
             }
             let alerts = try Repository.text(of: "packaging/prometheus/alerts.yml")
             let selected = queries.joined(separator: " ").matches(of: /(\w+)\{/).map { "\($0.1)" }
