@@ -100,10 +100,14 @@ struct RestoreCommand: AsyncParsableCommand {
             var restore = Restore(archive, into: session, rule: rule, database: into) {
                 StandardStream.note("cannot restore: \($0.onOneLine)")
             }
+            restore.onSharding = {
+                StandardStream.note("note: this restore shards database \($0), as in the backup; that cannot be undone")
+            }
             if yes || dryRun {
                 StandardStream.note("note: \(caution)")
             } else if try await transferOptions.withTransfer(restore.clusterHasKeys) {
                 try await confirm(restore)
+                restore.onSharding = { _ in }
             } else if rule == .overwrite {
                 // Nobody was asked, so a client that begins to write meanwhile must keep its values.
                 restore.rule = .ifAbsent
@@ -114,7 +118,9 @@ struct RestoreCommand: AsyncParsableCommand {
                 guard listNewer || listedCount.add(1, ordering: .relaxed).newValue <= Self.listedByDefault else {
                     return
                 }
-                StandardStream.note("newer: \(String(decoding: Quoting.quoted(key), as: UTF8.self))")
+                let redisKey = RedisKey(record: key)
+                let name = String(decoding: Quoting.quoted(redisKey?.name ?? key), as: UTF8.self)
+                StandardStream.note("newer: \(name)" + (redisKey.map { " of database \($0.partition.database)" } ?? ""))
             }
             if dryRun { return try await transferOptions.withTransfer(restore.forecast) }
             return try await transferOptions.withTransfer(restore.run)

@@ -35,6 +35,8 @@ package struct Restore: Sendable {
     package var rule: RestoreRule
     /// Is told of each key that `RestoreRule.ifOlder` leaves, by the name under which `--prefix` knows it.
     package var onNewer: @Sendable ([UInt8]) -> Void = { _ in }
+    /// Is told of each empty database that the restore shards, because the archive has it so.
+    package var onSharding: @Sendable (_ database: Int) -> Void = { _ in }
 
     private let archive: SurveyedArchive
     private let session: any TransferSession
@@ -62,6 +64,13 @@ package struct Restore: Sendable {
     /// Restores the records. After a failure some may have been written, and it is safe to run it again.
     package func run(_ transfer: Transfer) async throws(CommandFailure) -> Counts {
         let layout = try await check(transfer)
+        if let database = layout.databasesToShard.first, try await !database.mayBeSharded(transfer) {
+            let number = database.number
+            throw CommandFailure(
+                "nothing was changed: this restore would shard database \(number), which needs the permissions write "
+                    + "and administer; use such a token, or keep the layout with --database \(number) --into \(number)"
+            )
+        }
         try await CommandFailure.catching { try await raiseVersions(transfer) }
         do {
             for database in layout.databasesToShard {
@@ -98,6 +107,7 @@ package struct Restore: Sendable {
         let layout = try await transfer.persist { _ throws(CommandFailure) in
             try await RestoreLayout(of: archive, in: session, into: database)
         }
+        for database in layout.databasesToShard { onSharding(database.number) }
         var capacity = try await ClusterCapacity(session, transfer)
         let survey = archive.survey
         // The survey's figures are upper bounds, so most archives need not be read again.
@@ -118,7 +128,7 @@ package struct Restore: Sendable {
                     continue
                 }
                 if archive.allowsDamage { continue }
-                report("key \(Quoting.excerpt(record.key)): \(excess)")
+                report("key \(Quoting.excerpt(record: record.key)): \(excess)")
                 oversizedCount += 1
             }
         }
@@ -137,11 +147,12 @@ package struct Restore: Sendable {
         // The backup's cluster has gone on after the backup, but its views are no newer than the present time.
         let now = ShardView.leastNumber(wallMilliseconds: await ClusterTime(session).milliseconds)
         let version = max(archive.survey.greatestVersion, Version(view: now, count: 0))
-        try await session.raiseVersions(
-            of: map.shards.filter { !map.members(of: $0).isEmpty },
-            above: version,
-            transfer
-        )
+        let shards = map.shards.filter { !map.members(of: $0).isEmpty }
+        try await session.raiseVersions(of: shards, above: version, transfer)
+        // This call comes last, because one that has to wait for a view is repeated, and would be logged each time.
+        guard let shard = shards.first else { return }
+        let request = RaiseVersionsRequest(shard: shard, above: version, beginsRestore: true)
+        _ = try await transfer.retry { try await session.send(request, toShard: shard, timeout: session.timeouts.read) }
     }
 
     private func restoreAll(in layout: RestoreLayout, isDryRun: Bool, _ transfer: Transfer) async throws -> Counts {
@@ -170,7 +181,7 @@ package struct Restore: Sendable {
             }
             for (key, outcome) in isDryRun ? try await writer.predict(records) : try await writer.write(records) {
                 switch outcome {
-                case .failure(let failure): fail("key \(Quoting.excerpt(key)): \(failure.message)")
+                case .failure(let failure): fail("key \(Quoting.excerpt(record: key)): \(failure.message)")
                 case .success(.newer):
                     // A script is named after its content, so a newer one is no different.
                     guard case .key(let userKey) = RecordRole(ofRecord: key) else {

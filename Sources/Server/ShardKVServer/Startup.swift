@@ -151,7 +151,7 @@ struct Startup {
     private func publishMap(_ identity: ClusterIdentity, _ record: ClusterRecord) async throws -> String {
         let isRequired = configuration.runFolder != nil
         let refusal = try await mapReloader.publishInitialMap(
-            with: MapPublisher(membership.registry),
+            with: MapPublisher(membership.registry) { [logger] in logger.write(.ofMapFile($0)) },
             routing: identity.routing,
             isPlanned: record.isPlanned,
             isChange: isRequired || membership.isMapEdited
@@ -267,6 +267,10 @@ struct Startup {
             environment: environment,
             report: { [logger] in logger.report($0) }
         )
+        node.audit.onChange = { [events = node.events, name = node.name] change in
+            let now = environment.now
+            events.note(NodeEvent(change, at: name), from: now, to: now)
+        }
         node.budget.divide(
             recordBytes: recordBytes,
             reserveBytes: configuration.memory.reserveBytes(under: settings)

@@ -15,6 +15,8 @@ final class AccessControl: Authenticator {
         /// For ChangeSettings it means that the caller may only record a backup.
         case limited
         case denied
+        /// The request has passed all checks before it began to wait.
+        case admitted
     }
 
     /// The state of one connection. It is a class so that consecutive requests can reuse it without a dictionary
@@ -28,6 +30,7 @@ final class AccessControl: Authenticator {
 
     /// The server's ACL, or nil if clients need no token.
     private let rules: AccessRules?
+    private let auditLog: AuditLog
     private let callers: Callers
     private let unrestricted: Caller
     /// The caller in the last envelope, which the next one probably has too.
@@ -43,8 +46,16 @@ final class AccessControl: Authenticator {
     /// The anonymous entry that is used for a closed connection.
     private let nobody = Entry()
 
-    init(rules: AccessRules?, callers: Callers, node: String, counts: RequestCounts, trustsNonMembers: Bool) {
+    init(
+        rules: AccessRules?,
+        auditLog: AuditLog,
+        callers: Callers,
+        node: String,
+        counts: RequestCounts,
+        trustsNonMembers: Bool
+    ) {
         self.rules = rules
+        self.auditLog = auditLog
         self.callers = callers
         unrestricted = callers.unrestricted
         self.node = node
@@ -163,6 +174,8 @@ final class AccessControl: Authenticator {
         return (entry.caller ?? unrestricted, verdict(on: method, of: entry))
     }
 
+    func mayAdminister(_ connection: UInt64) -> Bool { verdict(on: .changeSettings, of: connection) == .allowed }
+
     func verdict(on method: Method, of connection: UInt64) -> Verdict { verdict(on: method, of: entry(connection)) }
 
     @inline(__always)
@@ -213,7 +226,7 @@ final class AccessControl: Authenticator {
             guard isWithinLimits(request, frame) else { throw denial(of: method, on: connection) }
             if method.isAudited { audit(.administrative, frame, method.name) }
             return request
-        case .allowed:
+        case .allowed, .admitted:
             if method.isAudited { audit(.administrative, frame, method.name) }
             return try decode()
         }
@@ -232,13 +245,15 @@ final class AccessControl: Authenticator {
             return feed.databases.contains { frame.caller.mayFollow(feed, in: $0) }
         }
         guard let keys = request.keys, case .permission(let permission) = frame.method.need else { return false }
-        return keys.allSatisfy { key in
-            // A scan of a sharded database asks for all of its slots.
-            let wholeDatabase = DatabaseTag.database(ofSlotPrefix: key).map(RecordSpace.aclPrefix)
-            return [key, wholeDatabase].contains {
-                $0?.withUnsafeBytes { allows($0, to: permission, on: frame.connection) } == true
-            }
+        func isAllowed(_ key: [UInt8]) -> Bool {
+            key.withUnsafeBytes { allows($0, to: permission, on: frame.connection) }
         }
+        if keys.allSatisfy(isAllowed) { return true }
+        // A scan of a sharded database asks for all of its slots. Its pages leave out what else has that prefix.
+        guard case .scan(let scan) = request, let database = DatabaseTag.database(ofSlotPrefix: scan.prefix) else {
+            return false
+        }
+        return isAllowed(RecordSpace.aclPrefix(of: database))
     }
 
     @inline(__always)
@@ -266,17 +281,21 @@ final class AccessControl: Authenticator {
     func refuse(_ method: Method, on connection: UInt64) -> RPCError { denial(of: method, on: connection) }
 
     /// Writes a line to the audit log under the name of the request's caller, also if another node has forwarded it.
-    func audit(_ kind: AuditLog.Kind, _ request: NodeRequest, _ text: String) {
+    func audit(_ kind: AuditLog.Kind, _ request: NodeRequest, _ text: String) { auditor(kind, request)(text) }
+
+    /// Returns a function that does so later, on any thread. Without an ACL, only changes are logged.
+    func auditor(_ kind: AuditLog.Kind, _ request: NodeRequest) -> @Sendable (String) -> Void {
+        guard rules != nil || kind == .change else { return { _ in } }
         let credentials = credentials(request.connection)
         let name = request.caller.id == .unrestricted ? credentials.name : request.caller.name
-        rules?.audit.note(.init(kind, name: name, host: credentials.host, text))
+        return { [auditLog, host = credentials.host] in auditLog.note(.init(kind, name: name, host: host, $0)) }
     }
 
     func audited(_ error: RPCError, on connection: UInt64) -> RPCError {
         let credentials = credentials(connection)
         let kind: AuditLog.Kind =
             credentials.grant == nil && error.code != .permissionDenied ? .unauthenticated : .denied
-        rules?.audit.note(.init(kind, name: credentials.name, host: credentials.host, error.message))
+        if rules != nil { auditLog.note(.init(kind, name: credentials.name, host: credentials.host, error.message)) }
         return error
     }
 }
