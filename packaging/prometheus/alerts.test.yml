@@ -186,6 +186,18 @@ tests:
             exp_annotations: { summary: an event loop of a is busy for 90% of the time }
   - interval: 1m
     input_series:
+      - series: 'shardkv_problem{job="kv", instance="a", kind="tokens_differ", severity="warning", nodes="n3"}'
+        values: "1x5"
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: ShardKVTokensDiffer
+      - eval_time: 3m
+        alertname: ShardKVTokensDiffer
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kv, nodes: n3 }
+            exp_annotations: { summary: the tokens of n3 differ from those of the other nodes }
+  - interval: 1m
+    input_series:
       - series: 'shardkv_problem{job="kv", instance="a", kind="backups_behind", severity="warning"}'
         values: "_x5 1x5"
     alert_rule_test:

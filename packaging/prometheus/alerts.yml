@@ -129,6 +129,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "an event loop of {{ $labels.instance }} is busy for {{ $value | humanizePercentage }} of the time"
+      - alert: ShardKVTokensDiffer
+        expr: max by (job, nodes) (shardkv_problem{kind="tokens_differ"})
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "the tokens of {{ $labels.nodes }} differ from those of the other nodes"
       - alert: ShardKVCriticalProblem
         expr: max by (job, kind, nodes) (shardkv_problem{severity="critical"})
         for: 1m
