@@ -125,7 +125,8 @@ def test_top_and_slowlog_name_the_culprit(cluster: Cluster, members: list[str], 
                 return top if [row["token"] for row in top["clients"][:1]] == ["report"] else None
 
             top = eventually("the client with fewer, but dearer calls ranks first", top_with_culprit, 20)
-        rows = [row for row in top["slow_requests"] if (row["key"], row["waited_for"]) == (f"{{db0}}:{key}", "itself")]
+        rows = [row for row in top["slow_requests"] if (row["key"], row["waited_for"]) == (key, "itself")]
+        assert {row["database"] for row in rows} == {0}
         assert {(row["method"], row["token"], row["address"]) for row in rows} == {(name, "report", "127.0.0.1")}
 
         def sees_key(caller: RedisCaller) -> bool:

@@ -55,8 +55,8 @@ def test_a_large_collection_is_one_key(cluster: Cluster, client: redis.Redis) ->
     assert (client.keys(), client.dbsize(), client.type("logins:all")) == ([b"logins:all"], 1, b"zset")
     lines = cluster.run("get", "{db0}:logins:all").splitlines()
     assert lines == ["(zset of 3000)", *(f"{name.decode()} {rank}" for rank, name in enumerate(names))]
-    top = cluster.run("top", "--json")
-    assert "{db0}:logins:" in top and "!t" not in top
+    top = cluster.run("top")
+    assert "database 0: logins:" in top and "(internal records)" not in top
     with client.pipeline() as watcher:
         watcher.watch("logins:all")
         client.zincrby("logins:all", 1, names[7])

@@ -94,7 +94,7 @@ def test_a_flush_a_bad_deploy_and_the_loss_of_the_site(site: Cluster, tmp_path: 
     (before_flush,) = re.findall(r"deleted right after (\S+)", report)
     with Worker(client):
         output = show(site, "restore", folder, "--at", before_flush, "--database", 0, "--if-older", "--yes")
-    assert 'newer: "{db0}:session:4"' in output and "1 newer keys kept" in output
+    assert 'newer: "session:4" of database 0' in output and "1 newer keys kept" in output
     found = {key: value for key, value in contents(client).items() if not key.startswith((b"w:", b"{w}"))}
     assert found == expected | {b"session:4": (b"string", b"new", 0)}
 

@@ -174,15 +174,15 @@ def test_an_operator_learns_the_key_of_a_script_that_is_always_killed(small: Clu
 
     with connect(small, db=6) as client:
         client.zadd("permits", {struct.pack("<B16sI", 16, b"%016d" % i, 1): i for i in range(500)})
-        with pytest.raises(redis.ResponseError, match=r"Script killed.* trim or delete the key"):
+        with pytest.raises(redis.ResponseError, match=r"Script killed.* if a key has grown, trim it"):
             eventually("the script gets its time", acquire)
         (problem,) = small.problems("script_fails")
-        assert hashlib.sha1(script.encode()).hexdigest() in problem["summary"] and "UNLINK" in problem["remedy"]
+        assert hashlib.sha1(script.encode()).hexdigest() in problem["summary"] and "LTRIM" in problem["remedy"]
         assert "permits" not in str(problem), "every token may read the status"
         log = small.nodes[problem["nodes"][0]].process
         eventually("the log names the script", lambda: "has exceeded the limit" in log.errors)
         assert "permits" not in log.errors
-        assert "{db6}:permits" in small.run("top").split("Failed scripts")[1]
+        assert "database 6: permits" in small.run("top").split("Failed scripts")[1]
         client.zremrangebyscore("permits", "-inf", 5000)
         assert eventually("the limiter works again", acquire) == 1
 

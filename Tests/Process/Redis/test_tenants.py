@@ -84,3 +84,22 @@ def test_the_log_has_no_refused_key(cluster: Cluster) -> None:
         assert wire.ask(f"AUTH {token}", "SELECT 2", "SET planted-key planted-value")[-1] == "-NOPERM"
     eventually("the refusal is logged", lambda: '"carts" may not use a key or a channel of database 2' in logs())
     assert "planted" not in logs()
+
+
+def test_the_prefix_of_all_slots_shows_only_keys_of_the_database(cluster: Cluster, sharded: int) -> None:
+    token, slots = add_tenant(cluster, "scanner", f"{{db{sharded}}}:"), f"{{db{sharded}."
+    strays = [slots + rest for rest in ("7", "x}:secret", "07}:secret")]
+    with connect(cluster, db=sharded) as operator, native(cluster, token) as tenant:
+        operator.flushdb()
+        operator.set("own", 1)
+        for key in strays:
+            cluster.run("set", key, "v")
+        assert [item.key.partition(b"}")[2] for item in tenant.scan(slots)] == [b":own"]
+        assert operator.keys() == [b"own"]
+        with pytest.raises(ShardKVError, match="PERMISSION_DENIED"):
+            tenant.watch(slots, prefix=True)
+        listed = cluster.run("keys", slots)
+        for key in strays:
+            assert key in listed
+            cluster.run("delete", key)
+        operator.flushdb()

@@ -81,6 +81,29 @@ struct AccessListTests {
         #expect(grant.readPrefixes == nil && grant.writePrefixes == [KeyPrefix("shop:")!])
     }
 
+    @Test func theFingerprintAndTheChangesFollowWhatAListAllows() throws {
+        let list = try AccessList("a read certificate\nb write certificate prefix=x")
+        let same = try AccessList("# note\nb   read,write certificate prefix=x\n\na read certificate")
+        #expect(same.fingerprint == list.fingerprint && same.changes(since: list).isEmpty)
+        let edits = [
+            "": "revoked the certificate of b (read,write for some keys)",
+            "b write certificate prefix=y": "changed the prefixes of the certificate of b",
+            "b read certificate": "changed the certificate of b from read,write for some keys to read",
+        ]
+        for (line, change) in edits {
+            let edited = try AccessList("a read certificate\n" + line)
+            #expect(edited.fingerprint != list.fingerprint && edited.changes(since: list) == [change])
+        }
+    }
+
+    @Test func theChangesOfOneNameCannotHideThoseOfAnother() {
+        let audit = AuditLog()
+        for number in 0..<1000 { audit.note(.init(.change, name: "cache", host: "\(number)", "ran FLUSHDB")) }
+        audit.note(.init(.change, name: "ops", host: "", "began a restore"))
+        let entries = audit.take(endsPeriod: false)
+        #expect(entries.count == AuditLog.linesPerKind + 1 && entries.last?.name == "ops")
+    }
+
     @Test func aFloodNeitherFillsTheAuditLogNorHidesAName() {
         let audit = AuditLog()
         for host in 0..<1000 { audit.note(.init(.denied, name: "noisy", host: "\(host)", "Get")) }

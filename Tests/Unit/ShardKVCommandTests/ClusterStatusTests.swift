@@ -49,6 +49,23 @@ import Testing
         ShardStatus(shard: number, state: state, keys: keys, bytes: 100, tombstones: 0)
     }
 
+    @Test func onlySettledAndKnownTokensAreCompared() throws {
+        func reported(_ other: TokensInForce?) throws -> [String] {
+            let nodes = try [("n1", TokensInForce(fingerprint: "a")), ("n2", other)].map { name, tokens in
+                var status = try answer(name, []).answer.get()
+                status.tokens = tokens
+                return ClusterStatus.Node(name: name, address: "", answer: .success(status))
+            }
+            return try ClusterStatus(map: map(), nodes: nodes).problems.filter { $0.kind == .tokensDiffer }.flatMap(
+                \.nodes
+            )
+        }
+        for harmless in [nil, TokensInForce(fingerprint: "a"), TokensInForce(fingerprint: "b", isNew: true)] {
+            #expect(try reported(harmless).isEmpty)
+        }
+        for other in [TokensInForce(fingerprint: "b"), TokensInForce()] { #expect(try reported(other) == ["n2"]) }
+    }
+
     @Test func aClusterIsReadyWhenEveryMemberServes() throws {
         let n1 = answer("n1", [shard(1, .serving), shard(2, .serving)])
         let ready = ClusterStatus(map: try map(), nodes: [n1, answer("n2", [shard(1, .serving)])])
