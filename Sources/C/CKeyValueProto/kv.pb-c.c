@@ -4502,7 +4502,7 @@ const ProtobufCMessageDescriptor kv__get_shard_contents_response__descriptor =
   (ProtobufCMessageInit) kv__get_shard_contents_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__hello__field_descriptors[13] =
+static const ProtobufCFieldDescriptor kv__hello__field_descriptors[14] =
 {
   {
     "server_time_ms",
@@ -4660,10 +4660,23 @@ static const ProtobufCFieldDescriptor kv__hello__field_descriptors[13] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "lineage",
+    60,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Hello, lineage),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__hello__field_indices_by_name[] = {
   10,   /* field[10] = challenge */
   8,   /* field[8] = cluster */
+  13,   /* field[13] = lineage */
   7,   /* field[7] = map_epoch */
   2,   /* field[2] = max_key_bytes */
   4,   /* field[4] = max_payload_bytes */
@@ -4676,10 +4689,11 @@ static const unsigned kv__hello__field_indices_by_name[] = {
   0,   /* field[0] = server_time_ms */
   6,   /* field[6] = server_version */
 };
-static const ProtobufCIntRange kv__hello__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__hello__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 13 }
+  { 60, 13 },
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor kv__hello__descriptor =
 {
@@ -4689,10 +4703,10 @@ const ProtobufCMessageDescriptor kv__hello__descriptor =
   "Kv__Hello",
   "kv",
   sizeof(Kv__Hello),
-  13,
+  14,
   kv__hello__field_descriptors,
   kv__hello__field_indices_by_name,
-  1,  kv__hello__number_ranges,
+  2,  kv__hello__number_ranges,
   (ProtobufCMessageInit) kv__hello__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

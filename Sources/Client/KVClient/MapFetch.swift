@@ -71,6 +71,12 @@ extension ClusterClient {
         _ = time.after(milliseconds: UInt64(random.fraction * 100)) { self.fetchMap() }
     }
 
+    /// Forgets the views and the map's epoch, which mean nothing in a new run of the cluster, and refetches the map.
+    package func followNewRun() {
+        routing.withLock { $0 = Routing($0.map, epoch: 0, nodes: nodes, random: random) }
+        noticeEpoch(1)
+    }
+
     /// Refetches the shard map if a server's list of replicas shows that a node's address has changed.
     func noticeAddresses(in view: View) {
         guard !mapFetch.seeds.isEmpty, let map = shardMap, let epoch = mapEpoch else { return }

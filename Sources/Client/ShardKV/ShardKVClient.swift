@@ -54,12 +54,13 @@ public final class ShardKVClient: Sendable {
         let metrics = configuration.metricsFactory.map { ClientMetrics($0) }
         let nodes = NodeTable(observer: metrics)
         options.onLoad = { node, load in nodes.state(of: node).report(load: load) }
-        let latestEpoch = Announcement()
+        let latestEpoch = Announcement<UInt64>()
+        let newRun = Announcement<String>()
         let verifier = ServerVerifier(seeds: Set(seeds.keys))
         options.welcome = { [welcome = options.welcome] node, hello throws(RPCError) in
             // If another node has taken over this address, only a newer map can tell the client.
             if hello.node != node, verifier.isOfKnownCluster(hello) { latestEpoch.tell(hello.mapEpoch) }
-            try verifier.check(hello, of: node)
+            if try verifier.check(hello, of: node) { newRun.tell(hello.cluster) }
             return try welcome(node, hello)
         }
         options.onHello = { _, hello in latestEpoch.tell(hello.mapEpoch) }
@@ -88,6 +89,10 @@ public final class ShardKVClient: Sendable {
         )
         // The capture is weak to avoid a cycle: the cluster client owns the connections, which retain this closure.
         latestEpoch.handle { [weak cluster] epoch in cluster?.noticeEpoch(epoch) }
+        newRun.handle { [weak cluster] name in
+            logger.info("the local cluster has restarted without its data", metadata: ["cluster": "\(name)"])
+            cluster?.followNewRun()
+        }
         self.file = Mutex(file)
         self.logger = logger
         self.configuration = configuration

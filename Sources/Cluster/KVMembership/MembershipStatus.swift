@@ -55,6 +55,8 @@ package struct MembershipStatus: Sendable {
 
     package func hasDisk(_ node: String) -> Bool { roster.hasDisk(node) }
 
+    package var hasAnyDisk: Bool { roster.registrations.keys.contains(where: roster.hasDisk) }
+
     /// The addresses of all known nodes, including registered nodes that are no longer in the shard map.
     package var addresses: [String: NodeAddress] {
         Set(roster.registrations.keys).union(map?.nodeNames ?? []).reduce(into: [:]) { $0[$1] = roster.address(of: $1) }

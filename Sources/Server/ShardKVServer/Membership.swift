@@ -13,6 +13,9 @@ struct Membership: Sendable {
     let process: UInt64
     /// Whether the map file has changed while all servers of a local cluster were stopped.
     let isMapEdited: Bool
+    /// What all runs of a local cluster have in common: the path of the map file, or the port of a single node. It is
+    /// nil if the server has a data directory or was given a registry.
+    let lineage: String?
 
     /// Opens the registry, and claims the node's name there.
     /// - Parameter map: the content of the server's map file, if it has a valid one.
@@ -23,17 +26,18 @@ struct Membership: Sendable {
         // Numbers below 2^53 are exact in every JSON implementation.
         let process = UInt64.random(in: 1..<1 << 53)
         do throws(RegistryError) {
-            let (store, isMapEdited) = try openRegistry(configuration, map: map, process: process)
+            let (store, isMapEdited, place) = try openRegistry(configuration, map: map, process: process)
             try await store.begin(process: process, node: node)
             let registry = GenerationalRegistry(store)
-            return Membership(registry: registry, node: node, process: process, isMapEdited: isMapEdited)
+            let lineage = configuration.dataDirectory == nil ? place : nil
+            return Membership(registry: registry, node: node, process: process, isMapEdited: isMapEdited, lineage: lineage)
         } catch { throw RegistryError(.unusable, "\(node) can't join its cluster: \(error.message)") }
     }
 
     private static func openRegistry(_ configuration: NodeServer.Configuration, map: ShardMap?, process: UInt64)
-        throws(RegistryError) -> (any Registry, isMapEdited: Bool)
+        throws(RegistryError) -> (any Registry, isMapEdited: Bool, place: String?)
     {
-        if let named = try configuration.openRegistry() { return (named, false) }
+        if let named = try configuration.openRegistry() { return (named, false, nil) }
         if let remote = map?.nodes.values.first(where: { !$0.isLocal }) {
             throw RegistryError(
                 .unusable,
@@ -52,12 +56,13 @@ struct Membership: Sendable {
         )
         guard let path = configuration.shardMapPath else {
             let address = configuration.security.listenerOfAddress ?? configuration.address
-            return (try location.openSingle(named: address.map { "\($0.port)" } ?? "default", for: server), false)
+            let name = address.map { "\($0.port)" } ?? "default"
+            return (try location.openSingle(named: name, for: server), false, location.place(ofSingle: name))
         }
         let opened = try location.open(map: path, for: server, runFolder: configuration.runFolder) { path in
             (try? ShardMap(path: path)).map { Set($0.nodeNames) }
         }
-        return (opened.registry, opened.isMapEdited)
+        return (opened.registry, opened.isMapEdited, try location.place(ofMap: path))
     }
 
     /// Returns the cluster's identity from the registry. If there is none yet, it creates one with `routing`, or throws

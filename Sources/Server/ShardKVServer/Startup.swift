@@ -258,6 +258,7 @@ struct Startup {
             pool: pool,
             serverVersion: configuration.version,
             registry: membership.registry.location,
+            lineage: membership.lineage,
             times: ReplicationTimes(),
             copyOptions: configuration.copyOptions,
             ablations: configuration.ablations,

@@ -1133,10 +1133,15 @@ struct  Kv__Hello
    */
   uint64_t registry;
   uint64_t registry_revision;
+  /*
+   * Not 0 in a local cluster without disks, which ends with its run. Each run from the same shard map file has the same
+   * lineage, so a client may follow it to the next one (R1).
+   */
+  uint64_t lineage;
 };
 #define KV__HELLO__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__hello__descriptor) \
-    , 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0, 0 }
+    , 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, 0, {0,NULL}, 0, 0, 0 }
 
 
 /*

@@ -81,11 +81,17 @@ package struct RegistryLocation: Sendable {
     /// - Throws: if the node is running already.
     package func openSingle(named name: String, for server: LocalServer) throws(RegistryError) -> DirectoryRegistry {
         try exclusively { () throws(RegistryError) in
-            let slot = entry("/single-\(name)")
+            let slot = LocalRegistry(path: place(ofSingle: name))
             if !slot.isRunning { try vacate(slot) }
             return try join(slot, as: server)
         }
     }
+
+    /// The path of a map file's slot, in which only one cluster runs at a time.
+    package func place(ofMap map: String) throws(RegistryError) -> String { entry(try Self.paths(of: map)[0]).path }
+
+    /// The path of the slot of a cluster of one node.
+    package func place(ofSingle name: String) -> String { entry("/single-\(name)").path }
 
     /// Returns the directory of the registry that servers have last used for this map file, or nil if there is none, or
     /// if its cluster has ended with its run. It creates nothing.

@@ -61,6 +61,7 @@ package final class Node: Sendable {
     /// - Parameters:
     ///   - process: the random number, greater than 0, under which this process is registered.
     ///   - settings: the cluster's settings, until the node reads newer ones from the registry.
+    ///   - lineage: what all runs of the cluster have in common, if it ends with its run (R1).
     ///   - bucketCount: the number of buckets in each store's digests. It must be the same on all nodes, and by default
     ///     follows from the number of shards.
     ///   - log: the write-ahead log, or nil to keep records in memory only.
@@ -75,6 +76,7 @@ package final class Node: Sendable {
         pool: MemoryPool,
         serverVersion: String,
         registry: String = "",
+        lineage: String? = nil,
         times: ReplicationTimes = ReplicationTimes(),
         copyOptions: CopyOptions = CopyOptions(),
         slices: SliceSizes = SliceSizes(),
@@ -95,6 +97,7 @@ package final class Node: Sendable {
             name: name,
             process: process,
             cluster: cluster,
+            lineage: lineage?.hash64,
             settings: settings,
             pool: pool,
             times: times,

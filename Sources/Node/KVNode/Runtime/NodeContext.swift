@@ -12,6 +12,8 @@ final class NodeContext: Sendable {
     /// A random number that distinguishes the processes of one node.
     let process: UInt64
     let cluster: ClusterIdentity
+    /// The same number in all runs of a local cluster without disks, and nil in any other cluster (R1).
+    let lineage: UInt64?
     let secret: ClusterSecret
     let callers: Callers
     let settings: NodeSettings
@@ -31,6 +33,7 @@ final class NodeContext: Sendable {
         name: String,
         process: UInt64,
         cluster: ClusterIdentity,
+        lineage: UInt64?,
         settings: ClusterSettings,
         pool: MemoryPool,
         times: ReplicationTimes,
@@ -44,6 +47,7 @@ final class NodeContext: Sendable {
         self.process = process
         self.cluster = cluster
         self.settings = NodeSettings(settings)
+        self.lineage = lineage
         self.times = times
         self.slices = slices
         self.ablations = ablations

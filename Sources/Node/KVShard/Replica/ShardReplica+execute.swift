@@ -329,6 +329,8 @@ extension ShardReplica {
         // If the shard was recovered from a copy with all earlier writes, no call that began after that copy's newest
         // one has taken effect, so the cutoff need not be higher.
         if let ceiling = inheritedCallCeiling, !replicaState.isAfterGap { cutoff = min(cutoff, ceiling) }
+        // An older call may have taken effect in the previous run of a local cluster.
+        if let start = settings.runBeganAt, commit.isNone { cutoff = max(cutoff, settings.wall(at: start).milliseconds) }
         append(flags: .noOp, cutoff: cutoff, now: now)
         wantWatermarks(through: last)
     }

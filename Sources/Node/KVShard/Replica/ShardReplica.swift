@@ -22,6 +22,8 @@ package final class ReplicaSettings: Sendable {
     /// The number of snapshots begun so far, from which their ids are made.
     let snapshotCount = Atomic<UInt64>(0)
     let clock: ClusterClock
+    /// When this process began, if its clients may come from an earlier run of the cluster (R1).
+    let runBeganAt: MonotonicTime?
     package let interests: Interests
     let lanes = Lanes()
     /// How many Redis keys this node's primaries have removed because they had expired.
@@ -40,6 +42,7 @@ package final class ReplicaSettings: Sendable {
         cluster: NodeSettings,
         clock: ClusterClock,
         slices: SliceSizes = SliceSizes(),
+        runBeganAt: MonotonicTime? = nil,
         observer: (any ReplicaObserver)? = nil
     ) {
         self.observer = observer
@@ -54,6 +57,7 @@ package final class ReplicaSettings: Sendable {
         self.budget = budget
         self.cluster = cluster
         self.clock = clock
+        self.runBeganAt = runBeganAt
     }
 
     /// The size of the largest entry that fits into a message. It is large enough to resend any stored value, as a

@@ -1936,6 +1936,9 @@ package struct Hello: GeneratedMessage, Hashable {
     /// registry that was restored from an old backup (R12).
     package var registry: UInt64
     package var registryRevision: UInt64
+    /// Not 0 in a local cluster without disks, which ends with its run. Each run from the same shard map file has the same
+    /// lineage, so a client may follow it to the next one (R1).
+    package var lineage: UInt64
 
     package init(
         serverTimeMilliseconds: UInt64 = 0,
@@ -1950,7 +1953,8 @@ package struct Hello: GeneratedMessage, Hashable {
         process: UInt64 = 0,
         challenge: [UInt8] = [],
         registry: UInt64 = 0,
-        registryRevision: UInt64 = 0
+        registryRevision: UInt64 = 0,
+        lineage: UInt64 = 0
     ) {
         self.serverTimeMilliseconds = serverTimeMilliseconds
         self.protocolVersion = protocolVersion
@@ -1965,6 +1969,7 @@ package struct Hello: GeneratedMessage, Hashable {
         self.challenge = challenge
         self.registry = registry
         self.registryRevision = registryRevision
+        self.lineage = lineage
     }
 
     package init(_ message: Kv__Hello) {
@@ -1981,10 +1986,11 @@ package struct Hello: GeneratedMessage, Hashable {
         self.challenge = [UInt8](message.challenge.view)
         self.registry = message.registry
         self.registryRevision = message.registry_revision
+        self.lineage = message.lineage
     }
 
     package var maxEncodedBytes: Int {
-        var count = 106
+        var count = 116
         count += self.node.utf8.count
         count += self.serverVersion.utf8.count
         count += self.cluster.utf8.count
@@ -2017,6 +2023,7 @@ package struct Hello: GeneratedMessage, Hashable {
         message.challenge = arena.bytes(self.challenge)
         message.registry = self.registry
         message.registry_revision = self.registryRevision
+        message.lineage = self.lineage
         return message
     }
 }

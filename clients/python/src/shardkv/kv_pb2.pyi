@@ -184,9 +184,10 @@ class GetViewRequest(_message.Message):
     def __init__(self, shard: _Optional[int] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ["challenge", "cluster", "map_epoch", "max_key_bytes", "max_payload_bytes", "max_value_bytes", "node", "process", "protocol_version", "registry", "registry_revision", "server_time_ms", "server_version"]
+    __slots__ = ["challenge", "cluster", "lineage", "map_epoch", "max_key_bytes", "max_payload_bytes", "max_value_bytes", "node", "process", "protocol_version", "registry", "registry_revision", "server_time_ms", "server_version"]
     CHALLENGE_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
+    LINEAGE_FIELD_NUMBER: _ClassVar[int]
     MAP_EPOCH_FIELD_NUMBER: _ClassVar[int]
     MAX_KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_PAYLOAD_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -200,6 +201,7 @@ class Hello(_message.Message):
     SERVER_VERSION_FIELD_NUMBER: _ClassVar[int]
     challenge: bytes
     cluster: str
+    lineage: int
     map_epoch: int
     max_key_bytes: int
     max_payload_bytes: int
@@ -211,7 +213,7 @@ class Hello(_message.Message):
     registry_revision: int
     server_time_ms: int
     server_version: str
-    def __init__(self, server_time_ms: _Optional[int] = ..., protocol_version: _Optional[int] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., max_payload_bytes: _Optional[int] = ..., node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., cluster: _Optional[str] = ..., process: _Optional[int] = ..., challenge: _Optional[bytes] = ..., registry: _Optional[int] = ..., registry_revision: _Optional[int] = ...) -> None: ...
+    def __init__(self, server_time_ms: _Optional[int] = ..., protocol_version: _Optional[int] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., max_payload_bytes: _Optional[int] = ..., node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., cluster: _Optional[str] = ..., process: _Optional[int] = ..., challenge: _Optional[bytes] = ..., registry: _Optional[int] = ..., registry_revision: _Optional[int] = ..., lineage: _Optional[int] = ...) -> None: ...
 
 class IncrementRequest(_message.Message):
     __slots__ = ["amount", "call", "key", "limit", "request_id", "ttl_ms", "view", "zero_allowed"]

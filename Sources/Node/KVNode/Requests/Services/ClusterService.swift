@@ -31,6 +31,7 @@ struct ClusterService {
         )
         hello.registry = Admission.hash(ofRegistry: node.info.registry)
         hello.registryRevision = node.membership.withCoordinator { $0.registryRevision }
+        if let lineage = node.context.lineage, !node.membership.read({ $0.hasAnyDisk }) { hello.lineage = lineage }
         return hello
     }
 

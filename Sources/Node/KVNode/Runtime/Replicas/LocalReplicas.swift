@@ -51,6 +51,7 @@ final class LocalReplicas: Sendable {
             cluster: node.settings,
             clock: node.clock,
             slices: node.slices,
+            runBeganAt: node.lineage == nil ? nil : node.environment.now,
             observer: node.environment.replicaObserver
         )
         table = ShardTable(shardCount: node.shardCount, settings: settings)
