@@ -10,7 +10,8 @@ package import KVWire
 ///
 /// A read or a write may fail with:
 /// - UNAVAILABLE or DEADLINE_EXCEEDED: no replica answered in time;
-/// - RESOURCE_EXHAUSTED: a server is overloaded or full, or the retry budget is exhausted;
+/// - RESOURCE_EXHAUSTED: a server is full (`isMemoryFull`) or overloaded (`isOverloaded`), or the retry budget is
+///   exhausted;
 /// - UNAUTHENTICATED or PERMISSION_DENIED: the client's token or certificate does not allow the call;
 /// - CANCELLED: the task was cancelled, or the client is closed.
 ///
@@ -72,8 +73,6 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         package var isWrongPeer = false
         /// The node reported a temporary failure, or that the shard is elsewhere.
         package var isTransient = false
-        /// The write was refused at a memory limit.
-        package var isMemoryFull = false
 
         /// Creates a replica's failure, for use in tests or in a custom ``KeyValueStore``.
         public init(node: String, code: Code, message: String) {
@@ -98,6 +97,10 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
     /// retries to a tenth of its calls, or ten a second if that is more. The code is RESOURCE_EXHAUSTED, or UNKNOWN for
     /// a write that may have happened.
     public let isRetryBudgetExhausted: Bool
+    /// Whether a write was refused at a memory limit. A retry fails too, until keys are deleted or expire.
+    public let isMemoryFull: Bool
+    /// Whether a server, or the connection to it, has more requests than it can take. A later try may succeed.
+    public let isOverloaded: Bool
     /// Each failed replica, in the order in which they failed; empty if no replica was asked.
     public let replicaFailures: [ReplicaFailure]
     /// The operation that has stopped a transaction, if that is why the call failed. Nothing was written.
@@ -110,6 +113,8 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         node: String? = nil,
         isIndeterminate: Bool = false,
         isRetryBudgetExhausted: Bool = false,
+        isMemoryFull: Bool = false,
+        isOverloaded: Bool = false,
         replicaFailures: [ReplicaFailure] = []
     ) {
         self.code = code
@@ -117,6 +122,8 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         self.node = node
         self.isIndeterminate = isIndeterminate
         self.isRetryBudgetExhausted = isRetryBudgetExhausted
+        self.isMemoryFull = isMemoryFull
+        self.isOverloaded = isOverloaded
         self.replicaFailures = replicaFailures
     }
 
@@ -127,18 +134,20 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
     }
 
     package init(_ failure: CallFailure) {
+        let reason = failure.replicas.last { $0.error.code == .resourceExhausted }?.error.reason
         self.init(
             Code(status: failure.code),
             failure.message,
             node: failure.node,
             isIndeterminate: failure.isIndeterminate,
             isRetryBudgetExhausted: failure.isOutOfBudget,
+            isMemoryFull: reason == .memoryFull,
+            isOverloaded: reason == .overloaded,
             replicaFailures: failure.replicas.map { replica in
                 let code = Code(status: replica.error.code)
                 var failure = ReplicaFailure(node: replica.node, code: code, message: replica.error.message)
                 failure.isWrongPeer = replica.error.reason == .wrongPeer
                 failure.isTransient = replica.error.isTransient
-                failure.isMemoryFull = replica.error.reason == .memoryFull
                 return failure
             }
         )

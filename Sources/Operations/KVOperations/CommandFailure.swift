@@ -47,7 +47,7 @@ extension CommandFailure {
         isTooLarge = error.code == .resourceExhausted && !error.isRetryable && !error.isIndeterminate
         isAboutKey =
             [.invalidArgument, .permissionDenied].contains(error.code)
-            || isTooLarge && !error.replicaFailures.contains(where: \.isMemoryFull)
+            || isTooLarge && !error.isMemoryFull
     }
 
     package init(wrapping error: any Error) {
