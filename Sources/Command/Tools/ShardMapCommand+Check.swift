@@ -9,7 +9,8 @@ extension ShardMapCommand {
             abstract: "Validate a shard map, and report each error with its location.",
             discussion: """
                 The exit code is 0 for a valid map. Otherwise it is 2, with one line for each fault on standard error. \
-                A note lists the shards that would be unavailable if one host or zone failed.
+                A note lists the shards that would be unavailable if one host or zone failed. A warning names \
+                each unknown field, which servers and clients ignore.
 
                 EXAMPLES
                   $ shardkv shardmap check map.json
@@ -32,14 +33,17 @@ extension ShardMapCommand {
         }
 
         func run() throws {
-            let result = Result { () throws(ShardMapError) in try ShardMap(path: input.file) }
+            var content: [UInt8] = []
+            let result = Result { () throws(ShardMapError) in try input.read(into: &content) }
+            let warnings = ShardMap.unknownFields(in: content).map { "\($0)" }
+            for warning in warnings { StandardStream.note("warning: \(input.file): \(warning)") }
             if case .failure(let error) = result {
-                try json.print(Document(valid: false, faults: error.faults.map { "\($0)" }))
+                try json.print(Document(valid: false, faults: error.faults.map { "\($0)" }, notes: warnings))
             }
             let map = try ShardMapCommand.orFaults { () throws(ShardMapError) in try result.get() }
             let notes = map.exposures.map { Problem.exposed($0).text }
             let text = "\(input.file): valid: \(ShardMapReport(map).summary)\n" + notes.map { "note: \($0)\n" }.joined()
-            try json.print(Document(valid: true, notes: notes), or: text)
+            try json.print(Document(valid: true, notes: warnings + notes), or: text)
         }
     }
 }

@@ -30,11 +30,14 @@ struct ShardMapCommand: ParsableCommand {
         /// Returns the text of a valid map as it was written, which tells an omitted shard from one without nodes.
         func text() throws -> String {
             var content: [UInt8] = []
-            _ = try ShardMapCommand.orFaults { () throws(ShardMapError) in
-                content = file == "-" ? try FileSnapshot.readStandardInput() : try FileSnapshot(path: file).content
-                do throws(ShardMapError) { return try ShardMap(json: content) } catch { throw error.located(in: file) }
-            }
+            _ = try ShardMapCommand.orFaults { () throws(ShardMapError) in try read(into: &content) }
             return String(decoding: content, as: UTF8.self)
+        }
+
+        /// Reads the map, and leaves the file's bytes in `content` even if they are not valid.
+        func read(into content: inout [UInt8]) throws(ShardMapError) -> ShardMap {
+            content = file == "-" ? try FileSnapshot.readStandardInput() : try FileSnapshot(path: file).content
+            do throws(ShardMapError) { return try ShardMap(json: content) } catch { throw error.located(in: file) }
         }
     }
 

@@ -12,6 +12,11 @@ extension ShardMap {
         self = try ShardMapReader.read(document)
     }
 
+    /// Lists the fields of a shard map file that this release ignores. They may be misspelled.
+    package static func unknownFields(in json: [UInt8]) -> [Fault] {
+        (try? JSONParser.parse(json)).map(ShardMapReader.unknownFields) ?? []
+    }
+
     /// Builds a map by passing it through the JSON reader, so that the validation rules exist in one place.
     /// - Parameter members: the nodes of each shard, by shard number. A missing shard has no nodes.
     package init(

@@ -6,6 +6,7 @@ struct ShardMapReader {
     static let maxNameBytes = 255
 
     private(set) var faults: [ShardMap.Fault] = []
+    private var unknownFields: [ShardMap.Fault] = []
     private var zones: [String: String] = [:]
 
     /// Validates a document and returns its map. Unknown fields are ignored, so that a later release may add some.
@@ -14,6 +15,13 @@ struct ShardMapReader {
         let map = reader.map(document)
         guard let map, reader.faults.isEmpty else { throw ShardMapError(faults: reader.faults) }
         return map
+    }
+
+    /// Lists the fields of a document that `read` ignores.
+    static func unknownFields(in document: JSONValue) -> [ShardMap.Fault] {
+        var reader = ShardMapReader()
+        _ = reader.map(document)
+        return reader.unknownFields
     }
 
     private mutating func map(_ document: JSONValue) -> ShardMap? {
@@ -52,8 +60,10 @@ struct ShardMapReader {
                 fault(place, "the node appears twice")
                 continue
             }
-            zones[member.name] = zone(member.value, at: place)
-            guard let address = address(member.value, at: place) else { continue }
+            guard let node = object(member.value, at: place) else { continue }
+            let fields = fields(["address", "port", "zone"], of: node, at: place + ".")
+            zones[member.name] = zone(fields["zone"], at: place)
+            guard let address = address(fields, at: place) else { continue }
             if let holder = holders.updateValue(member.name, forKey: address) {
                 fault(place, "node \(JSONText.quotedShort(holder)) has the same address and port, \(address)")
             }
@@ -62,9 +72,7 @@ struct ShardMapReader {
         return (names, addresses)
     }
 
-    private mutating func address(_ value: JSONValue, at place: String) -> NodeAddress? {
-        guard let members = object(value, at: place) else { return nil }
-        let fields = fields(["address", "port"], of: members, at: place + ".")
+    private mutating func address(_ fields: [String: JSONValue], at place: String) -> NodeAddress? {
         let host = string(fields["address"], at: "\(place).address")
         if let host { check(host, called: "address", allowsSpace: false, at: "\(place).address") }
         let port = integer(fields["port"], at: "\(place).port", in: 1...65535)
@@ -72,10 +80,8 @@ struct ShardMapReader {
         return NodeAddress(host: host, port: port)
     }
 
-    private mutating func zone(_ node: JSONValue, at place: String) -> String? {
-        guard case .object(let members) = node, let value = fields(["zone"], of: members, at: place + ".")["zone"],
-            let zone = string(value, at: "\(place).zone")
-        else { return nil }
+    private mutating func zone(_ value: JSONValue?, at place: String) -> String? {
+        guard let value, let zone = string(value, at: "\(place).zone") else { return nil }
         check(zone, called: "zone", allowsSpace: true, at: "\(place).zone")
         return zone
     }
@@ -179,13 +185,18 @@ extension ShardMapReader {
     /// Returns the fields with these names. A duplicate is an error, because JSON parsers disagree about which one
     /// counts.
     private mutating func fields(
-        _ names: Set<String>,
+        _ names: [String],
         of members: [JSONValue.Member],
         at prefix: String
     ) -> [String: JSONValue] {
         var fields: [String: JSONValue] = [:]
-        for member in members where names.contains(member.name) {
-            if fields.updateValue(member.value, forKey: member.name) != nil {
+        for member in members {
+            if !names.contains(member.name) {
+                let message = "unknown field, which is ignored; the known ones are \(names.joined(separator: ", "))"
+                unknownFields.append(
+                    ShardMap.Fault(place: prefix + JSONText.quotedShort(member.name), message: message)
+                )
+            } else if fields.updateValue(member.value, forKey: member.name) != nil {
                 fault(prefix + member.name, "appears twice")
             }
         }
