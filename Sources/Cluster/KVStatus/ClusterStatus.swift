@@ -73,20 +73,28 @@ package struct ClusterStatus: Sendable {
     /// not serving. The list is empty if the cluster is ready.
     package var obstacles: [String] {
         let views = newestViews
-        return faults + requestIDObstacles
-            + nodes.compactMap { node in
-                guard let status = node.status else { return nil }
-                // A node with a stale replica list (view) may have been dropped from the shard without knowing it.
-                let serving = Set(
-                    status.shards.filter { own in
-                        let newest = views[own.shard] ?? own
-                        let isMember = own.view == newest.view || newest.members.contains { $0.node == node.name }
-                        return own.state == .serving && isMember
-                    }.map(\.shard)
-                )
-                let missing = map.shards(of: node.name).filter { !serving.contains($0) }
-                return missing.isEmpty ? nil : "\(node.name): does not serve yet: \(missing.listedShards)"
-            }
+        return faults + requestIDObstacles + nodes.compactMap { unservedShards(of: $0, views) }
+    }
+
+    /// Why a node of the map does not serve all its shards, or nil if it does.
+    package func obstacle(of name: String) -> String? {
+        guard let node = nodes.first(where: { $0.name == name }) else { return nil }
+        if case .failure(let failure) = node.answer { return "\(name): \(failure.message)" }
+        return unservedShards(of: node, newestViews)
+    }
+
+    private func unservedShards(of node: Node, _ views: [Int: ShardStatus]) -> String? {
+        guard let status = node.status else { return nil }
+        // A node with a stale replica list (view) may have been dropped from the shard without knowing it.
+        let serving = Set(
+            status.shards.filter { own in
+                let newest = views[own.shard] ?? own
+                let isMember = own.view == newest.view || newest.members.contains { $0.node == node.name }
+                return own.state == .serving && isMember
+            }.map(\.shard)
+        )
+        let missing = map.shards(of: node.name).filter { !serving.contains($0) }
+        return missing.isEmpty ? nil : "\(node.name): does not serve yet: \(missing.listedShards)"
     }
 
     /// The longest normal time for which a shard refuses writes with a `request_id`. A shard does so for 10 s after

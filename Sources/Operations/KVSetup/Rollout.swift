@@ -87,7 +87,7 @@ package struct Rollout {
             let verdict = try await withAdmin { try await $0.verdict(onStopping: host.node, wait: timeout) }
             try onVerdict(verdict)
             guard verdict.mayStop else { return .restartIsUnsafe }
-            try run(.restart, on: host)
+            try await restartNode(on: host)
         }
         let status = try await waitUntilReady()
         guard status.obstacles.isEmpty, let rotation = inventory.rotation else {
@@ -244,6 +244,24 @@ package struct Rollout {
     }
 
     // MARK: Nodes
+
+    /// Restarts a node if it is outdated, and waits until it serves its shards again. `shardkv-install` verifies that
+    /// the process is a new one.
+    private func restartNode(on host: Inventory.Host) async throws {
+        guard try run(.restart, on: host) != .nodeIsOutdated else {
+            throw CommandFailure(
+                "\(host.label) was not restarted: install the present package there, then install again"
+            )
+        }
+        try await wait(for: "\(host.node) to serve again", "read journalctl -u 'shardkv@*' on \(host.label)") {
+            let status = try await connector().withSession { session throws(CommandFailure) in
+                var reader = try await StatusReader(session, waitingUntil: nil, note: note)
+                return await reader.ask()
+            }
+            if let obstacle = status.obstacle(of: host.node) { throw CommandFailure(obstacle) }
+            return true
+        }
+    }
 
     /// Waits until the shard map has the new nodes, and then moves all shards off the retired ones.
     private func replaceNodes() async throws {
