@@ -65,6 +65,8 @@ package struct ReplicaState: Sendable, Equatable {
     package var lackOfDisks: String?
     /// The replicas and addresses to which clients are redirected.
     package var redirect: View
+    /// Whether the shard has no keys, because the map gives it to no node and its last members have let it go.
+    package var isUnassigned = false
 
     package init(redirect: View) { self.redirect = redirect }
 
@@ -74,6 +76,8 @@ package struct ReplicaState: Sendable, Equatable {
     init(_ replica: Replica, _ known: ClusterState, isBeingDropped: Bool) {
         redirect = replica.clientView(known.roster)
         guard replica.joined > 0, let shardView = replica.view else {
+            let hasMembers = replica.view?.members.isEmpty == false
+            isUnassigned = !hasMembers && known.roster.map?.members(of: replica.shard).isEmpty == true
             isWaiting = known.roster.map == nil || known.wants(replica.shard) || replica.view?.member(known.node) != nil
             return
         }

@@ -16,6 +16,8 @@ package protocol RedisHost: Sendable {
     var protectedDatabases: [Int] { get }
 
     func shard(of key: [UInt8]) -> Int
+    /// Whether the shard map gives the shard to no node, so that it has no keys.
+    func isUnassigned(_ shard: Int) -> Bool
     /// The nodes of the shard that has a key.
     func topology(of key: [UInt8]) -> RedisTopology
     /// Called when the port itself refuses a command because of a limit that Redis lacks.

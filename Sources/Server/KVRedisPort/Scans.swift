@@ -130,9 +130,11 @@ struct Scans {
         pageBytes: Int = pageBytes,
         _ visit: @escaping (Page, _ readOn: @escaping () -> Void) -> Void
     ) {
+        let whole = RedisPartition(whole: database.number)
+        let host = client.port.host
+        if !database.isSharded, host.isUnassigned(host.shard(of: whole.tag)) { return visit(([], 0)) {} }
         database.learnLayout {
             let wasSharded = database.isSharded
-            let whole = RedisPartition(whole: database.number)
             let prefix: [UInt8] =
                 wasSharded
                 ? whole.tag.dropLast() + [UInt8(ascii: ".")]

@@ -30,7 +30,13 @@ struct Membership: Sendable {
             try await store.begin(process: process, node: node)
             let registry = GenerationalRegistry(store)
             let lineage = configuration.dataDirectory == nil ? place : nil
-            return Membership(registry: registry, node: node, process: process, isMapEdited: isMapEdited, lineage: lineage)
+            return Membership(
+                registry: registry,
+                node: node,
+                process: process,
+                isMapEdited: isMapEdited,
+                lineage: lineage
+            )
         } catch { throw RegistryError(.unusable, "\(node) can't join its cluster: \(error.message)") }
     }
 

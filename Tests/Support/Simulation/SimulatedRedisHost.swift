@@ -23,6 +23,7 @@ struct SimulatedRedisHost: RedisHost {
     var protectedDatabases: [Int] { node.protectedDatabases }
 
     func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes(node.cluster.routing.shard) }
+    func isUnassigned(_ shard: Int) -> Bool { node.isUnassigned(shard) }
     func noteExceeded(_ limit: ExceededLimit.Kind) { node.redis.noteExceeded(limit) }
 
     func topology(of key: [UInt8]) -> RedisTopology {

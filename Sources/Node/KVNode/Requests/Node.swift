@@ -266,6 +266,9 @@ package final class Node: Sendable {
     /// The Redis databases that refuse flushes.
     package var protectedDatabases: [Int] { context.settings.value.protectedDatabases }
 
+    /// Whether the shard is known to have no node, and therefore no keys.
+    package func isUnassigned(_ shard: Int) -> Bool { directory.isUnassigned(shard) }
+
     /// The number of a shard's view, and its nodes with in-sync replicas (members), the primary first.
     package func members(of shard: Int) -> (view: UInt64, names: [String]) {
         directory.view(of: shard).map { ($0.number, $0.members.map(\.node)) } ?? (0, [])

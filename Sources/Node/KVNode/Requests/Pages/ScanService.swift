@@ -16,7 +16,7 @@ struct ScanService {
         self.router = router
     }
 
-    /// Returns the object that writes the page in steps, or nil if the request was forwarded.
+    /// Returns the object that writes the page in steps, or nil if the request was forwarded or answered.
     func scan(_ request: ScanRequest, _ frame: NodeRequest, now: MonotonicTime) throws(RPCError) -> ScanAnswer? {
         var request = request
         let shards = try loop.shards(of: request.prefix, isPrefix: true, for: .scan)
@@ -27,6 +27,11 @@ struct ScanService {
         else {
             throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page, with its prefix")
         }
+        guard let shard = (token.shard...shards.upperBound).first(where: { !node.directory.isUnassigned($0) }) else {
+            loop.responder.deferReply(to: frame).sendEndOfScan()
+            return nil
+        }
+        if shard != token.shard { token = ScanToken(shard: shard, isForwarded: token.isForwarded) }
         let asked = request.maxPageBytes == 0 ? 256 << 10 : request.maxPageBytes
         request.maxPageBytes = min(asked, ContentsAnswer.maxPageBytes)
         if let place = scanPlace(numeric?.redeem(token) ?? token, now: now) {

@@ -108,4 +108,7 @@ struct DeferredReply: Sendable {
 
     /// Tells a watcher that it must begin again.
     func sendBeginAgain() { address.send(WatchResponse(beginAgain: true)) }
+
+    /// Ends a scan that has no shard left to read.
+    func sendEndOfScan() { address.send(ScanResponse()) }
 }

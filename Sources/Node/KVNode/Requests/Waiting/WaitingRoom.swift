@@ -51,6 +51,7 @@ final class WaitingRoom {
         var view: UInt64 = 0
         /// The nodes with in-sync replicas, the primary first.
         var members: [String] = []
+        var isUnassigned = false
     }
 
     /// The limit on the estimated time that all waiters together run in one pass, in nanoseconds.
@@ -246,6 +247,7 @@ final class WaitingRoom {
         for shard in 1...routes.count {
             let view = loop.node.directory.view(of: shard)
             var route = Route(view: view?.number ?? 0, members: view?.members.map(\.node) ?? [])
+            route.isUnassigned = loop.node.directory.isUnassigned(shard)
             if loop.table.hasReplica(shard) {
                 let hasLease = loop.table.hasLease(shard, now: now)
                 (route.leased, route.isPrimary) = loop.withReplica(shard) {

@@ -45,6 +45,9 @@ final class ShardDirectory: Sendable {
     /// Whether this node expects to get a replica of the shard, or has not read the registry yet.
     func isWaiting(for shard: Int) -> Bool { replicaStates.withLock { $0[shard - 1]?.isWaiting ?? true } }
 
+    /// Whether the shard is known to have no node, and therefore no keys.
+    func isUnassigned(_ shard: Int) -> Bool { replicaStates.withLock { $0[shard - 1]?.isUnassigned ?? false } }
+
     func notReady(_ shard: Int) -> RPCError {
         let replicaState = replicaState(of: shard)
         return RPCError(

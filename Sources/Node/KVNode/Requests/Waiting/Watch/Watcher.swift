@@ -51,7 +51,7 @@ final class Watcher: Waiter {
         let wasCopying: Bool
     }
 
-    private enum Source: Equatable { case here, node(String), nowhere }
+    private enum Source: Equatable { case here, node(String), nowhere, unassigned }
 
     private static let longestRest: UInt64 = 5000
 
@@ -122,7 +122,10 @@ final class Watcher: Waiter {
 
     /// Whether the initial listing of existing values is unfinished. For messages, every scan of a table counts (F1).
     private var isCopying: Bool {
-        parts.contains { feed?.kind == .messages ? $0.position.pass != nil : feed == nil && $0.position.isCopying }
+        parts.contains { part in
+            if feed?.kind == .messages { return part.position.pass != nil }
+            return feed == nil && part.position.isCopying && !room.route(of: part.shard).isUnassigned
+        }
     }
 
     // MARK: Requests
@@ -288,6 +291,7 @@ final class Watcher: Waiter {
 
     private func source(of part: Part) -> Source {
         let route = room.route(of: part.shard)
+        if route.isUnassigned, !isRelayed { return .unassigned }
         if !isRelayed, let pass = part.position.pass, part.failingSince == nil,
             let member = route.members.first(where: { $0.hash64 == pass.node }), member != node.name
         {
@@ -312,6 +316,7 @@ final class Watcher: Waiter {
         }
         guard parts[index].state == .idle else { return 50 }
         if source == .nowhere { fail(index, now: now) }
+        if source == .unassigned { skipUnassigned(index) }
         guard source == .here else { return 50 }
         let shard = parts[index].shard
         switch ChangeReader(room.loop).changes(for: interest, in: shard, from: parts[index].position, now: now) {
@@ -325,6 +330,13 @@ final class Watcher: Waiter {
             return found.cost
         }
         return 300
+    }
+
+    /// Passes over a shard without a node. Any keys that it had are gone, and all that it gets later are new.
+    private func skipUnassigned(_ index: Int) {
+        let position = parts[index].position
+        if !position.since.isNone || position.pass != nil { isLost = true }
+        parts[index] = Part(shard: parts[index].shard, position: WatchPosition(), isHeard: true)
     }
 
     /// Whether the feed's database has become sharded. Its old records then say nothing about its keys (M6).
