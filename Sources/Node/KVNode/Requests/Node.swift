@@ -62,6 +62,7 @@ package final class Node: Sendable {
     /// - Parameters:
     ///   - process: the random number, greater than 0, under which this process is registered.
     ///   - settings: the cluster's settings, until the node reads newer ones from the registry.
+    ///   - lineage: what all runs of the cluster have in common, if it ends with its run (R1).
     ///   - bucketCount: the number of buckets in each store's digests. It must be the same on all nodes, and by default
     ///     follows from the number of shards.
     ///   - log: the write-ahead log, or nil to keep records in memory only.
@@ -76,6 +77,7 @@ package final class Node: Sendable {
         pool: MemoryPool,
         serverVersion: String,
         registry: String = "",
+        lineage: String? = nil,
         times: ReplicationTimes = ReplicationTimes(),
         copyOptions: CopyOptions = CopyOptions(),
         slices: SliceSizes = SliceSizes(),
@@ -96,6 +98,7 @@ package final class Node: Sendable {
             name: name,
             process: process,
             cluster: cluster,
+            lineage: lineage?.hash64,
             settings: settings,
             pool: pool,
             times: times,
@@ -263,6 +266,9 @@ package final class Node: Sendable {
 
     /// The Redis databases that refuse flushes.
     package var protectedDatabases: [Int] { context.settings.value.protectedDatabases }
+
+    /// Whether the shard is known to have no node, and therefore no keys.
+    package func isUnassigned(_ shard: Int) -> Bool { directory.isUnassigned(shard) }
 
     /// The number of a shard's view, and its nodes with in-sync replicas (members), the primary first.
     package func members(of shard: Int) -> (view: UInt64, names: [String]) {
