@@ -9,9 +9,11 @@
 #   scripts/rolling-restart.sh shardkv://10.0.0.1:9000,10.0.0.2:9000 ssh {} sudo systemctl restart shardkv@{}
 #
 # SIGTERM is all that a server needs: it hands its shards to the other nodes, sends its clients there, and exits.
-# Aborts, and says why, if COMMAND fails, or if it has to wait for ten minutes in which no copy makes progress.
+# COMMAND may return early, as a reboot does. The script goes on only when the node is a new process and serves again.
+# It aborts, and says why, if COMMAND fails, or if it has to wait for ten minutes in which no copy makes progress.
 #
 # SHARDKV_BINARY=PROGRAM uses that program instead of the installed one.
+# SHARDKV_RESTART_SECONDS=N replaces the ten minutes.
 set -euo pipefail
 
 fail() {
@@ -28,6 +30,8 @@ case ${1:-} in
 esac
 [ $# -ge 2 ] || fail "usage: rolling-restart.sh URL|SHARDMAP COMMAND…"
 shardkv=${SHARDKV_BINARY:-shardkv}
+patience=${SHARDKV_RESTART_SECONDS:-600}
+[[ $patience =~ ^[1-9][0-9]*$ ]] || fail "SHARDKV_RESTART_SECONDS must be a whole number above 0"
 case $1 in
 *://*) cluster=(--url "$1") ;;
 *) cluster=(--shardmap "$1") ;;
@@ -40,13 +44,18 @@ trap 'rm -f "$map"' EXIT
 "$shardkv" shardmap get "${cluster[@]}" >"$map"
 cluster=(--shardmap "$map")
 
+# The planner may have changed the map.
+refresh_map() {
+    local newest
+    if newest=$("$shardkv" shardmap get "${cluster[@]}" 2>/dev/null); then echo "$newest" >"$map"; fi
+}
+
 await_ready() {
-    local status copied last="" told="" deadline=$((SECONDS + 600))
-    # The planner may have changed the map.
-    if status=$("$shardkv" shardmap get "${cluster[@]}" 2>/dev/null); then echo "$status" >"$map"; fi
+    local status copied last="" told="" deadline=$((SECONDS + patience))
+    refresh_map
     until status=$("$shardkv" status --wait-ready 10 "${cluster[@]}"); do
         copied=$("$shardkv" status --json "${cluster[@]}" | grep -oE '"copied_keys":[0-9]+' || true)
-        [ "$copied" = "$last" ] || deadline=$((SECONDS + 600))
+        [ "$copied" = "$last" ] || deadline=$((SECONDS + patience))
         last=$copied
         [ $SECONDS -lt $deadline ] || fail "the cluster is not ready: ${status%%$'\n'*}"
         [ "${status%%$'\n'*}" = "$told" ] || echo "waiting: ${status%%$'\n'*}" >&2
@@ -55,11 +64,52 @@ await_ready() {
     done
 }
 
-for node in $("$shardkv" shardmap show --nodes "$map"); do
+# This machine's uptime in milliseconds, which no correction of its clock changes.
+now() {
+    local seconds
+    read -r seconds _ </proc/uptime
+    echo $((10#${seconds/./} * 10))
+}
+
+# The age of a node's process in milliseconds, or nothing if it does not answer.
+age_of() {
+    "$shardkv" status --json --node="$1" "${cluster[@]}" 2>/dev/null |
+        grep -oE '"uptime_ms":[0-9]+' | cut -d: -f2 || true
+}
+
+# await_new_process NODE AGE TIME: the old process had at least that age at that time, and a new one had none. The limit
+# lies halfway between them, because two machines' clocks differ in speed.
+await_new_process() {
+    local age limit reason told="" deadline=$((SECONDS + patience))
+    while true; do
+        limit=$(($(now) - $3 + $2 / 2))
+        age=$(age_of "$1")
+        if [ -z "$age" ]; then
+            reason="$1 does not answer"
+            refresh_map
+        elif [ "$age" -ge "$limit" ]; then
+            reason="$1 is still the same process"
+        else
+            return 0
+        fi
+        [ $SECONDS -lt $deadline ] || fail "$reason, $patience s after the command; no further node was restarted"
+        [ "$reason" = "$told" ] || echo "waiting: $reason" >&2
+        told=$reason
+        sleep 0.5
+    done
+}
+
+nodes=$("$shardkv" shardmap show --nodes "$map")
+[ -n "$nodes" ] || fail "the shard map has no node"
+mapfile -t names <<<"$nodes"
+for node in "${names[@]}"; do
     await_ready
-    answer=$("$shardkv" node may-stop "$node" --wait 10m "${cluster[@]}") || fail "$answer"
+    answer=$("$shardkv" node may-stop --wait "${patience}s" "${cluster[@]}" -- "$node") || fail "$answer"
+    age=$(age_of "$node")
+    began=$(now)
     echo "restarting $node"
-    "${@//\{\}/$node}"
+    "${@//\{\}/$node}" || fail "the command for $node has failed with code $?; no further node was restarted"
+    await_new_process "$node" "${age:-0}" "$began"
 done
 await_ready
 echo "all nodes are restarted"
