@@ -22,7 +22,7 @@ GENERATED := $(ROOT)/Sources/C/CKeyValueProto
 
 PACKAGES := libprotobuf-c openssl
 override CPPFLAGS += -D_DEFAULT_SOURCE -Isrc -I$(GENERATED)/include $(shell $(PKG_CONFIG) --cflags $(PACKAGES))
-override CFLAGS += -std=c11 -Wall -Wextra -Wpedantic -Werror -MMD -MP
+override CFLAGS += -std=c11 -fPIC -Wall -Wextra -Wpedantic -Werror -MMD -MP
 LDLIBS := $(shell $(PKG_CONFIG) --libs $(PACKAGES))
 
 EXAMPLES := $(patsubst examples/%.c,$(BUILD)/%,$(wildcard examples/*.c))
@@ -41,10 +41,10 @@ $(BUILD)/libshardkv.a: $(OBJECTS) $(STUBS)
 	rm -f $@
 	$(AR) rcs $@ $(BUILD)/shardkv.o $(STUBS)
 
-$(BUILD)/%.o: src/%.c | $(BUILD)
+$(BUILD)/%.o: src/%.c Makefile | $(BUILD)
 	$(CC) $(CPPFLAGS) $(CFLAGS) -fvisibility=hidden -c -o $@ $<
 
-$(BUILD)/%.pb-c.o: $(GENERATED)/%.pb-c.c | $(BUILD)
+$(BUILD)/%.pb-c.o: $(GENERATED)/%.pb-c.c Makefile | $(BUILD)
 	$(CC) $(CPPFLAGS) $(CFLAGS) -c -o $@ $<
 
 $(BUILD)/%.o: tests/%.c | $(BUILD)
@@ -55,6 +55,10 @@ $(BUILD)/%.o: examples/%.c | $(BUILD)
 
 $(EXAMPLES): $(BUILD)/%: $(BUILD)/%.o $(BUILD)/libshardkv.a
 	$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^ $(LDLIBS)
+
+# Shows that the library can be part of a shared object, such as a plug-in.
+$(BUILD)/plugin.so: $(BUILD)/libshardkv.a
+	$(CC) $(CFLAGS) $(LDFLAGS) -shared -o $@ -Wl,--whole-archive $< -Wl,--no-whole-archive $(LDLIBS)
 
 # The tests see the parts inside.
 $(BUILD)/%_test: $(BUILD)/%_test.o $(SUPPORT) $(OBJECTS) $(STUBS)
@@ -82,7 +86,7 @@ $(BUILD)/vectors.txt: tests/vectors.py $(ROOT)/proto/kv.proto $(wildcard $(ROOT)
 	python3 $< $(ROOT)/proto >$@.next
 	mv $@.next $@
 
-check-short: all $(TESTS) $(VECTORS)
+check-short: all $(BUILD)/plugin.so $(TESTS) $(VECTORS)
 	@set -e; for test in $(filter-out %/server_test,$(TESTS)); do $(RUNNER) $$test $(ROOT)/proto $(VECTORS); done
 ifdef SHARDKV_BINARY
 	PYTHONPATH=$(ROOT)/Tests/Support python3 -B tests/with_server.py $(RUNNER) $(BUILD)/server_test
