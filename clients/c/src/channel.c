@@ -38,6 +38,10 @@ struct channel {
     char *token;
     /* The cluster's identifier, from the first HELLO that had one. */
     char cluster[128];
+    /* Not 0 if the cluster ends with its run. Its next run has the same number, and may take its place. */
+    uint64_t lineage;
+    /* One of its nodes has reported no lineage, so no other cluster may take its place. */
+    bool is_lasting;
     /* Counts the connections, from a random number, so that clients spread over the nodes. */
     size_t turn;
     size_t address_count;
@@ -171,10 +175,13 @@ static void check_late(channel *self, int64_t now_ms) {
 }
 
 static void verify(channel *self, const Kv__Hello *hello) {
-    if (self->cluster[0] != 0 && strncmp(self->cluster, hello->cluster, sizeof(self->cluster) - 1) != 0) {
+    bool is_other = self->cluster[0] != 0 && strncmp(self->cluster, hello->cluster, sizeof(self->cluster) - 1) != 0;
+    if (is_other && (self->is_lasting || hello->lineage != self->lineage)) {
         fail(self, "the node is of another cluster; if the cluster was rebuilt, open a new client");
     } else {
         snprintf(self->cluster, sizeof(self->cluster), "%s", hello->cluster);
+        self->lineage = hello->lineage;
+        if (hello->lineage == 0) self->is_lasting = true;
         self->is_verified = true;
     }
 }

@@ -35,6 +35,10 @@ typedef struct operation {
     unsigned timeouts;
     /* It is a write, and an attempt may have taken effect. */
     bool is_in_doubt;
+    /* It is a write whose id this library has made. */
+    bool has_own_id;
+    /* Its next attempt may reach a local cluster that has just started, and refuses all older ids. */
+    bool may_meet_new_run;
     /* Unless OK, the operation ends with this status instead of another attempt. */
     shardkv_status refusal;
     /* What to report at the deadline. */
@@ -117,6 +121,7 @@ static void end_attempt(const ProtobufCMessage *response, void *data) {
         tried->last_error.message = tried->last_message;
         tried->last_error.refused_step = NULL;
     }
+    tried->may_meet_new_run = connection->hello == NULL || connection->hello->lineage != 0;
     tried->due_ms = least(now + (status.retry_after_ms > 0 ? status.retry_after_ms : PAUSE_MS), tried->deadline_ms);
     TAILQ_INSERT_TAIL(&self->waiting, tried, link);
 }
@@ -124,6 +129,7 @@ static void end_attempt(const ProtobufCMessage *response, void *data) {
 static void begin_attempt(shardkv_client *self, operation *due) {
     if (channel_connect(self->channel, now_ms())) self->served_ms = now_ms();
     int64_t now = now_ms();
+    if (due->may_meet_new_run && due->has_own_id && !due->is_in_doubt) request_renew_id(due->request);
     request_shorten_wait(due->request, due->wait_end_ms - now);
     int64_t timeout = least(request_wait_ms(due->request) + due->attempt_ms, due->deadline_ms - now);
     session *connection = channel_session(self->channel);
@@ -175,6 +181,7 @@ static void invoke(ProtobufCService *service, unsigned method, const ProtobufCMe
     if (begun->refusal.code == SHARDKV_OK) {
         begun->request = request_copy_with_id(request);
         if (begun->request == NULL) begun->refusal = exhausted;
+        begun->has_own_id = request_is_write(request) && !request_has_id(request);
         begun->wait_end_ms = now_ms() + request_wait_ms(request);
         begun->deadline_ms = self->timeout_ms > 0 ? begun->wait_end_ms + self->timeout_ms : INT64_MAX;
     }

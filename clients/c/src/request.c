@@ -28,16 +28,28 @@ static char *draw_id(void) {
 
 bool request_is_write(const ProtobufCMessage *request) { return field(request, "request_id") != NULL; }
 
+bool request_has_id(const ProtobufCMessage *request) {
+    char **id = field(request, "request_id");
+    Kv__CallId **call = field(request, "call");
+    return (*id != NULL && **id != 0) || (*call != NULL && (*call)->client != 0);
+}
+
+void request_renew_id(ProtobufCMessage *request) {
+    char **id = field(request, "request_id");
+    char *drawn = draw_id();
+    if (drawn == NULL) return;
+    free(*id);
+    *id = drawn;
+}
+
 ProtobufCMessage *request_copy_with_id(const ProtobufCMessage *request) {
     uint8_t *bytes = malloc(protobuf_c_message_get_packed_size(request) + 1);
     if (bytes == NULL) return NULL;
     size_t length = protobuf_c_message_pack(request, bytes);
     ProtobufCMessage *copy = protobuf_c_message_unpack(request->descriptor, NULL, length, bytes);
     free(bytes);
-    if (copy == NULL || !request_is_write(copy)) return copy;
+    if (copy == NULL || !request_is_write(copy) || request_has_id(copy)) return copy;
     char **id = field(copy, "request_id");
-    Kv__CallId **call = field(copy, "call");
-    if (**id != 0 || (*call != NULL && (*call)->client != 0)) return copy;
     *id = draw_id();
     if (*id != NULL) return copy;
     protobuf_c_message_free_unpacked(copy, NULL);

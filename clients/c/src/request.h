@@ -8,6 +8,11 @@
  * To be freed with protobuf_c_message_free_unpacked(copy, NULL). */
 ProtobufCMessage *request_copy_with_id(const ProtobufCMessage *request);
 
+/* Whether a write has a request_id or a call id. */
+bool request_has_id(const ProtobufCMessage *request);
+/* Replaces the request_id that request_copy_with_id has made, if memory and randomness are available. */
+void request_renew_id(ProtobufCMessage *request);
+
 bool request_is_write(const ProtobufCMessage *request);
 
 /* How long a server may hold a Lock or a Watch; 0 for other requests. */

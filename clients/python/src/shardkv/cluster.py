@@ -83,6 +83,12 @@ class Cluster:
             self._routing = Routing(shard_map, epoch)
         self.last_change = object()
 
+    def welcome(self, node: str, hello: kv_pb2.Hello) -> None:
+        """Verifies a server, or raises ReplicaError. In a new run, the views and the map's epoch mean nothing."""
+        if self.identity.check(node, hello) and self._routing:
+            self._routing = Routing(self._routing.map, epoch=0)
+            self.last_change = object()
+
     def learn(self, view: kv_pb2.View, *, is_call_failing: bool = False) -> None:
         """Stores a view (a shard's current replicas) that a server reported, with the replicas' addresses."""
         for member in (*view.members, *view.joining):

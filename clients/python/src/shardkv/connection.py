@@ -288,7 +288,7 @@ class Connection:
     def _greeted(self, payload: bytes) -> None:
         try:
             hello = kv_pb2.Hello.FromString(payload)
-            self._cluster.identity.check(self.node, hello)
+            self._cluster.welcome(self.node, hello)
         except (DecodeError, ReplicaError) as error:
             self.close(error if isinstance(error, ReplicaError) else self._no_hello("it is not valid"))
             return

@@ -209,8 +209,9 @@ class MapServers(MapSource):
         answer = decoded(kv_pb2.GetShardMapResponse, payload)
         if not cluster.has_map or answer.epoch > cluster.routing.epoch:
             shard_map = parse_shard_map(answer.json)
+            is_same_run = cluster.has_map and cluster.routing.epoch > 0
             # In a planned cluster a node may move to another address.
-            if cluster.has_map and (faults := cluster.routing.map.succession_faults(replace(shard_map, nodes={}))):
+            if is_same_run and (faults := cluster.routing.map.succession_faults(replace(shard_map, nodes={}))):
                 raise ShardMapError(faults)
             cluster.follow(shard_map, answer.epoch)
         for view in answer.views:
