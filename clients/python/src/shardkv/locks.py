@@ -11,6 +11,7 @@ import secrets
 import threading
 import time
 from collections.abc import Callable
+from functools import partial
 from time import monotonic
 from typing import Self
 from weakref import ref
@@ -19,10 +20,11 @@ from . import arguments, kv_pb2
 from .arguments import Duration, Key, Value
 from .call_ids import CallSeries, new_client_number
 from .errors import ClientClosedError, LockLostError, LockTimeoutError, ShardKVError
+from .late_threads import LateThreads
 from .operations import Check, If
 from .retries import retry_wait
 from .sessions import Session, finish
-from .writes import RunningWrite, WriteRequest
+from .writes import WriteRequest, write
 
 logger = logging.getLogger("shardkv")
 DEFAULT_TTL_SECONDS = 10.0
@@ -34,6 +36,8 @@ The first hold is short, because only its answer tells the caller's place in the
 TRUSTED_SHARE = 0.9
 """The share of the time to live on which a holder relies. The remainder gives it time to stop."""
 RENEW_AFTER_SHARE = 1 / 4
+_keepers = LateThreads("shardkv-lock")
+"""Most locks end long before their first renewal, and never get a thread."""
 
 
 def uptime() -> float:
@@ -171,8 +175,7 @@ class _Tenure:
         """Without a series it takes the link's: a renewal may run beside the release, in another thread."""
         with await self._session.borrow(self._session.options.timeout) as link:
             route, deadline = link.cluster.route_of(self._key, timeout), monotonic() + hold + timeout
-            link.cluster.budget.deposit()
-            return await RunningWrite(link, route, request, series or link.series[route.shard], deadline, hold).run()
+            return await write(link, route, request, series or link.series[route.shard], deadline, hold)
 
     async def _sleep(self, seconds: float) -> None:
         with await self._session.borrow(self._session.options.timeout) as link:
@@ -266,10 +269,10 @@ class Lock(_Lock):
         """Waits for the lock, and returns this handle. Raises LockTimeoutError, or the errors of a write."""
         tenure = self._begin()
         self.lost, self._released = threading.Event(), threading.Event()
+        self._keeper = partial(self._keep, ref(self), tenure, self._released)
         try:
             finish(tenure.acquire(self._wait))
-            state = ref(self), tenure, self._released
-            threading.Thread(target=self._keep, args=state, name="shardkv-lock", daemon=True).start()
+            _keepers.start(self._keeper, tenure.renew_at)
         except BaseException:
             finish(tenure.release())
             raise
@@ -281,6 +284,7 @@ class Lock(_Lock):
             return
         tenure, was_held = ending
         self._released.set()
+        _keepers.cancel(self._keeper)
         try:
             was_held &= finish(tenure.release())
         except BaseException:  # an interrupt, or gevent's timeout

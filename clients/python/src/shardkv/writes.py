@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import math
+from asyncio import CancelledError
+from contextlib import closing
 from time import monotonic
 
 from . import kv_pb2
 from .call_ids import CallSeries
-from .connection import Answer
+from .connection import Answer, Waiter
 from .errors import StepRefusedError
 from .frames import Method
 from .links import Link
@@ -34,6 +36,43 @@ METHODS = {
     kv_pb2.TransactRequest: Method.TRANSACT,
     kv_pb2.LockRequest: Method.LOCK,
 }
+
+
+async def write(
+    link: Link, route: Route, request: WriteRequest, series: CallSeries, deadline: float, hold: float = 0.0
+) -> kv_pb2.WriteResponse:
+    """Most writes end with their first attempt, so only the others pay for a RunningWrite. Raises as its `run`."""
+    cluster, node, now = link.cluster, route.members[0], monotonic()
+    cluster.budget.deposit()
+    is_direct = route.is_routed or (route.has_view and not cluster.options.replicate)
+    is_suspect = cluster.fallback.is_unreachable(node) or cluster.health.is_avoided(node)
+    if not is_direct or is_suspect or now >= deadline or cluster.is_closed:
+        return await RunningWrite(link, route, request, series, deadline, hold).run()
+    request.view = route.view
+    series.begin(request.call)
+    answer = link.start(node, METHODS[type(request)], request.SerializeToString(), deadline - now, Waiter())
+
+    def adopted() -> RunningWrite:
+        running = RunningWrite(link, route, request, series, deadline, hold)
+        running.adopt(answer, now)
+        return running
+
+    try:
+        await link.wait(answer.waiter, now + min(cluster.options.attempt_timeout, (deadline - now) / 3))
+    except BaseException as error:
+        with closing(adopted()) as running:
+            if isinstance(error, CancelledError):
+                raise error from running.doubt()
+        raise
+    if type(answer.outcome) is bytes:
+        try:
+            response = decoded(kv_pb2.WriteResponse, answer.outcome)
+            cluster.health.answered(node)
+            series.end(request.call)
+            return response
+        except ReplicaError:
+            pass  # the RunningWrite meets it again
+    return await adopted().run()
 
 
 class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
