@@ -122,7 +122,8 @@ async def test_whatever_has_bytes_is_stored(cluster: FakeCluster) -> None:
         for value in given:
             await client.set(value, value)
             assert await client.get(value) == b"some"
-            assert await client.get_many([value, "some"]) == {b"some": b"some"}
+            key = "some" if isinstance(value, str) else b"some"
+            assert await client.get_many([value, "some"]) == {key: b"some", "some": b"some"}
         await client.set("numbers", numbers)  # type: ignore[arg-type]
         assert await client.get("numbers") == numbers.tobytes()
         await client.set("grün", "")

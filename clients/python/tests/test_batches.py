@@ -120,4 +120,4 @@ async def test_values_come_in_the_order_of_the_keys(cluster: FakeCluster) -> Non
         await client.set_many({"a": "1", "b": "2", "c": "3"})
         for node in cluster.nodes.values():
             node.script = first_last
-        assert list(await client.get_many(["a", "b", "c"])) == [b"a", b"b", b"c"]
+        assert list(await client.get_many(["a", "b", "c"])) == ["a", "b", "c"]

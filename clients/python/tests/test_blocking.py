@@ -10,7 +10,7 @@ import pytest
 from fakes import EVERY_CALL, FakeCluster, Refusal, Request, always, eventually, patient
 from programs import play
 
-from shardkv import AsyncClient, BatchError, Client, ShardKVError, StatusCode
+from shardkv import AsyncClient, BatchError, Client, Reason, ShardKVError, StatusCode
 from shardkv.frames import Frame, FrameType, Method
 
 
@@ -124,7 +124,7 @@ async def test_many_keys(cluster: FakeCluster) -> None:
         keys = [f"key-{number}" for number in range(300)]
         await client.set_many({key: key for key in keys})
         await client.delete_many(keys[:100])
-        assert await client.get_many(keys + keys) == {key.encode(): key.encode() for key in keys[100:]}
+        assert await client.get_many(keys + keys) == {key: key.encode() for key in keys[100:]}
         assert len(cluster.requests(Method.GET)) == 300
 
 
@@ -158,13 +158,24 @@ async def test_some_keys_may_fail(cluster: FakeCluster) -> None:
 
             node.script = script  # type: ignore[assignment]
         with pytest.raises(BatchError) as caught:
-            await client.get_many(["good", "bad"])
-        assert caught.value.values == {b"good": b"x"}
-        assert list(caught.value.failures) == [b"bad"]
+            await client.get_many(["good", bytearray(b"good"), "bad"])
+        assert caught.value.values == {"good": b"x", b"good": b"x"}
+        assert list(caught.value.failures) == ["bad"]
         assert caught.value.code is StatusCode.INVALID_ARGUMENT
         for call in (client.set_many({"bad": "z"}), client.delete_many(["bad"])):
-            with pytest.raises(BatchError):
+            with pytest.raises(BatchError) as caught:
                 await call
+            assert list(caught.value.failures) == ["bad"]
+
+
+def test_full_memory_differs_from_overload() -> None:
+    reasons = Reason.MEMORY_FULL, Reason.OVERLOADED, Reason.TOO_LARGE
+    errors = [ShardKVError(StatusCode.RESOURCE_EXHAUSTED, "", reason=reason) for reason in reasons]
+    assert [(each.is_memory_full, each.is_overloaded) for each in errors] == [
+        (True, False),
+        (False, True),
+        (False, False),
+    ]
 
 
 async def test_closing_fails_what_is_in_flight(cluster: FakeCluster) -> None:

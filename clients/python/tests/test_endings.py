@@ -219,7 +219,7 @@ async def test_what_makes_the_keys_may_use_the_client(cluster: FakeCluster) -> N
     def session() -> None:
         with Client(cluster.path, options=patient()) as client:
             client.set("a", "b")
-            assert client.get_many(key for key in ("a", "b") if client.get(key)) == {b"a": b"b"}
+            assert client.get_many(key for key in ("a", "b") if client.get(key)) == {"a": b"b"}
 
     async with cluster:
         await asyncio.to_thread(session)

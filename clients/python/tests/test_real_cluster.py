@@ -99,9 +99,9 @@ def test_reads_and_writes_survive_a_killed_node(real: Cluster) -> None:
         keys = [f"key-{number}" for number in range(60)]
         client.set_many(dict.fromkeys(keys, "before"))
         real.kill("n1")
-        assert client.get_many(keys) == {key.encode(): b"before" for key in keys}
+        assert client.get_many(keys) == {key: b"before" for key in keys}
         client.set_many(dict.fromkeys(keys, "after"))
-        assert client.get_many(keys) == {key.encode(): b"after" for key in keys}
+        assert client.get_many(keys) == {key: b"after" for key in keys}
 
 
 def test_replicated_sets_are_read_at_once_and_survive_a_killed_node(real: Cluster) -> None:

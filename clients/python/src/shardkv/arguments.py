@@ -63,14 +63,15 @@ def key(value: object) -> bytes:
     return found
 
 
-def keys(given: Iterable[Key]) -> list[bytes]:
-    """Returns the distinct keys. A single string or bytes object is rejected."""
+def keys(given: Iterable[Key]) -> dict[str | bytes, bytes]:
+    """Maps each key to its bytes. Buffers cannot be keys of a dict, so they become bytes. A single key is rejected."""
     if isinstance(given, (str, bytes, bytearray, memoryview)) or not isinstance(given, Iterable):
         raise TypeError(f"the keys must be a list or another iterable, not {type(given).__name__}")
-    found = dict.fromkeys([data("key", each) for each in given])
-    if b"" in found:
-        raise InvalidArgumentError("the key is empty")
-    return list(found)
+    found: dict[str | bytes, bytes] = {}
+    for each in given:
+        name = key(each)
+        found[each if isinstance(each, str) else name] = name
+    return found
 
 
 def items(given: Mapping[Any, Value]) -> dict[bytes, bytes]:

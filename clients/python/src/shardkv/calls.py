@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from time import monotonic
 from typing import Any, NoReturn, TypeVar
 
-from . import arguments, kv_pb2, reads
+from . import arguments, kv_pb2, reads, writes
 from .arguments import OMITTED, Duration, Key, Omitted, Value
 from .batches import ReadBatch, WriteBatch
 from .errors import BatchError, LimitError
@@ -14,7 +14,7 @@ from .operations import Check, Do, Entry, Operation, Outcome, entry_in, seconds_
 from .options import Options
 from .sessions import Session
 from .shard_map import ShardMap
-from .writes import RunningWrite, WriteRequest
+from .writes import WriteRequest
 
 Result = TypeVar("Result")
 
@@ -218,20 +218,23 @@ class Calls:
         key, operation = transaction(checks, then, otherwise)
         return operation.result(await self._write(key, operation.request, timeout))
 
-    async def get_many(self, keys: Iterable[Key], *, timeout: Duration | None = None) -> dict[bytes, bytes]:
+    async def get_many(self, keys: Iterable[Key], *, timeout: Duration | None = None) -> dict[Any, bytes]:
         """The values of those keys that have one, in the order of the keys. Each key is read independently.
 
+        A key that was given as `str` is a `str` in the result, and any other is `bytes`.
         If some fail, raises BatchError, which holds the other values.
         """
         names, seconds = arguments.keys(keys), arguments.optional_seconds(timeout)
         began = monotonic()
         with await self._session.borrow(self.options.timeout_of(seconds)) as link:
-            batch = ReadBatch(link, names, began, seconds)
+            batch = ReadBatch(link, list(dict.fromkeys(names.values())), began, seconds)
             await batch.run()
         found = batch.responses.get
-        values = {name: each.value for name in names if (each := found(name)) is not None and each.was_found}
+        values = {
+            key: each.value for key, name in names.items() if (each := found(name)) is not None and each.was_found
+        }
         if batch.failures:
-            raise BatchError(batch.failures, values)
+            raise BatchError(_as_given(batch.failures, names), values)
         return values
 
     async def set_many(
@@ -247,12 +250,13 @@ class Calls:
             key: kv_pb2.SetRequest(key=key, value=value, ttl_ms=ttl_ms)
             for key, value in arguments.items(values).items()
         }
-        await self._write_each(requests, timeout)
+        await self._write_each(requests, values, timeout)
 
     async def delete_many(self, keys: Iterable[Key], *, timeout: Duration | None = None) -> int:
         """Removes keys, each independently. Returns how many had a value. Raises BatchError if some fail."""
-        requests = {key: kv_pb2.DeleteRequest(key=key) for key in arguments.keys(keys)}
-        return sum(response.was_found for response in await self._write_each(requests, timeout))
+        names = arguments.keys(keys)
+        requests = {name: kv_pb2.DeleteRequest(key=name) for name in names.values()}
+        return sum(response.was_found for response in await self._write_each(requests, names, timeout))
 
     async def _read(self, request: kv_pb2.GetRequest, timeout: Duration | None) -> kv_pb2.GetResponse:
         seconds = self.options.timeout_of(timeout)
@@ -268,11 +272,13 @@ class Calls:
         began = monotonic()
         with await self._session.borrow(seconds) as link:
             route = link.cluster.route_of(key, seconds)
-            link.cluster.budget.deposit()
-            return await RunningWrite(link, route, request, link.series[route.shard], began + seconds).run()
+            return await writes.write(link, route, request, link.series[route.shard], began + seconds)
 
     async def _write_each(
-        self, requests: dict[bytes, kv_pb2.SetRequest] | dict[bytes, kv_pb2.DeleteRequest], timeout: Duration | None
+        self,
+        requests: dict[bytes, kv_pb2.SetRequest] | dict[bytes, kv_pb2.DeleteRequest],
+        keys: Iterable[Key],
+        timeout: Duration | None,
     ) -> Iterable[kv_pb2.WriteResponse]:
         seconds = arguments.optional_seconds(timeout)
         began = monotonic()
@@ -282,8 +288,12 @@ class Calls:
             batch = WriteBatch(link, requests, began, seconds)
             await batch.run()
         if batch.failures:
-            raise BatchError(batch.failures)
+            raise BatchError(_as_given(batch.failures, arguments.keys(keys)))
         return batch.responses.values()
+
+
+def _as_given(by_name: dict[bytes, Result], names: dict[str | bytes, bytes]) -> dict[str | bytes, Result]:
+    return {key: by_name[name] for key, name in names.items() if name in by_name}
 
 
 def checked(options: Options | None) -> Options:

@@ -44,9 +44,19 @@ class ShardKVError(Exception):
         self.replica_failures = tuple(replica_failures)
 
     @property
+    def is_memory_full(self) -> bool:
+        """Whether a write was refused at a memory limit. A retry fails too, until keys are deleted or expire."""
+        return self.reason is Reason.MEMORY_FULL
+
+    @property
+    def is_overloaded(self) -> bool:
+        """Whether a server, or the connection to it, has more requests than it can take. A later try may succeed."""
+        return self.reason is Reason.OVERLOADED
+
+    @property
     def may_pass(self) -> bool:
         """Whether a node or the network caused the error, so that a retry may succeed."""
-        is_overload = self.reason is Reason.OVERLOADED or isinstance(self, RetryBudgetExhaustedError)
+        is_overload = self.is_overloaded or isinstance(self, RetryBudgetExhaustedError)
         return (self.code in _PASSING or is_overload) and not self.is_wrong_cluster
 
     def __str__(self) -> str:
@@ -163,9 +173,9 @@ class ShardMapError(ShardKVError):
 
 
 class BatchError(ShardKVError):
-    """Some keys of a call with many failed: `failures` by key; the other keys succeeded."""
+    """Some keys of a call with many failed: `failures` by key, as it was given; the other keys succeeded."""
 
-    def __init__(self, failures: dict[bytes, ShardKVError], values: dict[bytes, bytes] | None = None) -> None:
+    def __init__(self, failures: dict[Any, ShardKVError], values: dict[Any, bytes] | None = None) -> None:
         self.failures = failures
         self.values = values or {}
         """What get_many found under the other keys."""
