@@ -56,8 +56,8 @@ extension ClusterClient {
         shard: Int,
         _ timeoutMilliseconds: UInt64
     ) -> RunningCall<ReadPlan<ScanRequest>, Sender, Time> {
-        RunningCall(plan(request, timeoutMilliseconds), client: self) {
-            self.routing.withLock { $0.route(of: shard) ?? $0.route(of: 1) }
+        RunningCall(plan(request, timeoutMilliseconds), client: self) { () throws(CallFailure) in
+            try Self.requireAnyNode(self.routing.withLock { $0.route(of: shard) ?? $0.route(of: 1) })
         }
     }
 
@@ -65,9 +65,16 @@ extension ClusterClient {
         _ request: WatchRequest,
         _ timeoutMilliseconds: UInt64
     ) -> RunningCall<ReadPlan<WatchRequest>, Sender, Time> {
-        RunningCall(plan(request, timeoutMilliseconds), client: self) {
-            self.routing.withLock { $0.route(ofKey: request.key) }
+        RunningCall(plan(request, timeoutMilliseconds), client: self) { () throws(CallFailure) in
+            try Self.requireAnyNode(self.routing.withLock { $0.route(ofKey: request.key) })
         }
+    }
+
+    private static func requireAnyNode(_ route: Route?) throws(CallFailure) -> Route? {
+        if let route, route.nodes.isEmpty, route.others.isEmpty {
+            throw CallFailure(.unavailable, "the shard map has no node")
+        }
+        return route
     }
 
     /// Returns a plan that asks the primary first, and then the other members. Nodes that were ejected for failing come
