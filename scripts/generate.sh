@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Writes the files that are made from other files.
 #
-#   scripts/generate.sh                            all that git tracks: after a change of proto/
+#   scripts/generate.sh                            all that git tracks, except Go: after a change of proto/
 #   scripts/generate.sh --check                    changes nothing; fails if one of those is out of date
+#   scripts/generate.sh go [--check]               the same for the Go stubs, whose generators nothing else needs
 #   scripts/generate.sh manual PROGRAM DIRECTORY   the manual pages, from the program's --help
 #   scripts/generate.sh reference [DIRECTORY]      the Swift client's API reference (.build/reference)
 #
@@ -24,6 +25,6 @@ case "$*" in
     run python "$@"
     python3 proto/conformance/generator "$@"
     ;;
-manual | "manual "* | reference | "reference "*) run "$@" ;;
+go | "go "* | manual | "manual "* | reference | "reference "*) run "$@" ;;
 *) fail "unknown arguments: $*; see --help" ;;
 esac
