@@ -177,6 +177,21 @@ provide_grpc_python() {
         grpcio grpcio-tools grpcio-reflection grpcio-health-checking grpcio-status buf-bin==1.75.0
 }
 
+provide_grpc_ruby() {
+    install_missing protoc:protobuf-compiler ruby:ruby grpc_ruby_plugin:protobuf-compiler-grpc
+    dpkg -s ruby-grpc >/dev/null 2>&1 || install_packages ruby-grpc
+}
+
+# provide_go lets Go find clients/go as "shardkv", and gRPC in Debian's packages. So it needs no module proxy.
+provide_go() {
+    local packages=(golang-google-grpc-dev golang-github-golang-protobuf-1-5-dev)
+    install_missing go:golang-go cc:gcc
+    dpkg -s "${packages[@]}" >/dev/null 2>&1 || install_packages "${packages[@]}"
+    mkdir -p .build/go/src
+    ln -sfn ../../../clients/go .build/go/src/shardkv
+    export GO111MODULE=off GOPATH=$PWD/.build/go:/usr/share/gocode
+}
+
 # provide_grpc_example compiles the C++ example of docs/grpc.md, as .build/tools/grpc-stubs/example.
 provide_grpc_example() {
     local stubs=.build/tools/grpc-stubs plugin libraries

@@ -37,14 +37,9 @@ def build(folder):
     call(sys.executable, "-m", "grpc_tools.protoc", f"--python_out={folder}", f"--grpc_python_out={folder}", *protoc)
     python = ["env", f"PYTHONPATH={folder}:{EXAMPLES}", sys.executable]
 
-    sources = folder / "src"
-    sources.mkdir()
-    call("protoc", f"--go_out={sources}", f"--go-grpc_out={sources}", *protoc)
-    environment = {"GO111MODULE": "off", "GOPATH": f"{folder}:/usr/share/gocode", "CGO_ENABLED": "0"}
-    for name, main in (("load", HERE / "load.go"), ("example", EXAMPLES / "go/main.go")):
-        shutil.copytree(EXAMPLES / "go", sources / name)
-        shutil.copy(main, sources / name / "main.go")
-        call("go", "build", "-o", folder / name, name, environment=environment)
+    environment = {"GO111MODULE": "off", "GOPATH": f"{ROOT}/.build/go:/usr/share/gocode", "CGO_ENABLED": "0"}
+    for name, main in (("load", HERE / "load.go"), ("example", "shardkv/examples/tour")):
+        call("go", "build", "-o", folder / name, main, environment=environment)
 
     call("make", "-C", ROOT / "clients/c", "install", f"BUILD={folder}/c", f"PREFIX={folder}")
     options = call("pkg-config", "--cflags", "--libs", folder / "lib/pkgconfig/shardkv.pc").split()
@@ -201,7 +196,8 @@ def main():
     print(f"no increment of {acknowledged} was lost or doubled, and no lock had two owners in {turns} turns")
     if arguments.save:
         text = f"""The reference cluster: three nodes with disks, TLS and tokens, and etcd, each in a network namespace.
-            Python and Go use [the gRPC examples](../grpc.md), and C [its client](../../clients/c/README.md). All retry
+            Python uses [the gRPC recipe](../grpc.md), Go [its module](../../clients/go/README.md), and C
+            [its client](../../clients/c/README.md). All retry
             a call for 15 s. The fault of one node lasts {FAULT_SECONDS} s. {arguments.note}
 
             Each language increments six counters. Of {acknowledged:,} acknowledged increments none was lost or counted

@@ -3,28 +3,27 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"shardkv/kvpb"
+	"shardkv"
 )
 
-func count(store kvpb.KvClient, key string) {
+func count(store *shardkv.Client, key string) {
 	for ; ; time.Sleep(100 * time.Millisecond) {
-		answer, err := store.Increment(context.Background(), &kvpb.IncrementRequest{Key: []byte(key), Amount: 1})
+		answer, err := store.Increment(context.Background(), key, 1)
 		if err == nil {
 			fmt.Println("counted", key, answer.Counter)
 			continue
 		}
-		if status.Code(err) != codes.Unknown {
+		if !errors.Is(err, shardkv.ErrOutcomeUnknown) || errors.Is(err, shardkv.ErrUnavailable) {
 			log.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		read, err := store.Get(context.Background(), &kvpb.GetRequest{Key: []byte(key)})
+		read, err := store.Get(context.Background(), key)
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -32,26 +31,26 @@ func count(store kvpb.KvClient, key string) {
 	}
 }
 
-func compete(store kvpb.KvClient, key string, ttl time.Duration, steps int) {
-	work := func(token uint64, isHeld func() bool) {
-		for step, moment := 0, time.Now(); step < steps && isHeld(); step, moment = step+1, time.Now() {
-			fmt.Println("held", key, token, moment.UnixNano())
+func compete(store *shardkv.Client, key string, ttl time.Duration, steps int) {
+	work := func(_ context.Context, lock *shardkv.Lock) error {
+		for step, moment := 0, time.Now(); step < steps && lock.IsHeld(); step, moment = step+1, time.Now() {
+			fmt.Println("held", key, lock.Token(), moment.UnixNano())
 			time.Sleep(50 * time.Millisecond)
 		}
+		return nil
 	}
 	for {
-		if WithLock(context.Background(), store, []byte(key), ttl, work) != nil {
+		if store.WithLock(context.Background(), key, ttl, work) != nil {
 			time.Sleep(500 * time.Millisecond)
 		}
 	}
 }
 
 func main() {
-	cluster, err := Connect(os.Args[1:])
+	store, err := shardkv.New(shardkv.Config{Endpoints: os.Args[1:]})
 	if err != nil {
 		log.Fatal(err)
 	}
-	store := kvpb.NewKvClient(cluster)
 	for number := 0; number < 6; number++ {
 		go count(store, fmt.Sprint("go-", number))
 	}

@@ -7,11 +7,9 @@
 # --short has one kill and one hang before the restarts.
 # --save writes docs/results/tests.md#grpc-faults, and --note adds a sentence on the build or the machine to it.
 
-install_missing protoc:protobuf-compiler go:golang-go protoc-gen-go:protoc-gen-go \
-    protoc-gen-go-grpc:protoc-gen-go-grpc /usr/sbin/nft:nftables ip:iproute2 make:make cc:gcc \
-    ruby:ruby grpc_ruby_plugin:protobuf-compiler-grpc
-libraries=(golang-google-grpc-dev golang-github-golang-protobuf-1-5-dev golang-github-google-uuid-dev ruby-grpc)
-dpkg -s "${libraries[@]}" >/dev/null 2>&1 || install_packages "${libraries[@]}"
+install_missing /usr/sbin/nft:nftables ip:iproute2 make:make cc:gcc
+provide_go
+provide_grpc_ruby
 provide_etcd
 provide_server
 provide_grpc_python

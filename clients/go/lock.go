@@ -1,0 +1,199 @@
+package shardkv
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"shardkv/kvpb"
+)
+
+const maxLockPoll = 2 * time.Second
+
+// A Lock is one acquisition of a lock. It renews itself until it is released or lost, and never comes back.
+type Lock struct {
+	client     *Client
+	key, owner string
+	ttl        time.Duration
+	token      uint64
+
+	// The TTL counts from when the last successful request was first sent, because its answer may be late.
+	extended atomic.Pointer[time.Time]
+	held     context.Context
+	end      context.CancelFunc
+
+	release      sync.Once
+	releaseError error
+}
+
+// WithLock waits for a lock, runs work, and releases the lock. If the lock is lost, work's context is cancelled, and
+// the error matches [ErrLockLost] as well as work's own error. If only the release fails, the lock expires, and that is
+// no error.
+func (c *Client) WithLock(
+	ctx context.Context, key string, ttl time.Duration, work func(context.Context, *Lock) error,
+) (err error) {
+	lock, err := c.Lock(ctx, key, ttl)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if errors.Is(lock.unlockBriefly(), ErrLockLost) {
+			err = lockLost(err)
+		}
+	}()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		<-lock.Done()
+		cancel()
+	}()
+	return work(ctx, lock)
+}
+
+// Lock waits for its turn at a lock, also through an outage that begins meanwhile. The context limits only the wait:
+// the caller must call Unlock. If the owner dies, the lock expires after ttl, which is at least 1 s. A ttl of 10 s
+// outlasts the failure of a node.
+func (c *Client) Lock(ctx context.Context, key string, ttl time.Duration) (*Lock, error) {
+	if ttl/4 < maxLockPoll {
+		return c.lock(ctx, key, ttl, ttl/4)
+	}
+	return c.lock(ctx, key, ttl, maxLockPoll)
+}
+
+// TryLock is like Lock, but fails with [ErrLocked] if the lock has another owner.
+func (c *Client) TryLock(ctx context.Context, key string, ttl time.Duration) (*Lock, error) {
+	ctx, cancel := c.withTimeout(ctx, 0)
+	defer cancel()
+	return c.lock(ctx, key, ttl, 0)
+}
+
+func (c *Client) lock(ctx context.Context, key string, ttl, poll time.Duration) (*Lock, error) {
+	if ttl < time.Second {
+		return nil, invalid("a lock's TTL must be at least 1s, and not %v; try 10*time.Second", ttl)
+	}
+	lock := &Lock{client: c, key: key, owner: newID(), ttl: ttl}
+	lock.held, lock.end = context.WithCancel(c.lifetime)
+	if mayBeGranted, err := lock.acquire(ctx, poll); err != nil {
+		lock.end()
+		if mayBeGranted {
+			lock.unlockBriefly()
+		}
+		return nil, err
+	}
+	go lock.renew()
+	return lock, nil
+}
+
+// Token returns the fencing token, which is greater than that of each earlier owner. Send it with each write to
+// another system, which must refuse a lower token than it has seen.
+func (l *Lock) Token() uint64 { return l.token }
+
+// StillHeld returns a check with which a transaction in the lock's shard writes only while the lock is held.
+func (l *Lock) StillHeld() Cmp { return Compare(l.key, ValueIs(l.owner)) }
+
+// Done returns a channel that is closed when the lock is lost or released.
+func (l *Lock) Done() <-chan struct{} { return l.held.Done() }
+
+// IsHeld answers by the local clock. The process may pause right afterwards, so guard writes with StillHeld or Token.
+func (l *Lock) IsHeld() bool {
+	if l.held.Err() == nil && time.Now().After(l.expiry()) {
+		l.end()
+	}
+	return l.held.Err() == nil
+}
+
+// Unlock releases the lock, and returns [ErrLockLost] if it was lost before. After any other error the lock expires.
+// Further calls return the same result.
+func (l *Lock) Unlock(ctx context.Context) error {
+	l.release.Do(func() {
+		wasHeld := l.IsHeld()
+		l.end()
+		_, l.releaseError = l.client.Delete(ctx, l.key, If(ValueIs(l.owner)))
+		if !wasHeld || errors.Is(l.releaseError, ErrConditionFailed) {
+			l.releaseError = lockLost(nil)
+		}
+	})
+	return l.releaseError
+}
+
+// unlockBriefly releases the lock for a caller whose context may have ended.
+func (l *Lock) unlockBriefly() error {
+	ctx, cancel := context.WithTimeout(context.Background(), l.failoverTimeout())
+	defer cancel()
+	return l.Unlock(ctx)
+}
+
+// failoverTimeout is enough for one call to leave a hung node.
+func (l *Lock) failoverTimeout() time.Duration { return 3 * l.client.config.AttemptTimeout }
+
+// expiry is a tenth of the TTL early, so that the work can stop before the next owner begins.
+func (l *Lock) expiry() time.Time { return l.extended.Load().Add(l.ttl - l.ttl/10) }
+
+func (l *Lock) acquire(ctx context.Context, poll time.Duration) (mayBeGranted bool, err error) {
+	request := &kvpb.LockRequest{
+		Key: []byte(l.key), Owner: []byte(l.owner), TtlMs: milliseconds(l.ttl), WaitMs: uint32(milliseconds(poll)),
+	}
+	wasAnswered := false
+	for {
+		// A new request is safe after any outcome, because an owner gets its own lock again.
+		request.RequestId = newID()
+		sent := time.Now()
+		response, err := invoke(ctx, l.client, kvpb.KvClient.Lock, request)
+		if err != nil {
+			mayBeGranted = mayBeGranted || errors.Is(err, ErrOutcomeUnknown)
+			if !wasAnswered || !isOutage(err) || errors.Is(err, ctx.Err()) {
+				return mayBeGranted, err
+			}
+			sleep(ctx, maxBackoff, nil)
+			continue
+		}
+		wasAnswered, mayBeGranted = true, !response.ConditionFailed
+		request.Ticket = response.Ticket
+		if response.ConditionFailed && poll == 0 {
+			return false, causedBy(codes.FailedPrecondition, ErrLocked)
+		}
+		// A late grant leaves too little time for a renewal, so the loop asks again.
+		if !response.ConditionFailed && time.Since(sent) < l.ttl/2 {
+			l.token = response.Version
+			l.extended.Store(&sent)
+			return true, nil
+		}
+	}
+}
+
+func (l *Lock) renew() {
+	defer l.end()
+	expiring := time.AfterFunc(time.Until(l.expiry()), l.end)
+	defer expiring.Stop()
+	for {
+		sleep(l.held, l.ttl/4-time.Since(*l.extended.Load()), nil)
+		if !l.IsHeld() {
+			return
+		}
+		sent := time.Now()
+		ctx, cancel := context.WithTimeout(l.held, l.failoverTimeout())
+		_, err := l.client.Touch(ctx, l.key, l.ttl, If(ValueIs(l.owner)))
+		cancel()
+		switch {
+		case errors.Is(err, ErrConditionFailed):
+			return
+		case err != nil: // The last renewal still counts.
+			sleep(l.held, maxBackoff, nil)
+		default:
+			l.extended.Store(&sent)
+			expiring.Reset(time.Until(l.expiry()))
+		}
+	}
+}
+
+func lockLost(workError error) error {
+	failure := &Error{Code: codes.Aborted, Reason: "LOCK_LOST", Message: "the lock is lost", cause: workError}
+	if workError != nil {
+		failure.Message += ": " + workError.Error()
+	}
+	return failure
+}

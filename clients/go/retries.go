@@ -1,0 +1,215 @@
+package shardkv
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"shardkv/kvpb"
+)
+
+const (
+	minBackoff = 20 * time.Millisecond
+	maxBackoff = 320 * time.Millisecond
+
+	budgetSize       = 100
+	retriesPerCall   = 0.1
+	retriesPerSecond = 10
+)
+
+// A retryBudget keeps the retries of all calls from making an overload worse. Its zero value is full.
+type retryBudget struct {
+	mutex   sync.Mutex
+	spent   float64
+	updated time.Time
+}
+
+func (b *retryBudget) noteCall() {
+	b.mutex.Lock()
+	defer b.mutex.Unlock()
+	b.spent = math.Max(0, b.spent-retriesPerCall)
+}
+
+func (b *retryBudget) take(now time.Time) bool {
+	b.mutex.Lock()
+	defer b.mutex.Unlock()
+	b.spent = math.Max(0, b.spent-now.Sub(b.updated).Seconds()*retriesPerSecond)
+	b.updated = now
+	if b.spent+1 > budgetSize {
+		return false
+	}
+	b.spent++
+	return true
+}
+
+// A method is a method expression of the generated stub, such as kvpb.KvClient.Get.
+type method[In, Out any] func(kvpb.KvClient, context.Context, In, ...grpc.CallOption) (Out, error)
+
+// invoke sends a request until it is answered, fails for good, or runs out of time. A write must have a request id.
+func invoke[In, Out any](ctx context.Context, c *Client, send method[In, Out], request In) (response Out, err error) {
+	call := call{client: c, attemptTimeout: c.config.AttemptTimeout, backoff: minBackoff}
+	_, call.isWrite = any(request).(interface{ GetRequestId() string })
+	if poll, ok := any(request).(interface{ GetWaitMs() uint32 }); ok {
+		call.wait = time.Duration(poll.GetWaitMs()) * time.Millisecond
+	}
+	call.send = func(ctx context.Context, stub kvpb.KvClient, option grpc.CallOption) (err error) {
+		response, err = send(stub, ctx, request, option)
+		return err
+	}
+	ctx, cancel := c.withTimeout(ctx, call.wait)
+	defer cancel()
+	if failure := call.run(ctx); failure != nil {
+		// A refused step is the remembered result of the request id, so it speaks for all attempts.
+		failure.inDoubt = call.inDoubt && !failure.Is(ErrConditionFailed)
+		return response, failure
+	}
+	return response, nil
+}
+
+// withTimeout applies Config.Timeout, and the wait of a long poll, to a context without a deadline.
+func (c *Client) withTimeout(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
+	if _, hasDeadline := ctx.Deadline(); hasDeadline {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, c.config.Timeout+wait)
+}
+
+// A call is the state of one request through its attempts.
+type call struct {
+	client  *Client
+	send    func(context.Context, kvpb.KvClient, grpc.CallOption) error
+	isWrite bool
+	wait    time.Duration // How long the server may hold a long poll.
+
+	attemptTimeout time.Duration
+	backoff        time.Duration
+	timeouts       int
+	hasMoved       bool
+	inDoubt        bool
+}
+
+func (c *call) run(ctx context.Context) *Error {
+	c.client.budget.noteCall()
+	var last *Error
+	for ctx.Err() == nil && c.client.lifetime.Err() == nil {
+		connection, wasSent, failure := c.attempt(ctx)
+		if failure == nil {
+			return nil
+		}
+		// A server's refusal explains more than a timeout that follows it.
+		if last == nil || last.Reason == "" || failure.Code != codes.DeadlineExceeded {
+			last = failure
+		}
+		switch {
+		case failure.Is(ErrOverloaded) && c.client.budget.take(time.Now()):
+			c.backOff(ctx, failure.RetryAfter)
+		case !failure.isTransient():
+			return failure
+		case ctx.Err() != context.Canceled && c.client.lifetime.Err() == nil:
+			// The caller's own deadline counts too, or impatient callers would never leave a hung node.
+			c.failOver(ctx, connection, wasSent, failure)
+		}
+	}
+	if c.client.lifetime.Err() != nil {
+		return causedBy(codes.Canceled, ErrClosed)
+	}
+	if last == nil || ctx.Err() == context.Canceled {
+		return causedBy(status.FromContextError(ctx.Err()).Code(), ctx.Err())
+	}
+	last.cause = ctx.Err()
+	return last
+}
+
+func (c *call) attempt(ctx context.Context) (used *connection, wasSent bool, failure *Error) {
+	used, err := c.client.connector.acquire()
+	defer used.calls.Done()
+	if err != nil {
+		return used, false, errorOfStatus(err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.attemptTimeout+c.wait)
+	defer cancel()
+	// The caller's metadata may hold its credentials for another service.
+	headers, _ := metadata.FromOutgoingContext(ctx)
+	headers = headers.Copy()
+	delete(headers, "authorization")
+	if token := c.client.config.currentToken(); token != "" {
+		headers.Set("authorization", "Bearer "+token)
+	}
+	var node peer.Peer
+	err = c.send(metadata.NewOutgoingContext(ctx, headers), kvpb.NewKvClient(used.channel), grpc.Peer(&node))
+	if err == nil {
+		return used, true, nil
+	}
+	// gRPC names the peer as soon as it has opened a stream.
+	wasSent, failure = node.Addr != nil, errorOfStatus(err)
+	if c.isWrite && wasSent && (failure.isTransient() || failure.Code == codes.Unknown) {
+		c.inDoubt = true
+	}
+	return used, wasSent, failure
+}
+
+// failOver asks for another connection, and waits until the next attempt is due.
+func (c *call) failOver(ctx context.Context, failed *connection, wasSent bool, failure *Error) {
+	failed.suspect()
+	isReplaced := sleep(ctx, 2*minDialInterval, failed.replaced)
+	if !wasSent {
+		return
+	}
+	if failure.Code == codes.DeadlineExceeded && isReplaced {
+		// If several connections are silent, the request or its answer may just be large.
+		if c.timeouts++; c.timeouts > 1 {
+			c.attemptTimeout *= 2
+		}
+	}
+	// The first move is free, because a node's failure hits all calls in flight, however many there are.
+	if isReplaced && !c.hasMoved {
+		c.hasMoved = true
+		return
+	}
+	c.backOff(ctx, failure.RetryAfter)
+	for ctx.Err() == nil && c.client.lifetime.Err() == nil && !c.client.budget.take(time.Now()) {
+		c.backOff(ctx, 0)
+	}
+}
+
+func (c *call) backOff(ctx context.Context, atLeast time.Duration) {
+	sleep(ctx, atLeast+time.Duration(randomBelow(uint64(c.backoff))), c.client.lifetime.Done())
+	if c.backoff < maxBackoff {
+		c.backoff *= 2
+	}
+}
+
+// sleep waits for the duration, the end of the context, or wake. It reports whether wake has ended the wait.
+func sleep(ctx context.Context, duration time.Duration, wake <-chan struct{}) bool {
+	timer := time.NewTimer(duration)
+	defer timer.Stop()
+	select {
+	case <-wake:
+		return true
+	case <-ctx.Done():
+	case <-timer.C:
+	}
+	return false
+}
+
+func newID() string { return fmt.Sprintf("%012x%x", time.Now().UnixMilli(), randomBytes(10)) }
+
+func randomBelow(limit uint64) uint64 { return binary.BigEndian.Uint64(randomBytes(8)) % limit }
+
+func randomBytes(count int) []byte {
+	bytes := make([]byte, count)
+	if _, err := rand.Read(bytes); err != nil {
+		panic(err)
+	}
+	return bytes
+}

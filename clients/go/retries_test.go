@@ -1,0 +1,137 @@
+package shardkv
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/health"
+	"google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"shardkv/kvpb"
+)
+
+// A fakeNode grants each lock, renews none, and answers increments as a test says.
+type fakeNode struct {
+	kvpb.UnimplementedKvServer
+	answer func(ctx context.Context, id string) error
+}
+
+func (n *fakeNode) Increment(ctx context.Context, request *kvpb.IncrementRequest) (*kvpb.WriteResponse, error) {
+	return &kvpb.WriteResponse{}, n.answer(ctx, request.RequestId)
+}
+
+func (n *fakeNode) Lock(context.Context, *kvpb.LockRequest) (*kvpb.WriteResponse, error) {
+	return &kvpb.WriteResponse{Version: 1}, nil
+}
+
+func (n *fakeNode) Touch(ctx context.Context, _ *kvpb.TouchRequest) (*kvpb.WriteResponse, error) {
+	<-ctx.Done()
+	return nil, refusal(codes.DeadlineExceeded, "")
+}
+
+func fakeClient(t *testing.T, answer func(context.Context, string) error) *Client {
+	t.Setenv("SHARDKV_TLS_CA", "")
+	listener, server := must(net.Listen("tcp", "127.0.0.1:0")), grpc.NewServer()
+	kvpb.RegisterKvServer(server, &fakeNode{answer: answer})
+	grpc_health_v1.RegisterHealthServer(server, health.NewServer())
+	go server.Serve(listener)
+	t.Cleanup(server.Stop)
+	return newClient(t, Config{Endpoints: []string{listener.Addr().String()}, AttemptTimeout: time.Hour})
+}
+
+func refusal(code codes.Code, reason string) error {
+	return must(status.New(code, "refused").WithDetails(&errdetails.ErrorInfo{Reason: reason})).Err()
+}
+
+func TestRetriesKeepTheIDAndTheDoubt(t *testing.T) {
+	lost, full := refusal(codes.Unavailable, "INDETERMINATE"), refusal(codes.ResourceExhausted, "MEMORY_FULL")
+	for _, row := range []struct {
+		first, second, expected error
+		inDoubt                 bool
+	}{
+		{lost, nil, nil, false},
+		{lost, full, ErrMemoryFull, true},
+		{lost, refusal(codes.FailedPrecondition, "STEP_REFUSED"), ErrConditionFailed, false},
+		{lost, refusal(codes.Unknown, "TOO_OLD"), ErrOutcomeUnknown, true},
+		{refusal(codes.ResourceExhausted, "OVERLOADED"), full, ErrMemoryFull, false},
+	} {
+		answers, ids := []error{row.first, row.second}, make(chan string, 3)
+		client := fakeClient(t, func(_ context.Context, id string) error {
+			ids <- id
+			return answers[len(ids)-1]
+		})
+		_, err := client.Increment(background, "k", 1)
+		expectError(t, err, row.expected)
+		expect(t, errors.Is(err, ErrOutcomeUnknown), row.inDoubt)
+		expect(t, <-ids, <-ids)
+	}
+}
+
+func TestACancelledWriteIsInDoubtOnlyIfItWasSent(t *testing.T) {
+	ctx, cancel := context.WithCancel(background)
+	defer cancel()
+	client := fakeClient(t, func(ctx context.Context, _ string) error {
+		cancel()
+		<-ctx.Done()
+		return nil
+	})
+	for _, wasSent := range []bool{true, false} {
+		_, err := client.Increment(ctx, "k", 1)
+		expectError(t, err, context.Canceled)
+		expect(t, errors.Is(err, ErrOutcomeUnknown), wasSent)
+	}
+}
+
+func TestImpatientCallersLeaveAHungConnection(t *testing.T) {
+	var hung atomic.Value
+	client := fakeClient(t, func(ctx context.Context, _ string) error {
+		caller, _ := peer.FromContext(ctx)
+		hung.CompareAndSwap(nil, caller.Addr.String())
+		if hung.Load() == caller.Addr.String() {
+			time.Sleep(time.Minute)
+		}
+		return nil
+	})
+	err := ErrUnavailable
+	for calls := 0; err != nil && calls < 300; calls++ {
+		ctx, cancel := context.WithTimeout(background, 100*time.Millisecond)
+		_, err = client.Increment(ctx, "k", 1)
+		cancel()
+	}
+	expectError(t, err, nil)
+}
+
+func TestAnOverloadIsFinalWithoutBudget(t *testing.T) {
+	var attempts atomic.Int32
+	client := fakeClient(t, func(context.Context, string) error {
+		attempts.Add(1)
+		return refusal(codes.ResourceExhausted, "OVERLOADED")
+	})
+	later, retries := time.Now().Add(time.Hour), 0
+	for client.budget.take(later) {
+		retries++
+	}
+	expect(t, retries, budgetSize)
+	expect(t, client.budget.take(later.Add(time.Second)), true)
+	_, err := client.Increment(background, "k", 1)
+	expectError(t, err, ErrOverloaded)
+	expect(t, errors.Is(err, ErrMemoryFull), false)
+	expect(t, attempts.Load(), 1)
+}
+
+func TestALockEndsWhileItsRenewalHangs(t *testing.T) {
+	err := fakeClient(t, nil).WithLock(background, "k", time.Second, func(ctx context.Context, _ *Lock) error {
+		<-ctx.Done()
+		return nil
+	})
+	expectError(t, err, ErrLockLost)
+}
