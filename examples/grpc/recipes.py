@@ -1,14 +1,14 @@
 """A lock that renews itself, and a watch that resumes."""
 
 import contextlib
-import itertools
+import random
 import secrets
 import threading
 import time
 
 import grpc
 import kv_pb2 as kv
-from failover import is_transient
+from failover import is_transient, pushback
 
 
 class Lock:
@@ -61,13 +61,15 @@ class Lock:
 
 def watch(cluster, prefix):
     """Yields a dictionary of the keys with this prefix: when it is complete, and after each change."""
-    request = kv.WatchRequest(key=prefix, is_prefix=True, with_existing=True)
+    request = kv.WatchRequest(key=prefix, is_prefix=True, with_existing=True, wait_ms=1000)
     values, is_complete = {}, False
-    for node in itertools.cycle(cluster.nodes):
+    while True:
         # The deadline bounds the time at a node that hangs. The next stream resumes at the cursor.
-        stream = node.WatchStream(request, timeout=10, metadata=cluster.metadata)
+        stub, heard = cluster.stub, 0
+        stream = stub.WatchStream(request, timeout=7, metadata=cluster.metadata)
         try:
             for answer in stream:
+                heard = time.monotonic()
                 if answer.begin_again:
                     request.cursor, values, is_complete = b"", {}, False
                     break
@@ -81,8 +83,12 @@ def watch(cluster, prefix):
                     is_complete = True
                     yield dict(values)
         except grpc.RpcError as error:
-            if not is_transient(error):
+            if pushback(error):
+                time.sleep(pushback(error) + random.uniform(0, 1))
+            elif not is_transient(error):
                 raise
+            elif time.monotonic() - heard > 2 or error.code() != grpc.StatusCode.DEADLINE_EXCEEDED:
+                cluster.leave(stub)
         finally:
             stream.cancel()
         time.sleep(0.05)

@@ -115,10 +115,8 @@ class StreamTests(SecureClusterTest):
 class RecipeTests(SecureClusterTest):
     def client(self) -> failover.Cluster:
         """It begins at n3."""
-        with mock.patch.dict(os.environ, self.cluster.environment):
-            client = failover.Cluster(reversed(self.cluster.targets.values()))
-        client.current = 0
-        return client
+        with mock.patch.dict(os.environ, self.cluster.environment), mock.patch("random.shuffle"):
+            return failover.Cluster(reversed(self.cluster.targets.values()))
 
     def test_the_examples(self) -> None:
         program = Path(recipes.__file__).with_name("example.py")
@@ -137,6 +135,17 @@ class RecipeTests(SecureClusterTest):
             self.cluster.send(signal.SIGCONT, "n3")
         self.stores["n3"].Get(kv.GetRequest(key=b"counter"), timeout=60)
         self.assertEqual(client.call("Increment", request).counter, 3)
+
+    def test_retries_of_an_overload_end_with_the_budget(self) -> None:
+        refusal = grpc.RpcError()
+        refusal.code = lambda: grpc.StatusCode.RESOURCE_EXHAUSTED
+        refusal.trailing_metadata = lambda: [("grpc-retry-pushback-ms", "50")]
+        with mock.patch("failover.time", monotonic=lambda: 0):
+            client = self.client()
+            client.stub = mock.Mock(**{"Get.side_effect": [refusal] * 200})
+            for _ in range(3):
+                self.assertRaises(grpc.RpcError, client.call, "Get", kv.GetRequest(key=b"k"))
+        self.assertEqual(client.stub.Get.call_count, 3 + 100)
 
     def test_a_lock_is_renewed_until_it_is_lost(self) -> None:
         client, read = self.client(), kv.GetRequest(key=b"lock", with_metadata=True)
