@@ -9,6 +9,7 @@
 # slow          all other suites of CI, and the long tests                  35 to 70  release build
 # python        the Python client                                           3
 # grpc          the gRPC port, with third-party clients                     2         release build
+# go            the Go client and the gRPC recipes, also under faults       8         release build
 # redis         the Redis port, beside a real Redis or Valkey               1 to 30   release build
 # redis-suites  the Redis port, with the tests of Redis and of redis-py     10 to 30  release build
 # recovery      fixed schedules of crashes, power cuts and failed disks     4 to 15   release build

@@ -12,6 +12,9 @@ from pathlib import Path
 from harness import ROOT, call, server_program
 
 SOURCES = Path(__file__).parent / "clients"
+GO_PROGRAMS = ROOT / ".build/go/bin"
+STUBS = ROOT / ".build/tools/grpc-stubs"
+STUB_PYTHON = ["env", f"PYTHONPATH={STUBS}:{ROOT}/examples/grpc", ROOT / ".build/tools/grpc-python/bin/python", "-Bu"]
 DEFAULT_TIMEOUT = 3
 IS_MEASURING = bool(os.environ.get("SHARDKV_MEASURE"))
 """The machine is quiet, so the tests may insist on times."""
@@ -25,12 +28,15 @@ def build_c_program(folder: Path) -> None:
 
 
 def command_of(client: str, folder: Path, timeout: int = DEFAULT_TIMEOUT) -> list[object]:
-    """The program in C is the one that was built in `folder`, and always has the default timeout."""
+    """The program in C is the one that was built in `folder`. It and those for gRPC keep their default timeouts."""
     return {
         "Swift": [server_program(), "shell", "--timeout", f"{timeout}s"],
         "Python": [sys.executable, SOURCES / "shell.py", "blocking", timeout],
         "asyncio": [sys.executable, SOURCES / "shell.py", "asyncio", timeout],
         "C": [folder / "c-shell"],
+        # `scripts/test.sh go` provides these two. They must resolve names with the C library, which network.c replaces.
+        "Go": ["env", "GODEBUG=netdns=cgo", GO_PROGRAMS / "shell"],
+        "Python stubs": ["env", "GRPC_DNS_RESOLVER=native", *STUB_PYTHON, SOURCES / "stub_shell.py"],
     }[client]
 
 
@@ -67,7 +73,10 @@ async def running(name: str, command: list[object], variables: Mapping[str, obje
     environment = {key: value for key, value in os.environ.items() if not key.startswith("SHARDKV_")}
     environment |= {key: str(value) for key, value in variables.items()}
     pipe = asyncio.subprocess.PIPE
-    process = await asyncio.create_subprocess_exec(*map(str, command), stdin=pipe, stdout=pipe, env=environment)
+    # Linux shares the CPU among sessions. In the test's own session, the programs would starve its relays.
+    process = await asyncio.create_subprocess_exec(
+        *map(str, command), stdin=pipe, stdout=pipe, env=environment, start_new_session=True
+    )
     try:
         yield Program(name, process)
     finally:

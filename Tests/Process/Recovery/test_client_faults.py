@@ -24,6 +24,8 @@ from shardkv import Client, Options
 
 FORGOTTEN, HUNG, SLOW, MOVED = FAULTS = ["forgotten connection", "hung node", "handshake of 5 s", "name that moves"]
 CLIENTS = ["Swift", "Python", "asyncio", "C"]
+GRPC_CLIENTS = ["Go", "Python stubs"]
+"""Their rows run in `scripts/test.sh go`."""
 ONE_ADDRESS, THREE_ADDRESSES, ONE_NAME = WAYS = ["one address", "three addresses", "one name"]
 """A load balancer that hides the nodes; the nodes' addresses; a DNS name that has the addresses of all three."""
 IDLE, BUSY, NEW = ACTIVITIES = ["idle", "busy", "new"]
@@ -48,12 +50,14 @@ class Row:
         self._cluster = cluster
         self._ports = [free_port() for _ in range(3 if way == THREE_ADDRESSES else 1)]
         self.url = "shardkv://" + ",".join(f"{ClientNetwork.NAME}:{port}" for port in self._ports)
-        if way == THREE_ADDRESSES and fault != MOVED:
+        if way == THREE_ADDRESSES and fault != MOVED and client not in GRPC_CLIENTS:
             self.url = cluster.url
 
     async def connect(self, nodes: list[str], hosts: list[int], indices: Sequence[int] = (0, 1, 2)) -> None:
         """Makes these of the three nodes reachable, and lets the name point to their hosts."""
         ports = [self._cluster.nodes[node].port for node in nodes]
+        if self.client in GRPC_CLIENTS:
+            ports = [self._cluster.nodes[node].grpc_port for node in nodes]
         self.network.name(*(hosts if self.way == ONE_NAME else hosts[:1]))
         for index in indices:
             if self.way == ONE_ADDRESS:
@@ -65,8 +69,8 @@ class Row:
             await self.network.relay(ClientNetwork.NODES, ports[index], [ports[index]])
 
     async def prepare(self) -> None:
-        """Connects the client to n1, which may hang later. The C client uses only one node, so it finds no other."""
-        first, later = ([0], [1, 2]) if self.client == "C" else ([0, 1, 2], [])
+        """Connects the client to n1, which may hang later. A client that uses only one node must find no other."""
+        first, later = ([0], [1, 2]) if self.client in ("C", *GRPC_CLIENTS) else ([0, 1, 2], [])
         await self.connect(OLD_NODES, OLD_HOSTS, first)
         if self.activity != NEW:
             await self._succeed()
@@ -121,7 +125,8 @@ async def inject(fault: str, cluster: Cluster, rows: list[Row]) -> None:
 async def play(fault: str, cluster: Cluster, rows: list[Row]) -> None:
     library = cluster.folder / "network.so"
     call("cc", "-shared", "-fPIC", "-o", library, SOURCES / "network.c")
-    build_c_program(cluster.folder)
+    if any(row.client == "C" for row in rows):
+        build_c_program(cluster.folder)
     async with contextlib.AsyncExitStack() as stack, asyncio.timeout(600):
         for row in rows:
             stack.callback(row.network.close)
@@ -139,7 +144,8 @@ async def play(fault: str, cluster: Cluster, rows: list[Row]) -> None:
 
 
 def check(fault: str, table: Sequence[tuple[str, str, str]]) -> None:
-    with Cluster(policy={"shards": 6}, etcd_members=0, disks=False) as cluster:
+    has_grpc = any(client in GRPC_CLIENTS for client, _, _ in table)
+    with Cluster(policy={"shards": 6}, etcd_members=0, disks=False, grpc=has_grpc) as cluster:
         assert cluster.credentials
         network = f"127.{random.randrange(2, 250)}"
         rows = [Row(cluster, fault, *row, f"{network}.{number}") for number, row in enumerate(table)]
@@ -153,7 +159,7 @@ def check(fault: str, table: Sequence[tuple[str, str, str]]) -> None:
         twice = sum(counters.get(key, 0) > 1 for key in row.program.keys)
         lost = sum(is_acknowledged and key not in counters for key, is_acknowledged in row.program.keys.items())
         time = "never" if row.seconds is None else f"{row.seconds:.1f} s"
-        line = f"{fault:21} {row.name:32} {time:>7}; failed calls {len(row.program.errors)}, twice {twice}, lost {lost}"
+        line = f"{fault:21} {row.name:36} {time:>7}; failed calls {len(row.program.errors)}, twice {twice}, lost {lost}"
         print(line)
         if twice or lost or row.seconds is None or (IS_MEASURING and row.seconds > TARGET_SECONDS):
             failures.append(f"{line}: {row.program.errors[-1:]}")

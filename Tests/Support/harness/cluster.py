@@ -51,6 +51,10 @@ class Node:
         return f"{self.host}:{self.port}"
 
     @property
+    def grpc_port(self) -> int:
+        return int(str(self.options["grpc_listen"]).rpartition(":")[2])
+
+    @property
     def redis_port(self) -> int:
         return int(str(self.options["redis_listen"]).rpartition(":")[2])
 

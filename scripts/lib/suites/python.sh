@@ -37,7 +37,7 @@ fi
 generator=../../proto/conformance/generator
 check "$environment/bin/ruff" check --config pyproject.toml --quiet . "$generator"
 check "$environment/bin/ruff" format --config pyproject.toml --quiet --check . "$generator"
-examples=(../../Tests/Process/{GRPC,Recovery,Redis,Releases,Sanitizers} ../../Tests/Tools/{CostFuzz,Drill})
+examples=(../../Tests/Process/{GRPC,Go,Recovery,Redis,Releases,Sanitizers} ../../Tests/Tools/{CostFuzz,Drill})
 examples+=(../../examples)
 check "$environment/bin/ruff" check --config pyproject.toml --quiet "${examples[@]}"
 check "$environment/bin/ruff" format --config pyproject.toml --quiet --check "${examples[@]}"
