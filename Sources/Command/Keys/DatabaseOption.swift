@@ -32,7 +32,11 @@ struct DatabaseOption: ParsableArguments {
     {
         let before = try await scope(in: session)
         let result = try await body(before)
-        if case .redis(let number, isSharded: false) = before, try await scope(in: session) != before {
+        guard case .redis(let number, isSharded: false) = before else { return result }
+        guard let after = try? await scope(in: session) else {
+            throw CommandFailure("the command has run, but then database \(number) did not answer: check the key")
+        }
+        guard after == before else {
             throw CommandFailure("database \(number) was sharded meanwhile, so a write may be missing: check the key")
         }
         return result

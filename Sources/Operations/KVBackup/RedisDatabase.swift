@@ -31,6 +31,8 @@ package struct RedisDatabase: Sendable {
             return false
         } catch {
             if error.code == .invalidArgument { return nil }
+            // After an attempt without an answer, the client reports the refusal as a write in doubt.
+            if error.replicaFailures.contains(where: { $0.code == .failedPrecondition }) { return true }
             guard error.code == .failedPrecondition else { throw CommandFailure(error) }
             return true
         }

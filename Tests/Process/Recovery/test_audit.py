@@ -76,10 +76,10 @@ def test_each_setting_is_logged_with_both_values(cluster: Cluster) -> None:
 
 
 def test_a_map_that_erases_a_shard_is_logged_without_tokens_too() -> None:
-    with Cluster(1, shard_map=[["n1"]] * 3, hash_tags=True, etcd_members=0, secure=False, redis=True) as cluster:
+    with Cluster(1, shard_map=[["n1"]] * 3, etcd_members=0, secure=False) as cluster:
         cluster.write_map([["n1"], [], ["n1"]])
         logged(cluster, "(map file)", "published a shard map that erases shard 2")
-        cluster.run("shardmap", "publish", cluster.write_map([["n1"], [], []], name="next"), "--yes")
+        cluster.run("shardmap", "publish", cluster.write_map([["n1"], [], []], name="next"))
         logged(cluster, "(none)", "published a shard map that erases shard 3")
 
 
