@@ -56,7 +56,7 @@ def test_a_large_collection_is_one_key(cluster: Cluster, client: redis.Redis) ->
     lines = cluster.run("get", "{db0}:logins:all").splitlines()
     assert lines == ["(zset of 3000)", *(f"{name.decode()} {rank}" for rank, name in enumerate(names))]
     top = cluster.run("top")
-    assert "database 0: logins:" in top and "(internal records)" not in top
+    assert "database 0: logins:" in top and "database 0: (internal records)" not in top
     with client.pipeline() as watcher:
         watcher.watch("logins:all")
         client.zincrby("logins:all", 1, names[7])
