@@ -330,7 +330,7 @@ extension ShardReplica {
         // one has taken effect, so the cutoff need not be higher.
         if let ceiling = inheritedCallCeiling, !replicaState.isAfterGap { cutoff = min(cutoff, ceiling) }
         // An older call may have taken effect in the previous run of a local cluster.
-        if let start = settings.runBeganAt, commit.isNone {
+        if let start = settings.runBeganAt, last.count == 0 {
             cutoff = max(cutoff, settings.wall(at: start).milliseconds)
         }
         append(flags: .noOp, cutoff: cutoff, now: now)
