@@ -20,7 +20,7 @@
 # fuzz          malformed requests and connections                          any       release build
 # sanitizers    memory errors and data races, under load and failovers      30        two builds of its own
 # grpc-faults   generated stubs in Python, Go and C, under faults           5         release build, root
-# page          the dashboard, in headless Chromium                         2         release build
+# page          the dashboard in headless Chromium, and the alerts          4         release build
 # setup         the manual's commands, on hosts with systemd and SSH        5         release build, root
 # package       each part of a release, in a fresh root                     3         scripts/package.sh, root
 # containers    docs/containers.md, on a real kubelet and under load        20        scripts/package.sh, root

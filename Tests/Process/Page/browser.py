@@ -73,13 +73,13 @@ class Browser:
         """The texts of the elements that a CSS selector finds."""
         return self.evaluate(f"[...document.querySelectorAll({json.dumps(selector)})].map(e => e.textContent)") or []
 
-    def wait_for(self, selector: str, text: str = "") -> str:
-        """Waits until an element has this text, and returns all its text."""
+    def wait_for(self, selector: str, *parts: str) -> str:
+        """Waits until an element has these parts, and returns all its text."""
         deadline = time.monotonic() + 120
-        while not (found := [each for each in self.texts(selector) if text in each]):
+        while not (found := [each for each in self.texts(selector) if all(part in each for part in parts)]):
             if time.monotonic() > deadline:
                 page = self.evaluate("document.body.innerText")
-                raise AssertionError(f"no {selector} with {text!r}; the dashboard says:\n{page[:2000]}")
+                raise AssertionError(f"no {selector} with {parts}; the dashboard says:\n{page[:4000]}")
             time.sleep(0.2)
         return found[0]
 

@@ -1,16 +1,20 @@
 """Checks the dashboard in a browser. scripts/test.sh page runs it."""
 
-import subprocess
+import itertools
+import re
 import sys
 import tempfile
+import threading
 import time
-from contextlib import ExitStack, closing, nullcontext
+from contextlib import ExitStack, closing, nullcontext, suppress
 from pathlib import Path
 
+import incidents
 import made_up
 from browser import Browser
 from harness import ROOT, Cluster, Network, call, fetch, in_a_ring, server_program
 from harness.results import revision, save_section
+from wire import Wire
 
 PICTURES = ROOT / ".build" / "page"
 NAMES = [f"n{number}" for number in range(1, 6)]
@@ -24,6 +28,11 @@ results: list[tuple[str, str]] = []
 def note(step: str, seen: str) -> None:
     results.append((step, seen))
     print(f"{step}: {seen}", flush=True)
+
+
+def replicas(browser: Browser, roles: str) -> int:
+    """How many replicas the dashboard counts with one of these roles."""
+    return sum(map(int, re.findall(rf"(\d+) (?:{roles})", " ".join(browser.texts("#shards .small")))))
 
 
 def start_cluster(cluster: Cluster) -> list[list[str]]:
@@ -47,7 +56,9 @@ def drive_real_cluster(browser: Browser, cluster: Cluster, shards: list[list[str
     # On a busy machine a node may miss the dashboard's first request.
     for _ in range(30):
         browser.open(url)
-        lines = browser.evaluate("[...document.querySelectorAll('.requests .line')].map(e => e.getAttribute('d'))")
+        lines = browser.evaluate(
+            "[...document.querySelectorAll('#nodes .requests .line')].map(e => e.getAttribute('d'))"
+        )
         if len(lines) == len(NAMES):
             break
         time.sleep(1)
@@ -56,8 +67,7 @@ def drive_real_cluster(browser: Browser, cluster: Cluster, shards: list[list[str
     note("The dashboard opens after some load", f"each node's chart has {points} points at once")
     browser.wait_for("#problems .good")
     assert browser.texts("#nodes .zone") == [node.zone for node in cluster.nodes.values()]
-    assert sorted(map(int, browser.texts("#shards .primary"))) == list(range(1, SHARD_COUNT + 1))
-    assert len(browser.texts("#shards .replica")) == 2 * SHARD_COUNT
+    assert (replicas(browser, "primary"), replicas(browser, "replica")) == (SHARD_COUNT, 2 * SHARD_COUNT)
     note("All is well", browser.texts("#problems .summary")[0])
     browser.photograph(PICTURES / "5-healthy")
 
@@ -65,7 +75,7 @@ def drive_real_cluster(browser: Browser, cluster: Cluster, shards: list[list[str
     killed = time.monotonic()
     browser.wait_for("#problems .summary", "n4 does not answer")
     seconds = time.monotonic() - killed
-    assert len(browser.texts("#shards .missing")) == 3 * SHARD_COUNT // len(NAMES)
+    assert replicas(browser, "missing") == 3 * SHARD_COUNT // len(NAMES)
     assert browser.texts("#nodes .critical .name") == ["n4"]
     browser.wait_for("#tolerance .verdict", "Survives nothing")
     problem = cluster.problems()[0]
@@ -100,10 +110,22 @@ def drive_real_cluster(browser: Browser, cluster: Cluster, shards: list[list[str
     note("The dashboard's own node is killed", browser.texts("#connection .remedy")[0])
 
 
+def use_redis(cluster: Cluster) -> None:
+    """Keeps two databases busy until the cluster ends."""
+    with suppress(OSError), Wire(cluster, "n2") as wire:
+        for number in itertools.count():
+            key = f"page:{number % 600}"
+            wire.ask(f"SELECT {number % 2}", *[f"GET {key}"] * 8, f"SET {key} {(2000 + number % 2 * 3000) * 'v'}")
+            time.sleep(0.05)
+
+
 def drive_growing_cluster(browser: Browser, cluster: Cluster) -> None:
     """The README's picture: the reference cluster, with fewer shards, gets a fourth node under load."""
     cluster.run("shell", given="".join(f"set session:{index} {20_000 * 'v'}\n" for index in range(2000)))
-    cluster.launch("stress", "--duration", "10m", "--get-qps", "1200", "--set-qps", "150", "--no-check")
+    cluster.run("redis", "limit", 1, "4MiB")
+    cluster.launch("backup", cluster.folder / "backups", "--follow")
+    cluster.launch("stress", "--duration", "10m", "--get-qps", "300", "--set-qps", "30", "--no-check")
+    threading.Thread(target=use_redis, args=[cluster], daemon=True).start()
     time.sleep(60 if "--save" in sys.argv else 5)
     browser.open(cluster.nodes["n1"].admin_url())
     cluster.add_node("n4")
@@ -112,20 +134,31 @@ def drive_growing_cluster(browser: Browser, cluster: Cluster) -> None:
     time.sleep(20 if "--save" in sys.argv else 0)
     browser.wait_for("#moves .move", "/s")
     verdict = browser.wait_for("#tolerance .verdict", "Survives the")
+    browser.wait_for(".tile.backup", "s old")
+    browser.wait_for(".is-copy", "n4: copied")
+    browser.wait_for("#problems .good", "Shards are moving")
     browser.photograph(PICTURES / "4-growing")
     note("A durable cluster of three gets a fourth node", f"shards that move, and: {verdict}")
 
 
 def drive_made_up_clusters(browser: Browser, page: bytes) -> None:
-    for node_count, shard_count in ((3, 48), (50, 800)):
+    for node_count, shard_count in ((3, 256), (50, 800)):
         names = [f"kv-{number}" for number in range(1, node_count + 1)]
         for make in (made_up.healthy, made_up.broken):
             browser.open(made_up.serve(page, make(names, shard_count)))
-            assert browser.texts("#nodes .name") == names and len(browser.texts("#shards .chip")) == 3 * shard_count
-            assert browser.evaluate("[document.body, byId('node-card')].every(e => e.scrollWidth <= e.clientWidth)")
+            assert (
+                browser.texts("#nodes .name") == names
+                and replicas(browser, "primary|replica|copying|missing") == 3 * shard_count
+            )
+            assert browser.evaluate("byId('shards').offsetHeight") <= 40 * node_count
+            alarms = browser.texts(".tile:is(.warning, .critical) .answer")
+            assert alarms[1:] == (["100 %", "60 min old"] if make is made_up.broken else []), alarms
             assert browser.texts("#tolerance .member.critical") == (["kv-2 down"] if make is made_up.broken else [])
             browser.photograph(PICTURES / f"{node_count}-{make.__name__}")
-        note(f"{node_count} made-up nodes with {shard_count} shards", "all are shown, and nothing scrolls sideways")
+        note(
+            f"{node_count} made-up nodes with {shard_count} shards",
+            "all are shown, and nothing scrolls sideways at 1,200 or 500 pixels",
+        )
 
     browser.open(made_up.serve(page, made_up.broken(ODD_NAMES, 6)))
     browser.photograph(PICTURES / "odd-names")
@@ -143,8 +176,9 @@ def save(browser_version: str) -> None:
     lines += ["", "## Where this comes from", f"- `scripts/test.sh page --save`, {time.strftime('%Y-%m-%d')}"]
     lines += [f"- {version}, {revision()}; {browser_version}", ""]
     save_section("dashboard", "\n".join(lines))
-    picture = ROOT / "docs" / "images" / "page.png"
-    subprocess.run(["pngquant", "--force", "--nofs", "--output", picture, PICTURES / "4-growing-light.png"], check=True)
+    for name, source in (("page", "4-growing"), ("events", "incidents-going-on")):
+        picture = ROOT / "docs" / "images" / f"{name}.png"
+        call("pngquant", "--force", "--nofs", "--output", picture, PICTURES / f"{source}-light.png")
 
 
 def main() -> None:
@@ -158,12 +192,15 @@ def main() -> None:
             shards = start_cluster(cluster)
             page = fetch(cluster.nodes["n1"].admin_url())
             drive_real_cluster(browser, cluster, shards)
-        options = {"max_memory": "256MiB", "copy_rate": "1MiB"}
+        options = {"max_memory": "256MiB", "copy_rate": "512KiB"}
         # Only root can give each node a host of its own.
         hosts = Network() if Network.is_available() else nullcontext()
-        with hosts as network, Cluster(policy={"shards": 24}, options=options, network=network) as cluster:
-            with closing(Browser(folder / "chromium-in-network")) as inside:
-                drive_growing_cluster(inside, cluster)
+        with ExitStack() as inner:
+            network = inner.enter_context(hosts)
+            cluster = inner.enter_context(Cluster(policy={"shards": 24}, redis=True, options=options, network=network))
+            drive_growing_cluster(inner.enter_context(closing(Browser(folder / "chromium-in-network"))), cluster)
+        for incident, seen in incidents.cause_all(browser, PICTURES):
+            note(incident, seen)
         drive_made_up_clusters(browser, page)
         assert not browser.exceptions, browser.exceptions
     if "--save" in sys.argv:

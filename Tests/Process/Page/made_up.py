@@ -19,7 +19,14 @@ def share_of(load: dict[str, Any], share: float) -> dict[str, Any]:
 
 def event(kind: str, nodes: list[str], text: str, seconds_ago: int) -> dict[str, Any]:
     end = NOW_MS - 1000 * seconds_ago
-    return {"kind": kind, "nodes": nodes, "text": text, "start_ms": end - 40_000, "end_ms": end, "ongoing": end == NOW_MS}
+    return {
+        "kind": kind,
+        "nodes": nodes,
+        "text": text,
+        "start_ms": end - 40_000,
+        "end_ms": end,
+        "ongoing": end == NOW_MS,
+    }
 
 
 def healthy(names: list[str], shard_count: int) -> dict[str, Any]:
@@ -40,11 +47,16 @@ def healthy(names: list[str], shard_count: int) -> dict[str, Any]:
             "p99_microseconds": [int(500 + chance.expovariate(1 / 120)) for _ in range(60)],
             "memory_bytes": [int(memory * (0.9 + step / 590)) for step in range(60)],
         }
-        load["ports"] = {port: share_of(load, share) for port, share in (("native", 0.2), ("grpc", 0.1), ("redis", 0.7))}
+        load["ports"] = {
+            port: share_of(load, share) for port, share in (("native", 0.2), ("grpc", 0.1), ("redis", 0.7))
+        }
         node = {"node": name, "address": f"10.0.0.{index + 1}:9000", "zone": f"eu-west-1{'abc'[index % 3]}"}
         node |= {"server_version": "0.3.0", "cluster": "5f0c2a9e", "registry": "etcd://10.0.1.1:2379", "load": load}
         node |= {"uptime_ms": 86_400_000, "memory_bytes": memory, "memory_limit_bytes": 8192 * MIB}
-        node |= {"connections": {"count": chance.randint(900, 1400), "limit": 10_000, "reserved": 100}, "busy_percent": 38}
+        node |= {
+            "connections": {"count": chance.randint(900, 1400), "limit": 10_000, "reserved": 100},
+            "busy_percent": 38,
+        }
         node["disk"] = {"bytes": 100_000 * MIB, "free_bytes": 100_000 * MIB - 3 * memory, "flush_microseconds": 900}
         node["shards"] = [
             {"shard": shard, "state": "serving", "keys": 400_000 + 37 * shard, "bytes": 90 * MIB} for shard in held
