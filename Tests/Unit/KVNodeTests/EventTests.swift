@@ -98,6 +98,17 @@ import Testing
         #expect(lines.count == EventLog.entriesPerKind + 1 && lines[0].hasPrefix("n2: its disk failed"))
     }
 
+    @Test func theChangesOfOneNameDisplaceOnlyItsOwn() {
+        let scene = Scene()
+        scene.note(NodeEvent(.init(.change, name: "shop", host: "", "ran FLUSHALL"), at: "n1"))
+        for host in 1...100 {
+            scene.note(NodeEvent(.init(.change, name: "cache", host: "\(host)", "ran FLUSHDB"), at: "n1"))
+        }
+        let lines = scene.lines(withDetails: true)
+        #expect(lines.count == EventLog.entriesPerKind)
+        #expect(lines.contains("n1: shop ran FLUSHALL") && lines.contains("n1: cache at 100 ran FLUSHDB"))
+    }
+
     @Test func onlyTheDetailsNameTokensAndClients() {
         var scene = Scene()
         scene.note(NodeEvent(.init(.change, name: "(tokens file)", host: "", "added shop"), at: "n1"))

@@ -33,6 +33,8 @@ package struct ClusterEvent: Sendable {
 
     package var kind: NodeEvent.Kind { event.kind }
 
+    package var topic: String { event.topic }
+
     package var count: Int { countsByWitness.values.reduce(0) { kind.isTally ? $0 + $1 : max($0, $1) } }
 
     /// What has happened to `nodes`, how often, and for how long.

@@ -46,9 +46,18 @@ package final class EventLog: Sendable {
             }
             state.counts[kind, default: 0] += added
             state.entries.append(entry)
-            let ofKind = state.entries.indices.filter { state.entries[$0].event.kind == kind }
-            if ofKind.count > Self.entriesPerKind { state.entries.remove(at: ofKind[0]) }
+            if let index = Self.surplus(of: kind, in: state.entries) { state.entries.remove(at: index) }
         }
+    }
+
+    /// The entry to drop if a kind has too many. It is the oldest of the token and node that have most, so that a flood
+    /// only displaces itself.
+    private static func surplus(of kind: NodeEvent.Kind, in entries: [Entry]) -> Int? {
+        let ofKind = entries.indices.filter { entries[$0].event.kind == kind }
+        guard ofKind.count > entriesPerKind else { return nil }
+        let groups = Dictionary(grouping: ofKind) { [entries[$0].event.author, entries[$0].event.node] }.values
+        let most = groups.map(\.count).max()
+        return groups.filter { $0.count == most }.map { $0[0] }.min()
     }
 
     private static func continues(_ earlier: Entry, with next: Entry) -> Bool {

@@ -40,6 +40,8 @@ package struct NodeEvent: Sendable, Hashable {
     package var details: String
     /// How often it has happened.
     package var count: Int
+    /// The name of the token that has caused it, if any. It only decides which event a full log drops.
+    package var author = ""
 
     package init(
         _ kind: Kind,
@@ -67,6 +69,7 @@ package struct NodeEvent: Sendable, Hashable {
             }
         let details = "\(Self.caller(name: change.name, host: change.host)) \(change.text)"
         self.init(.change, at: node, topic: text, text, details: details)
+        author = change.name
     }
 
     /// - Parameter name: the name of the caller's token, or a placeholder such as `(none)`.

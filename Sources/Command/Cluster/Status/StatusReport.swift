@@ -125,7 +125,8 @@ struct StatusReport {
 
     // MARK: Events
 
-    /// The recent events, the newest first. If not all fit, one of each kind is kept before a second of any.
+    /// The recent events, the newest first. If not all fit, one of each kind is kept before a second of any, and
+    /// those that repeat a topic come last.
     private func events(rows: Int) -> [String] {
         let history = status.history
         guard let now = status.wallMilliseconds, !history.isEmpty else { return [] }
@@ -136,9 +137,10 @@ struct StatusReport {
             let end = event.isOngoing ? "ongoing" : "\(age) ago"
             return screen.shortened("\(time)  \(end.padded(to: 11)) \(nodes): \(event.text)")
         }
-        let repetitions = history.map(\.kind).repetitions
+        let ofKind = history.map(\.kind).repetitions
+        let ofTopic = history.map { [$0.kind.rawValue, $0.topic] + $0.nodes }.repetitions
         return ["recent events (start in UTC, and end):"]
-            + screen.fit(lines, rows: rows - 1, noun: "events") { repetitions[$0] }
+            + screen.fit(lines, rows: rows - 1, noun: "events") { ofTopic[$0] * lines.count + ofKind[$0] }
     }
 
     // MARK: Details

@@ -154,7 +154,8 @@ final class EventRecorder: Sendable {
         let subject = call.command + (call.database.map { " in database \($0)" } ?? "")
         let text = "\(subject) held up an event loop for \(NodeEvent.text(milliseconds: milliseconds))"
         let details = "\(text), sent by \(NodeEvent.caller(name: call.caller.token, host: call.caller.host))"
-        let event = NodeEvent(.slowCall, at: node.name, topic: subject, text, details: details)
+        var event = NodeEvent(.slowCall, at: node.name, topic: subject, text, details: details)
+        event.author = call.caller.token
         node.events.note(event, from: call.endedAt.earlier(by: milliseconds), to: call.endedAt)
     }
 
