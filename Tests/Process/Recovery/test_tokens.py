@@ -107,3 +107,12 @@ def test_the_last_administrator_stays(cluster: Cluster, tmp_path: Path) -> None:
         call(cluster.program, "token", "revoke", "wbe", "--file", file)
     cluster.run("token", "revoke", "web", "--older", "--file", file)
     assert file.read_text().splitlines() == before[:2] + before[3:]
+
+
+def test_a_token_under_two_names_counts_once(cluster: Cluster, tmp_path: Path) -> None:
+    file, first = tmp_path / "tokens", f"ops administer {64 * 'a'}\n"
+    file.write_text(f"{first}old administer {64 * 'b'}\nrenamed read {64 * 'b'}\n")
+    with pytest.raises(HarnessError, match="ops is the last administrator"):
+        call(cluster.program, "token", "revoke", "ops", "--file", file)
+    cluster.run("token", "revoke", "renamed", "--file", file)
+    assert file.read_text() == first

@@ -75,16 +75,23 @@ package struct TokenFile {
     package mutating func revoke(_ name: String, onlyOlder: Bool) throws(CommandFailure) {
         let own = lines.indices.filter { Self.entry(lines[$0])?.name == name }
         if own.isEmpty { throw CommandFailure("\(path) does not list \(name): see shardkv token list") }
-        guard onlyOlder else { return try remove(own, of: name) }
         let tokens = own.filter { Self.entry(lines[$0])?.proof != .certificate }
+        guard onlyOlder else { return try remove(own + copies(of: tokens), of: name) }
         guard tokens.count > 1 else { throw CommandFailure("nothing was changed: \(name) has no older token") }
-        try remove([tokens[0]], of: name)
+        try remove(copies(of: [tokens[0]]), of: name)
+    }
+
+    /// All lines that have the tokens of these lines. One under another name would keep a revoked token working.
+    private func copies(of indices: [Int]) -> [Int] {
+        let proofs = indices.map { Self.entry(lines[$0])?.proof }
+        return lines.indices.filter { proofs.contains(Self.entry(lines[$0])?.proof) }
     }
 
     private mutating func remove(_ indices: [Int], of name: String) throws(CommandFailure) {
         func administers(_ entry: AccessList.Credential) -> Bool { entry.permissions.contains(.administer) }
         let rest = lines.indices.filter { !indices.contains($0) }.map { lines[$0] }
-        let left = rest.compactMap(Self.entry)
+        // Of two lines with one token, a server takes only the later one.
+        let left = (try? AccessList(rest.joined(separator: "\n")))?.credentials ?? rest.compactMap(Self.entry)
         if credentials.contains(where: administers), !left.contains(where: administers) {
             throw CommandFailure(
                 "nothing was changed: \(name) is the last administrator; first make another token that may administer"
