@@ -36,13 +36,15 @@ struct FollowedRules {
         seen = identity
         do throws(StartFailure) {
             let list = try Self.load(path)
-            let changes = list.changes(since: rules.current)
+            let old = rules.current
+            if list == AccessList(), list != old { return .refused("\(path) lists no token") }
+            // A revocation does not wait for the comparison of two long lists.
+            rules.replace(with: list)
+            let changes = list.changes(since: old)
             if !changes.isEmpty {
-                if list.credentials.isEmpty { return .refused("\(path) lists no token") }
                 fingerprint = list.fingerprint
                 settlesAt = .now + Self.settlingTime
             }
-            rules.replace(with: list)
             return .loaded(changes: changes)
         } catch { return .refused(error.message) }
     }
