@@ -30,8 +30,10 @@ package struct RedisDatabase: Sendable {
             _ = try await session.write(request, timeout: session.timeouts.plain)
             return false
         } catch {
-            if error.code == .invalidArgument { return nil }
-            guard error.code == .failedPrecondition else { throw CommandFailure(error) }
+            // After a lost attempt the client takes any refusal for an unknown outcome, but this Run writes nothing.
+            let code = error.isIndeterminate ? error.replicaFailures.last?.code : error.code
+            if code == .invalidArgument { return nil }
+            guard code == .failedPrecondition else { throw CommandFailure(error) }
             return true
         }
     }
