@@ -1,7 +1,9 @@
 import ArgumentParser
 import KVBackup
+import KVCluster
 import KVOperations
 import KVRedis
+import KVStatus
 import KVWire
 import ShardKV
 
@@ -15,7 +17,8 @@ struct DeleteCommand: AsyncParsableCommand {
             --if-present or --get, only one succeeds.
 
             --prefix and --all count the keys and ask for confirmation first. They are not atomic: keys that are \
-            written meanwhile may stay. Redis databases keep their layouts.
+            written meanwhile may stay. Redis databases keep their layouts. Like a flush, --all refuses to empty a \
+            protected database.
 
             EXAMPLES
               shardkv delete greeting
@@ -79,6 +82,7 @@ struct DeleteCommand: AsyncParsableCommand {
     }
 
     private func deleteAll(_ access: KeyValueAccess) async throws {
+        if all { try await requireUnprotected(access.session) }
         let wanted = RawArgument.bytes(of: prefix ?? "")
         let scan = try access.keys(withPrefix: wanted).map { access.scope.record(of: $0.key) }.filter {
             $0.withUnsafeBytes(DatabaseLayout.database(controlledBy:)) == nil
@@ -102,6 +106,15 @@ struct DeleteCommand: AsyncParsableCommand {
         }
         try await deleteBatch()
         try json.print(["deleted": count])
+    }
+
+    private func requireUnprotected(_ session: ClusterSession) async throws(CommandFailure) {
+        let protected = await session.status(of: try await session.shardMap()).settings?.protectedDatabases ?? []
+        guard let number = protected.first(where: { database.number == nil || $0 == database.number }) else { return }
+        throw CommandFailure(
+            "nothing was changed: database \(number) is protected against flushes; "
+                + "an operator can allow them with shardkv redis protect \(number) --off"
+        )
     }
 
     private func confirm(count: Int) throws(CommandFailure) {

@@ -75,6 +75,18 @@ def test_each_setting_is_logged_with_both_values(cluster: Cluster) -> None:
         assert len(logged(cluster, "operator", f"a change: changed {text}")) == 1
 
 
+def test_deleting_all_keys_respects_a_protection(cluster: Cluster) -> None:
+    cluster.run("set", "kept", "1", "--database", 6)
+    cluster.run("redis", "protect", 6)
+    eventually("status has it", lambda: any(each["protected"] for each in cluster.status()["databases"]))
+    for scope in ([], ["--database", "6"]):
+        with pytest.raises(HarnessError, match="nothing was changed: database 6 is protected"):
+            run_as(cluster, "app", "delete", "--all", "--yes", *scope)
+    run_as(cluster, "app", "delete", "--all", "--yes", "--database", 7)
+    cluster.run("redis", "protect", 6, "--off")
+    assert cluster.run("delete", "kept", "--get", "--database", 6).strip() == "1"
+
+
 def test_a_map_that_erases_a_shard_is_logged_without_tokens_too() -> None:
     with Cluster(1, shard_map=[["n1"]] * 3, hash_tags=True, etcd_members=0, secure=False, redis=True) as cluster:
         cluster.write_map([["n1"], [], ["n1"]])
