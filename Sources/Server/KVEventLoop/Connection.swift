@@ -115,6 +115,9 @@ struct Connection: ~Copyable {
         return inputBytes + sessionBytes + output.usedBytes + (partialAnswer?.count ?? 0) + (tls?.heldBytes ?? 0)
     }
 
+    /// Whether an authenticated client is still on trial, as an idle connection of a pool is.
+    var waitsForSlot: Bool { trial != .none && trial != .guest && phase == .open && !isAnonymous }
+
     /// Whether polls report the arrival of bytes.
     var isWatched: Bool { interest & Epoll.readable != 0 && !isParked }
 

@@ -47,6 +47,7 @@ struct ConnectionReaper {
         if deadline != .zero && deadline <= sockets.clock.passStart {
             let isMidway = !connection.pointee.input.isEmpty || !connection.pointee.output.isEmpty
             if isMidway { gauges.endedForRate.add(1, ordering: .relaxed) }
+            if connection.pointee.waitsForSlot { gauges.turnedAway.add(1, ordering: .relaxed) }
             return sockets.close(connection)
         }
         sockets.setDeadline(of: connection, to: deadline)
