@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
+from collections import defaultdict
 
 from .cluster import Cluster
 from .programs import fetch
@@ -16,15 +16,15 @@ class MetricGrowth:
         self._urls = [cluster.nodes[name].admin_url("/metrics") for name in nodes or cluster.nodes]
         self._before = self._read()
 
-    def _read(self) -> Counter[tuple[str, str]]:
-        samples: Counter[tuple[str, str]] = Counter()
+    def _read(self) -> dict[tuple[str, str], float]:
+        samples: dict[tuple[str, str], float] = defaultdict(float)
         for url in self._urls:
             for name, labels, value in re.findall(r"(?m)^shardkv_(\w+)({.*})? (\S+)$", fetch(url).decode()):
                 samples[name, labels] += float(value)
         return samples
 
-    def _sums(self, label: str, metric: str, selection: dict[str, str]) -> Counter[str]:
-        sums: Counter[str] = Counter()
+    def _sums(self, label: str, metric: str, selection: dict[str, str]) -> dict[str, float]:
+        sums: dict[str, float] = defaultdict(float)
         for (name, text), value in self._read().items():
             labels = dict(re.findall(r'(\w+)="([^"]*)"', text))
             if name == metric and selection.items() <= labels.items():
@@ -33,7 +33,7 @@ class MetricGrowth:
 
     def by(self, label: str, metric: str, **selection: str) -> dict[str, float]:
         """The growth of the series with the selected labels, for each value of `label` that has any."""
-        return dict(+self._sums(label, metric, selection))
+        return {value: growth for value, growth in self._sums(label, metric, selection).items() if growth > 0}
 
     def total(self, metric: str, **selection: str) -> float:
         return sum(self.by("", metric, **selection).values())
@@ -41,7 +41,7 @@ class MetricGrowth:
     def quantile(self, share: float, **selection: str) -> float:
         """Of the calls' seconds, as Prometheus' `histogram_quantile` computes it. It is 0 without a call."""
         counts = self._sums("le", "request_seconds_bucket", selection)
-        rank, lower, below = share * counts.pop("+Inf", 0), 0.0, 0
+        rank, lower, below = share * counts.pop("+Inf", 0), 0.0, 0.0
         for bound in sorted(counts, key=float) if rank else []:
             if counts[bound] >= rank:
                 return lower + (float(bound) - lower) * (rank - below) / (counts[bound] - below)
