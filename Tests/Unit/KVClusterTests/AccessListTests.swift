@@ -104,6 +104,13 @@ struct AccessListTests {
         #expect(entries.count == AuditLog.linesPerKind + 1 && entries.last?.name == "ops")
     }
 
+    @Test func noChangeHidesADifferentOne() {
+        let audit = AuditLog()
+        for number in 0..<1000 { audit.note(.init(.change, name: "cache", host: "\(number)", "ran FLUSHDB")) }
+        audit.note(.init(.change, name: "cache", host: "", "ran FLUSHALL"))
+        #expect(audit.take(endsPeriod: false).last?.text == "ran FLUSHALL")
+    }
+
     @Test func aFloodNeitherFillsTheAuditLogNorHidesAName() {
         let audit = AuditLog()
         for host in 0..<1000 { audit.note(.init(.denied, name: "noisy", host: "\(host)", "Get")) }

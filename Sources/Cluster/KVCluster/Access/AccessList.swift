@@ -99,7 +99,8 @@ package struct AccessList: Sendable, Hashable {
 
     /// All entries, ordered by their lines.
     package var credentials: [Credential] {
-        Set(tokens.values).union(certificates.values.joined()).sorted { $0.line < $1.line }
+        let entries = Set(tokens.values).union(certificates.values.joined()).map { (line: $0.line, credential: $0) }
+        return entries.sorted { $0.line < $1.line }.map(\.credential)
     }
 
     /// Equal for files that differ only in their comments, spacing and order of lines.

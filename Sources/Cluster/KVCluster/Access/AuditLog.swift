@@ -3,8 +3,9 @@ internal import Synchronization
 /// Collects changes, administrative calls and refused calls for the server's log, at a bounded rate.
 ///
 /// Each kind of entry has its own quota per period, so a flood of unauthenticated calls cannot hide the actions of an
-/// authenticated caller. Changes have a quota for each name. Calls beyond a quota are counted, and reported for each
-/// name when the period ends.
+/// authenticated caller. Changes have a quota for each name and text, so that no change hides another; only
+/// administrators can cause more than a few texts. Calls beyond a quota are counted, and reported for each name when
+/// the period ends.
 package final class AuditLog: Sendable {
     package enum Kind: Sendable, Hashable {
         /// A change of the cluster, or of many keys. The text continues a sentence that begins with the caller's name.
@@ -47,7 +48,8 @@ package final class AuditLog: Sendable {
 
     private struct Quota: Hashable {
         let kind: Kind
-        let name: String?
+        var name = ""
+        var text = ""
     }
 
     private struct State {
@@ -71,7 +73,8 @@ package final class AuditLog: Sendable {
 
     package func note(_ entry: Entry) {
         if entry.kind == .change { onChange?(entry) }
-        let quota = Quota(kind: entry.kind, name: entry.kind == .change ? entry.name : nil)
+        let quota =
+            entry.kind == .change ? Quota(kind: .change, name: entry.name, text: entry.text) : Quota(kind: entry.kind)
         state.withLock { state in
             guard state.linesByQuota[quota, default: 0] < Self.linesPerKind,
                 state.linesByEntry[entry, default: 0] < Self.linesPerEntry
