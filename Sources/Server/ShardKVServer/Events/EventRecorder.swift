@@ -25,6 +25,8 @@ final class EventRecorder: Sendable {
 
     private static let stallMilliseconds: UInt64 = 750
     private static let slowCallMicroseconds: UInt64 = 50_000
+    /// These work in short steps, so they seem slow only when the process is short of CPU.
+    private static let steppedCalls: Set = ["GetStatus", "GetTop", "GetShardContents"]
     private static let slowFlushMicroseconds = 50_000
     private static let saturatedPercent = 95
     /// The planner moves shards in several rounds, which count as one copy if they are no further apart.
@@ -82,7 +84,7 @@ final class EventRecorder: Sendable {
             let isolation = NodeEvent(.cutOff, at: node.name, "was cut off from \(lost.map(\.node).sorted().listed)")
             if isCutOff { state.cutOffAt = now }
             state.isolation.update(
-                isCutOff && !lost.isEmpty ? [isolation] : [],
+                isCutOff && 2 * lost.count > peers.count ? [isolation] : [],
                 since: state.cutOffSince ?? now,
                 now: now,
                 log: node.events
@@ -149,7 +151,7 @@ final class EventRecorder: Sendable {
     }
 
     private func note(_ call: SlowCall) {
-        guard call.microseconds >= Self.slowCallMicroseconds else { return }
+        guard call.microseconds >= Self.slowCallMicroseconds, !Self.steppedCalls.contains(call.command) else { return }
         let milliseconds = call.microseconds / 1000
         let subject = call.command + (call.database.map { " in database \($0)" } ?? "")
         let text = "\(subject) held up an event loop for \(NodeEvent.text(milliseconds: milliseconds))"
