@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -140,6 +141,31 @@ func TestCloseEndsEverything(t *testing.T) {
 	<-lock.Done()
 	expectError(t, (<-changes).Err, ErrClosed)
 	expectError(t, failure(client.Get(background, "k")), ErrClosed)
+}
+
+func TestCloseEndsAWatchThatNobodyReads(t *testing.T) {
+	client := realClient(t)
+	changes := client.Watch(background, "unread", WithExisting())
+	client.Close()
+	stacks := make([]byte, 1<<20)
+	for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
+		if !strings.Contains(string(stacks[:runtime.Stack(stacks, true)]), "(*Client).Watch") {
+			break
+		}
+		if time.Now().After(end) {
+			t.Fatal("the goroutine of a watch outlives its client")
+		}
+	}
+	expectError(t, (<-changes).Err, ErrClosed)
+}
+
+func TestUnlockReleasesAfterItsContextHasEnded(t *testing.T) {
+	client := realClient(t)
+	ctx, cancel := context.WithCancel(background)
+	lock := must(client.Lock(ctx, "deferred", time.Hour))
+	cancel()
+	expectError(t, lock.Unlock(ctx), nil)
+	expect(t, must(client.Exists(background, "deferred")), false)
 }
 
 func TestRefusals(t *testing.T) {

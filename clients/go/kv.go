@@ -66,16 +66,12 @@ func (c *Client) Do(ctx context.Context, op Op) (Result, error) {
 	}
 	switch request := operation.Request.(type) {
 	case *kvpb.TransactRequest_Operation_Set:
-		request.Set.RequestId = newID()
 		return outcome(invoke(ctx, c, kvpb.KvClient.Set, request.Set))
 	case *kvpb.TransactRequest_Operation_Delete:
-		request.Delete.RequestId = newID()
 		return outcome(invoke(ctx, c, kvpb.KvClient.Delete, request.Delete))
 	case *kvpb.TransactRequest_Operation_Increment:
-		request.Increment.RequestId = newID()
 		return outcome(invoke(ctx, c, kvpb.KvClient.Increment, request.Increment))
 	case *kvpb.TransactRequest_Operation_Touch:
-		request.Touch.RequestId = newID()
 		return outcome(invoke(ctx, c, kvpb.KvClient.Touch, request.Touch))
 	default:
 		return outcome(invoke(ctx, c, kvpb.KvClient.Get, operation.GetGet()))

@@ -107,8 +107,15 @@ func (l *Lock) IsHeld() bool {
 }
 
 // Unlock releases the lock, and returns [ErrLockLost] if it was lost before. After any other error the lock expires.
-// Further calls return the same result.
+// Further calls return the same result. If the context has ended, as in a deferred call, it still tries briefly.
 func (l *Lock) Unlock(ctx context.Context) error {
+	if ctx.Err() != nil {
+		return l.unlockBriefly()
+	}
+	return l.unlock(ctx)
+}
+
+func (l *Lock) unlock(ctx context.Context) error {
 	l.release.Do(func() {
 		wasHeld := l.IsHeld()
 		l.end()
@@ -124,7 +131,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 func (l *Lock) unlockBriefly() error {
 	ctx, cancel := context.WithTimeout(context.Background(), l.failoverTimeout())
 	defer cancel()
-	return l.Unlock(ctx)
+	return l.unlock(ctx)
 }
 
 // failoverTimeout is enough for one call to leave a hung node.
@@ -140,7 +147,6 @@ func (l *Lock) acquire(ctx context.Context, poll time.Duration) (mayBeGranted bo
 	wasAnswered := false
 	for {
 		// A new request is safe after any outcome, because an owner gets its own lock again.
-		request.RequestId = newID()
 		sent := time.Now()
 		response, err := invoke(ctx, l.client, kvpb.KvClient.Lock, request)
 		if err != nil {

@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"shardkv/kvpb"
 )
@@ -55,7 +57,7 @@ func (b *retryBudget) take(now time.Time) bool {
 // A method is a method expression of the generated stub, such as kvpb.KvClient.Get.
 type method[In, Out any] func(kvpb.KvClient, context.Context, In, ...grpc.CallOption) (Out, error)
 
-// invoke sends a request until it is answered, fails for good, or runs out of time. A write must have a request id.
+// invoke sends a request until it is answered, fails for good, or runs out of time. It gives a write its request id.
 func invoke[In, Out any](ctx context.Context, c *Client, send method[In, Out], request In) (response Out, err error) {
 	call := call{client: c, attemptTimeout: c.config.AttemptTimeout, backoff: minBackoff}
 	_, call.isWrite = any(request).(interface{ GetRequestId() string })
@@ -63,6 +65,10 @@ func invoke[In, Out any](ctx context.Context, c *Client, send method[In, Out], r
 		call.wait = time.Duration(poll.GetWaitMs()) * time.Millisecond
 	}
 	call.send = func(ctx context.Context, stub kvpb.KvClient, option grpc.CallOption) (err error) {
+		// A restarted shard refuses the ids from before its start, so an id must not age while no node can be reached.
+		if call.isWrite && !call.wasSent {
+			setNewID(any(request).(proto.Message))
+		}
 		response, err = send(stub, ctx, request, option)
 		return err
 	}
@@ -95,6 +101,7 @@ type call struct {
 	backoff        time.Duration
 	timeouts       int
 	hasMoved       bool
+	wasSent        bool // An attempt has left, so the request id must stay.
 	inDoubt        bool
 }
 
@@ -152,6 +159,7 @@ func (c *call) attempt(ctx context.Context) (used *connection, wasSent bool, fai
 	}
 	// gRPC names the peer as soon as it has opened a stream.
 	wasSent, failure = node.Addr != nil, errorOfStatus(err)
+	c.wasSent = c.wasSent || wasSent
 	if c.isWrite && wasSent && (failure.isTransient() || failure.Code == codes.Unknown) {
 		c.inDoubt = true
 	}
@@ -200,6 +208,11 @@ func sleep(ctx context.Context, duration time.Duration, wake <-chan struct{}) bo
 	case <-timer.C:
 	}
 	return false
+}
+
+func setNewID(write proto.Message) {
+	message := write.ProtoReflect()
+	message.Set(message.Descriptor().Fields().ByName("request_id"), protoreflect.ValueOfString(newID()))
 }
 
 func newID() string { return fmt.Sprintf("%012x%x", time.Now().UnixMilli(), randomBytes(10)) }

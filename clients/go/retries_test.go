@@ -76,6 +76,27 @@ func TestRetriesKeepTheIDAndTheDoubt(t *testing.T) {
 	}
 }
 
+func TestAnIDIsNewUntilItHasBeenSent(t *testing.T) {
+	client := fakeClient(t, func(context.Context, string) error { return nil })
+	var ids []string
+	send := func(
+		stub kvpb.KvClient, ctx context.Context, request *kvpb.IncrementRequest, options ...grpc.CallOption,
+	) (*kvpb.WriteResponse, error) {
+		ids = append(ids, request.RequestId)
+		switch len(ids) {
+		case 2: // Only the answer is lost.
+			must(stub.Increment(ctx, request, options...))
+		case 4:
+			return stub.Increment(ctx, request, options...)
+		}
+		return nil, refusal(codes.Unavailable, "")
+	}
+	must(invoke(background, client, send, &kvpb.IncrementRequest{}))
+	expect(t, ids[0] == ids[1], false)
+	expect(t, ids[2], ids[1])
+	expect(t, ids[3], ids[1])
+}
+
 func TestACancelledWriteIsInDoubtOnlyIfItWasSent(t *testing.T) {
 	ctx, cancel := context.WithCancel(background)
 	defer cancel()

@@ -54,7 +54,7 @@ func (t *Txn) Else(ops ...Op) *Txn {
 // Commit runs the transaction. A failed check is no error: see TxnResult.Succeeded. If an operation's own condition or
 // limit refuses it, nothing is written, and the error is [ErrConditionFailed] with Error.Step.
 func (t *Txn) Commit() (result TxnResult, err error) {
-	request := &kvpb.TransactRequest{RequestId: newID()}
+	request := &kvpb.TransactRequest{}
 	for _, check := range t.checks {
 		encoded := &kvpb.TransactRequest_Check{Key: []byte(check.key), Condition: check.condition.test}
 		request.Checks = append(request.Checks, encoded)

@@ -35,7 +35,7 @@ type WatchResponse struct {
 // Once it has begun, a watch resumes after any outage. The channel closes when the context ends, or after a response
 // with Err. Cancel the context when you stop reading.
 func (c *Client) Watch(ctx context.Context, key string, options ...Option) <-chan WatchResponse {
-	responses := make(chan WatchResponse)
+	responses := make(chan WatchResponse, 1)
 	request := &kvpb.WatchRequest{Key: []byte(key), WaitMs: watchPollMilliseconds}
 	var first *kvpb.WatchResponse
 	err := applyOptions(request, options)
@@ -48,13 +48,24 @@ func (c *Client) Watch(ctx context.Context, key string, options ...Option) <-cha
 			err = c.follow(ctx, request, first, responses)
 		}
 		if ctx.Err() == nil {
-			select {
-			case responses <- WatchResponse{Err: err}:
-			case <-ctx.Done():
-			}
+			c.endWatch(ctx, responses, err)
 		}
 	}()
 	return responses
+}
+
+// endWatch sends the last response. A closed client waits for no reader: the error replaces any unread response.
+func (c *Client) endWatch(ctx context.Context, responses chan WatchResponse, err error) {
+	select {
+	case responses <- WatchResponse{Err: err}:
+	case <-ctx.Done():
+	case <-c.lifetime.Done():
+		select {
+		case <-responses:
+		default:
+		}
+		responses <- WatchResponse{Err: err}
+	}
 }
 
 // follow delivers an answer and all later ones, and returns the error that has ended the watch.
