@@ -108,6 +108,12 @@ func isOutage(err error) bool {
 	return failure.isTransient() || failure.Is(ErrOverloaded) || failure.Code == codes.Unknown
 }
 
+// isTooOld reports whether a shard has refused the request's id.
+func isTooOld(err error) bool {
+	var failure *Error
+	return errors.As(err, &failure) && failure.Reason == "TOO_OLD"
+}
+
 func errorOfStatus(err error) *Error {
 	received := status.Convert(err)
 	failure := &Error{Code: received.Code(), Message: received.Message()}

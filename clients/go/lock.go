@@ -144,14 +144,16 @@ func (l *Lock) acquire(ctx context.Context, poll time.Duration) (mayBeGranted bo
 	request := &kvpb.LockRequest{
 		Key: []byte(l.key), Owner: []byte(l.owner), TtlMs: milliseconds(l.ttl), WaitMs: uint32(milliseconds(poll)),
 	}
-	wasAnswered := false
+	wasAnswered, began := false, time.Now()
 	for {
 		// A new request is safe after any outcome, because an owner gets its own lock again.
 		sent := time.Now()
 		response, err := invoke(ctx, l.client, kvpb.KvClient.Lock, request)
 		if err != nil {
 			mayBeGranted = mayBeGranted || errors.Is(err, ErrOutcomeUnknown)
-			if !wasAnswered || !isOutage(err) || errors.Is(err, ctx.Err()) {
+			// A shard refuses new ids for some seconds after a crash. If that lasts, the caller's clock is wrong.
+			mayWait := wasAnswered || isTooOld(err) && time.Since(began) < l.client.config.Timeout
+			if !mayWait || !isOutage(err) || errors.Is(err, ctx.Err()) {
 				return mayBeGranted, err
 			}
 			sleep(ctx, maxBackoff, nil)

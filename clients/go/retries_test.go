@@ -19,7 +19,7 @@ import (
 	"shardkv/kvpb"
 )
 
-// A fakeNode grants each lock, renews none, and answers increments as a test says.
+// A fakeNode renews no lock, and answers locks and increments as a test says.
 type fakeNode struct {
 	kvpb.UnimplementedKvServer
 	answer func(ctx context.Context, id string) error
@@ -29,8 +29,8 @@ func (n *fakeNode) Increment(ctx context.Context, request *kvpb.IncrementRequest
 	return &kvpb.WriteResponse{}, n.answer(ctx, request.RequestId)
 }
 
-func (n *fakeNode) Lock(context.Context, *kvpb.LockRequest) (*kvpb.WriteResponse, error) {
-	return &kvpb.WriteResponse{Version: 1}, nil
+func (n *fakeNode) Lock(ctx context.Context, request *kvpb.LockRequest) (*kvpb.WriteResponse, error) {
+	return &kvpb.WriteResponse{Version: 1}, n.answer(ctx, request.RequestId)
 }
 
 func (n *fakeNode) Touch(ctx context.Context, _ *kvpb.TouchRequest) (*kvpb.WriteResponse, error) {
@@ -149,8 +149,20 @@ func TestAnOverloadIsFinalWithoutBudget(t *testing.T) {
 	expect(t, attempts.Load(), 1)
 }
 
+func TestALockWaitsUntilAShardAcceptsIDs(t *testing.T) {
+	var refused atomic.Value
+	client := fakeClient(t, func(_ context.Context, id string) error {
+		if refused.CompareAndSwap(nil, id); refused.Load() == id {
+			return refusal(codes.Unknown, "TOO_OLD")
+		}
+		return nil
+	})
+	expectError(t, failure(client.Lock(background, "k", time.Hour)), nil)
+}
+
 func TestALockEndsWhileItsRenewalHangs(t *testing.T) {
-	err := fakeClient(t, nil).WithLock(background, "k", time.Second, func(ctx context.Context, _ *Lock) error {
+	client := fakeClient(t, func(context.Context, string) error { return nil })
+	err := client.WithLock(background, "k", time.Second, func(ctx context.Context, _ *Lock) error {
 		<-ctx.Done()
 		return nil
 	})
