@@ -39,7 +39,7 @@ class Incidents:
 
     def status(self, token: str = "") -> str:
         environment = self.cluster.environment | ({"SHARDKV_TOKEN": token} if token else {})
-        words = [str(self.cluster.program), "status", "--all", "--url", self.cluster.url]
+        words = [str(self.cluster.program), "status", "--all", "--timeout", "60s", "--url", self.cluster.url]
         return subprocess.run(words, capture_output=True, text=True, env=environment).stdout
 
     def shown(self, selector: str, *parts: str) -> str:
@@ -68,10 +68,12 @@ class Incidents:
     def crash_loop(self) -> str:
         for _ in range(3):
             self.cluster.kill("n2")
-            self.restart("n2")
+            self.cluster.start("n2")
             # Prometheus sees a restart only by an uptime that falls.
+            eventually("n2 has metrics", lambda: self.cluster.nodes["n2"].metric("uptime_seconds"), pause=0.2)
             self.scrapes.add()
-            time.sleep(5)
+            self.cluster.wait_ready()
+            time.sleep(8)
             self.scrapes.add()
         seen = self.shown(".is-failover.over .text", "n2: crashed or was killed", "unclean stop", "(3 times in")
         assert sum("n2: crashed" in text for text in self.browser.texts(".event")) == 1
@@ -81,7 +83,7 @@ class Incidents:
         with self.application(1) as wire:
             assert wire.ask(f"SET {SECRET} {SECRET}", "FLUSHALL") == ["+OK", "+OK"]
         seen = self.shown(".is-change .text", "ran FLUSHALL")
-        assert "thumbnails at 127.0.0.1 ran FLUSHALL" in self.status()
+        assert "thumbnails at 127.0.0.1 ran FLUSHALL" in (text := self.status()), text
         assert "somebody ran FLUSHALL" in self.status(self.token)
         return seen
 
