@@ -126,7 +126,7 @@ def metrics(cluster: SlowCluster, report: Report, options: Namespace) -> None:
     report.text("What a client saw, and then what the metrics show. The factor is 1 if the two are within 1 ms.")
     add_rows("calm", 100 * options.seconds)
     with RedisCaller(cluster, "n1") as busy:
-        script = busy.slow_script("totals")
+        script = busy.slow_script(cluster, "totals")
         busy.send("PING")
 
         def begin_script() -> None:

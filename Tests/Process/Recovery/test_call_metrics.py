@@ -114,7 +114,7 @@ def test_flushes_and_loops_are_timed(cluster: Cluster, members: list[str]) -> No
 def test_top_and_slowlog_name_the_culprit(cluster: Cluster, members: list[str], name: str, place: int) -> None:
     key = f"totals:{place}"
     with RedisCaller(cluster, members[0], "report") as reader, RedisCaller(cluster, members[0], "shop") as shop:
-        _, source, _, _, steps = reader.slow_script("calibration")
+        _, source, _, _, steps = reader.slow_script(cluster, "calibration")
         with RedisCaller(cluster, members[place], "report") as report:
 
             def top_with_culprit() -> Any:

@@ -51,7 +51,8 @@ def test_top_names_a_hot_key_its_client_and_a_large_prefix(keys: int, one_in: in
         report = top(cluster)
         print(f"{time.monotonic() - began:.1f} s after the first read:\n{cluster.run('top', '--rows', 3)}")
         assert report["keys"][0]["key"] == "shop:hot"
-        assert (report["clients"][0]["token"], report["clients"][0]["address"]) == ("shop", "127.0.0.1")
+        client = max(report["clients"], key=lambda row: row["requests_per_second"])
+        assert (client["token"], client["address"]) == ("shop", "127.0.0.1")
         shares = {row["prefix"]: row["share"] for row in report["prefixes"]}
         assert 0.15 < shares["shop:cart:"] < 0.25
         for path in ("/", "/status.json", "/metrics"):

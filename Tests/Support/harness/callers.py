@@ -230,17 +230,19 @@ class RedisCaller(Caller):
             return Answer("OK", [self.answer().content for _ in range(int(line))])
         return Answer("OK", int(line) if kind == b":" else line)
 
-    def slow_script(self, key: str) -> list[object]:
+    def slow_script(self, cluster: Cluster, key: str) -> list[object]:
         """A command that keeps the node's loop busy for at least 20 ms on this machine."""
         source = "local n = 0 for i = 1, tonumber(ARGV[1]) do n = n + i end return redis.call('get', KEYS[1])"
 
         def seconds_of(steps: int) -> float:
-            began = time.monotonic()
-            self.ask("EVAL_RO", source, 1, key, steps)
-            return time.monotonic() - began
+            """The CPU time of a call at the busiest node. On a crowded machine, a cheap call takes long too."""
+            before = [(node.process, node.process.cpu_seconds) for node in cluster.nodes.values()]
+            for _ in range(5):
+                self.ask("EVAL_RO", source, 1, key, steps)
+            return max(process.cpu_seconds - seconds for process, seconds in before) / 5
 
         steps = 100_000
-        while not all(seconds_of(steps) > 0.02 for _ in range(8)):
+        while not all(seconds_of(steps) > 0.025 for _ in range(2)):
             steps = steps * 3 // 2
             if steps > 1 << 32:
                 raise HarnessError(f"no script is slow: {self.ask('EVAL_RO', source, 1, key, 1)}")
