@@ -107,10 +107,10 @@ def test_a_disk_that_returns_after_a_rollback_gives_its_writes_back() -> None:
         (loss,) = eventually("status reports the loss", lambda: cluster.problems("records_lost"), 60)
         assert loss["severity"] == "critical" and "shardkv restore" in loss["remedy"]
         (notice,) = eventually("status names the saved writes", lambda: cluster.problems("copy_set_aside"), 60)
-        pattern = re.search(r"shardkv restore \S*/(set-aside\S+)", notice["remedy"])
+        pattern = re.search(r"shardkv restore --if-older \S*/(set-aside\S+)", notice["remedy"])
         assert pattern, notice
         saved = list(cluster.nodes["n2"].data.glob(pattern[1]))
-        cluster.run("restore", "--yes", *saved)
+        cluster.run("restore", "--if-older", "--yes", *saved)
         assert read_all(cluster, "n1", [b"untouched", b"lock", *keys]) == [b"newer", None] + [b"paid"] * len(keys)
         for folder in saved:
             shutil.rmtree(folder)

@@ -366,7 +366,7 @@ import Testing
         #expect(try cluster.keysQuarantined(on: "n2") == (rule == nil ? ["key"] : []))
         guard rule == nil else { return }
         #expect(problems(on: "n1", story).map(\.kind) == [.recordsLost], story.log)
-        #expect(problems(on: "n2", story).contains { $0.remedy.contains("shardkv restore data/set-aside-*-after-*") })
+        #expect(problems(on: "n2", story).contains { $0.remedy.contains("--if-older data/set-aside-*-after-*") })
     }
 
     /// Only n1 has flushed a write, which nobody was told of, when the power fails. It boots late.

@@ -104,11 +104,11 @@ final class Operator: Sendable {
     func restoreSavedWrites() async throws {
         // Without this option, a long path would be left out.
         let status = StatusText(try await cluster.run(["status", "--all"]).text)
-        let patterns = status.lines.flatMap { $0.matches(of: /shardkv restore (\S+) on its machine/) }.map(\.1)
+        let patterns = status.lines.flatMap { $0.matches(of: /restore --if-older (\S+) on its machine/) }.map(\.1)
         for pattern in Set(patterns) {
             let directories = try await RunningProcess(["-c", "ls -d \(pattern)"], executable: "sh").finish().text
                 .split(separator: "\n").map(String.init)
-            let restore = try await run(["restore", "--yes"] + directories)
+            let restore = try await run(["restore", "--if-older", "--yes"] + directories)
             if restore.exitCode != 0 { throw ChaosError("the saved writes cannot be restored: \(restore.text)") }
             for directory in directories { try FileManager.default.removeItem(atPath: directory) }
         }
