@@ -31,8 +31,6 @@ struct RequestDispatcher: ~Copyable {
     /// The turn of the connection that is being served.
     private var turn = Turn.endless
     private var unchargedNanoseconds: UInt64 = 0
-    /// The thread's CPU time at the last sample.
-    private var sampledWorkNanoseconds: UInt64 = 0
     /// Takes the requests of a session.
     private let requests = UnsafeMutableBufferPointer<RequestFrame>.allocate(capacity: ServerConnection.batchLimit)
 
@@ -98,11 +96,7 @@ struct RequestDispatcher: ~Copyable {
         unchargedNanoseconds += min(nanoseconds, Scheduler.maxChargeNanoseconds)
         guard unchargedNanoseconds >= Self.sampleNanoseconds else { return }
         let rest = unchargedNanoseconds % Self.sampleNanoseconds
-        let elapsed = exchange(&unchargedNanoseconds, with: rest) - rest
-        // No client is to blame for the time in which the thread has waited for a core.
-        let work = SteadyClock.workNanoseconds
-        let worked = work &- exchange(&sampledWorkNanoseconds, with: work)
-        handler.charge(nanoseconds: min(elapsed, worked), to: connection)
+        handler.charge(nanoseconds: exchange(&unchargedNanoseconds, with: rest) - rest, to: connection)
     }
 
     @inline(__always)
