@@ -41,13 +41,13 @@ struct ConnectionReaper {
         if connection.pointee.isAnonymous, sockets.staysAnonymous(connection, handler),
             hasOverstayed(connection, &sockets)
         {
-            return sockets.close(connection)
+            return closeOverdue(connection, &sockets)
         }
         let deadline = connection.pointee.deadline
         if deadline != .zero && deadline <= sockets.clock.passStart {
             let isMidway = !connection.pointee.input.isEmpty || !connection.pointee.output.isEmpty
             if isMidway { gauges.endedForRate.add(1, ordering: .relaxed) }
-            return sockets.close(connection)
+            return closeOverdue(connection, &sockets)
         }
         sockets.setDeadline(of: connection, to: deadline)
         if !connection.pointee.isWatched { sockets.checkUnread(of: connection) }
@@ -58,6 +58,15 @@ struct ConnectionReaper {
             return endStalledCalls(of: connection, session, &sockets)
         }
         sockets.scheduleDeadlineCheck(at: connection.pointee.nextStallCheck)
+    }
+
+    /// A client whose trial times out is turned away too, such as one that fills its pool and sends only AUTH.
+    private func closeOverdue(_ connection: Connection.Pointer, _ sockets: inout ClientSockets) {
+        let trial = connection.pointee.trial
+        if trial != .none, trial != .guest, connection.pointee.phase == .open {
+            gauges.turnedAway.add(1, ordering: .relaxed)
+        }
+        sockets.close(connection)
     }
 
     /// Whether an unauthenticated client has timed out. The timeout is shorter near the connection limit.
