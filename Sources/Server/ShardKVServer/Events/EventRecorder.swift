@@ -33,9 +33,9 @@ final class EventRecorder: Sendable {
     private static let copyPauseMilliseconds: UInt64 = 5000
     /// For this long after a start or an outage, unstable links and missing members are no news.
     private static let settlingMilliseconds: UInt64 = 20_000
-    /// The problems that are no accidents, or only follow from others.
+    /// The problems that are no accidents, only follow from others, or outlast their cause.
     private static let uneventfulProblems: Set<Problem.Kind> = [
-        .plannerWaits, .shardsExposed, .shardsWait, .cannotServe, .redisLimit, .certificateExpires,
+        .plannerWaits, .shardsExposed, .shardsWait, .cannotServe, .redisLimit, .scriptFails, .certificateExpires,
     ]
 
     private let node: Node
@@ -115,7 +115,8 @@ final class EventRecorder: Sendable {
             state.lastSlowCallID = slowCalls.last?.id ?? 0
 
             // The problems of a node that is cut off only repeat that.
-            var events = load.ports.compactMap(errors) + (state.cutOffSince == nil ? problems(in: status) : [])
+            let isCutOff = state.cutOffSince.map { $0 <= start } ?? false
+            var events = load.ports.compactMap(errors) + (isCutOff ? [] : problems(in: status))
             if let usage = status.connections,
                 case let count = usage.turnedAway - exchange(&state.turnedAway, with: usage.turnedAway), count > 0
             {
