@@ -192,7 +192,7 @@ def main() -> None:
             shards = start_cluster(cluster)
             page = fetch(cluster.nodes["n1"].admin_url())
             drive_real_cluster(browser, cluster, shards)
-        options = {"max_memory": "256MiB", "copy_rate": "512KiB"}
+        options = {"max_memory": "256MiB", "copy_rate": "300KiB"}
         # Only root can give each node a host of its own.
         hosts = Network() if Network.is_available() else nullcontext()
         with ExitStack() as inner:
