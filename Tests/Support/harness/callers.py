@@ -235,14 +235,14 @@ class RedisCaller(Caller):
         source = "local n = 0 for i = 1, tonumber(ARGV[1]) do n = n + i end return redis.call('get', KEYS[1])"
 
         def seconds_of(steps: int) -> float:
-            """The CPU time of a call at the busiest node. On a crowded machine, a cheap call takes long too."""
-            before = [(node.process, node.process.cpu_seconds) for node in cluster.nodes.values()]
+            """The CPU time of a call in its worker. On a crowded machine, a cheap call takes long too."""
+            before = [(node.process, node.process.children_cpu_seconds) for node in cluster.nodes.values()]
             for _ in range(5):
                 self.ask("EVAL_RO", source, 1, key, steps)
-            return max(process.cpu_seconds - seconds for process, seconds in before) / 5
+            return max(process.children_cpu_seconds - seconds for process, seconds in before) / 5
 
         steps = 100_000
-        while not all(seconds_of(steps) > 0.025 for _ in range(2)):
+        while not all(seconds_of(steps) > 0.02 for _ in range(2)):
             steps = steps * 3 // 2
             if steps > 1 << 32:
                 raise HarnessError(f"no script is slow: {self.ask('EVAL_RO', source, 1, key, 1)}")

@@ -102,6 +102,17 @@ class Process:
         return sum(int(task.read_text().split()[0]) for task in tasks) / 1e9
 
     @property
+    def children_cpu_seconds(self) -> float:
+        """The CPU time of its running children, such as a server's workers for scripts."""
+        nanoseconds = 0
+        for children in Path(f"/proc/{self.id}/task").glob("*/children"):
+            with contextlib.suppress(OSError):
+                for child in children.read_text().split():
+                    tasks = Path(f"/proc/{child}/task").glob("*/schedstat")
+                    nanoseconds += sum(int(task.read_text().split()[0]) for task in tasks)
+        return nanoseconds / 1e9
+
+    @property
     def resident_bytes(self) -> int:
         return int(Path(f"/proc/{self.id}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 

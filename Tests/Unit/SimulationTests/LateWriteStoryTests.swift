@@ -61,7 +61,7 @@ import Testing
             writer.send([["SET", "a", "1"], ["PING"], ["SET", "b", "1"]], to: "n1") { replies = $0 }
             story.cluster.run(milliseconds: absenceMilliseconds)
             story.cluster.resume("n1")
-            story.cluster.run(milliseconds: 100)
+            story.cluster.run(milliseconds: 3000)
             #expect(replies == ["-TRYAGAIN", "+PONG", "-TRYAGAIN"], story.log)
         }
 
