@@ -83,7 +83,8 @@ import Testing
         var shedder = overloaded()
         shedder.noteTurn(nanoseconds: 1_000_000_000, refusing: 1_000_000_000, isDrained: false)
         #expect(shedder.shedding(waited: 500, now: Self.start + 101) == Shedding(timeouts: 500))
-        #expect(shedder.shedding(waited: 500, isUnderWay: true, now: Self.start + 102) == Shedding(timeouts: 2000))
+        let rest = shedder.shedding(waited: 500, isUnderWay: true, now: Self.start + 102)
+        #expect(rest == Shedding(timeouts: 2000, allSimple: true))
     }
 
     @Test func anOverloadShedsWhatHasExpiredInASocketButNoPipelinedCommand() {
