@@ -7,13 +7,14 @@ import (
 	"net"
 	"sort"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 )
 
@@ -63,17 +64,18 @@ func (c *connection) closeWhenUnused(lifetime context.Context) {
 // a new connection reaches another node behind a load balancer or a DNS name.
 type connector struct {
 	config Config
+	pin    clusterPin
 	turn   int // Chooses the next endpoint. Only the goroutine of run uses it.
 
 	mutex     sync.Mutex
 	current   *connection
-	dialError error
+	dialError error // The status of the last failed dial since the last successful one.
 }
 
 func newConnector(lifetime context.Context, config Config) *connector {
 	config.Endpoints = append([]string(nil), config.Endpoints...)
 	c := &connector{config: config, turn: int(randomBelow(1 << 16)), current: newConnection(nil)}
-	c.dialError = fmt.Errorf("no answer from %v", config.Endpoints)
+	c.dialError = status.Errorf(codes.Unavailable, "cannot connect to a gRPC port: no answer from %v", config.Endpoints)
 	go c.run(lifetime)
 	return c
 }
@@ -84,9 +86,19 @@ func (c *connector) acquire() (*connection, error) {
 	defer c.mutex.Unlock()
 	c.current.calls.Add(1)
 	if c.current.channel == nil {
-		return c.current, status.Errorf(codes.Unavailable, "cannot connect to a gRPC port: %v", c.dialError)
+		return c.current, c.dialError
 	}
 	return c.current, nil
+}
+
+// explain replaces the error of a broken channel by the reason why there is no new one, if that is known.
+func (c *connector) explain(err error) error {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	if c.dialError != nil && status.Code(err) == codes.Unavailable {
+		return c.dialError
+	}
+	return err
 }
 
 func (c *connector) run(lifetime context.Context) {
@@ -99,7 +111,7 @@ func (c *connector) run(lifetime context.Context) {
 		go next.closeWhenUnused(lifetime)
 		c.mutex.Lock()
 		close(c.current.replaced)
-		c.current = next
+		c.current, c.dialError = next, nil
 		c.mutex.Unlock()
 
 		sleep(lifetime, minDialInterval, nil)
@@ -144,7 +156,14 @@ func (c *connector) offer(ctx context.Context, turn int, ready chan<- *grpc.Clie
 	if err != nil {
 		c.mutex.Lock()
 		defer c.mutex.Unlock()
-		c.dialError = fmt.Errorf("%s: %s", endpoint, status.Convert(err).Message())
+		if ctx.Err() == nil {
+			code := codes.Unavailable
+			if status.Code(err) == codes.Unauthenticated {
+				code = codes.Unauthenticated
+			}
+			c.dialError = status.Errorf(code, "cannot connect to a gRPC port: %s: %s",
+				endpoint, status.Convert(err).Message())
+		}
 		close(failed)
 		return
 	}
@@ -165,8 +184,13 @@ func (c *connector) dial(ctx context.Context, endpoint string, round int) (*grpc
 	if security != nil {
 		transport = grpc.WithTransportCredentials(credentials.NewTLS(security))
 	}
+	var hasDialed atomic.Bool
 	channel, err := grpc.Dial("passthrough:///"+endpoint, transport,
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			// If gRPC reconnected by itself, it could reach a cluster that nobody has verified.
+			if hasDialed.Swap(true) {
+				return nil, fmt.Errorf("the connection to %s has ended", endpoint)
+			}
 			return dialTCP(ctx, endpoint, round)
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
@@ -179,8 +203,11 @@ func (c *connector) dial(ctx context.Context, endpoint string, round int) (*grpc
 	}
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	// Any answer will do: a node that is not ready may still serve most shards, and its errors name the cause.
-	if _, err := grpc_health_v1.NewHealthClient(channel).Check(ctx, &grpc_health_v1.HealthCheckRequest{}); err != nil {
+	if token := c.config.currentToken(); token != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
+	}
+	// A node that is not ready may still serve most shards, and its errors name the cause.
+	if err := c.pin.verify(ctx, channel); err != nil {
 		channel.Close()
 		return nil, err
 	}

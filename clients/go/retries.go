@@ -158,7 +158,10 @@ func (c *call) attempt(ctx context.Context) (used *connection, wasSent bool, fai
 		return used, true, nil
 	}
 	// gRPC names the peer as soon as it has opened a stream.
-	wasSent, failure = node.Addr != nil, errorOfStatus(err)
+	if wasSent = node.Addr != nil; !wasSent {
+		err = c.client.connector.explain(err)
+	}
+	failure = errorOfStatus(err)
 	c.wasSent = c.wasSent || wasSent
 	if c.isWrite && wasSent && (failure.isTransient() || failure.Code == codes.Unknown) {
 		c.inDoubt = true

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -11,10 +12,10 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/health"
-	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"shardkv/kvpb"
 )
@@ -40,12 +41,58 @@ func (n *fakeNode) Touch(ctx context.Context, _ *kvpb.TouchRequest) (*kvpb.Write
 
 func fakeClient(t *testing.T, answer func(context.Context, string) error) *Client {
 	t.Setenv("SHARDKV_TLS_CA", "")
-	listener, server := must(net.Listen("tcp", "127.0.0.1:0")), grpc.NewServer()
+	address, _ := serveFake(t, "127.0.0.1:0", "first", false, answer)
+	return newClient(t, Config{Endpoints: []string{address}, AttemptTimeout: time.Hour})
+}
+
+func serveFake(
+	t *testing.T, address, cluster string, hasDisk bool, answer func(context.Context, string) error,
+) (boundAddress string, stop func()) {
+	getStatus := func(_ any, stream grpc.ServerStream) error {
+		fields := protowire.AppendString(protowire.AppendTag(nil, clusterField, protowire.BytesType), cluster)
+		fields = protowire.AppendTag(fields, hasDiskField, protowire.VarintType)
+		var response emptypb.Empty
+		response.ProtoReflect().SetUnknown(protowire.AppendVarint(fields, protowire.EncodeBool(hasDisk)))
+		return stream.SendMsg(&response)
+	}
+	listener, server := must(net.Listen("tcp", address)), grpc.NewServer(grpc.UnknownServiceHandler(getStatus))
 	kvpb.RegisterKvServer(server, &fakeNode{answer: answer})
-	grpc_health_v1.RegisterHealthServer(server, health.NewServer())
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
-	return newClient(t, Config{Endpoints: []string{listener.Addr().String()}, AttemptTimeout: time.Hour})
+	return listener.Addr().String(), server.Stop
+}
+
+func TestAnotherClusterIsFollowedOnlyWithoutDisks(t *testing.T) {
+	t.Setenv("SHARDKV_TLS_CA", "")
+	accept := func(context.Context, string) error { return nil }
+	for _, row := range []struct {
+		next                      string
+		hadDisk, hasDisk, follows bool
+	}{
+		{"first", true, true, true},
+		{"other", false, false, true},
+		{"other", true, false, false},
+		{"other", false, true, false},
+	} {
+		address, stop := serveFake(t, "127.0.0.1:0", "first", row.hadDisk, accept)
+		client := newClient(t, Config{Endpoints: []string{address}})
+		must(client.Increment(background, "k", 1))
+		stop()
+		serveFake(t, address, row.next, row.hasDisk, accept)
+		if row.follows {
+			must(client.Increment(background, "k", 1))
+			continue
+		}
+		isExplained := false
+		for calls := 0; !isExplained && calls < 15; calls++ {
+			ctx, cancel := context.WithTimeout(background, 2*time.Second)
+			_, err := client.Increment(ctx, "k", 1)
+			cancel()
+			expectError(t, err, ErrUnavailable)
+			isExplained = strings.Contains(err.Error(), "another cluster")
+		}
+		expect(t, isExplained, true)
+	}
 }
 
 func refusal(code codes.Code, reason string) error {
