@@ -113,7 +113,8 @@ extension ProcessTests {
                 #expect(set.exitCode == 0, "\(set.errors)")
             }
             func problems() async throws -> Bool {
-                try await cluster.run("status").text.contains("the disk of n1")
+                let lines = try await cluster.run("status").text.split(separator: "\n")
+                return lines.prefix { !$0.hasPrefix("recent events") }.contains { $0.contains("the disk of n1") }
             }
             #expect(try await cluster.set("durable", "1").exitCode == 0)
 
@@ -173,7 +174,7 @@ extension ProcessTests {
             #expect(try await cluster.shell(["set a 1", "set b 1 3600000"]) == ["OK", "OK"])
             try await cluster.stopAll(SIGTERM)
             let other = try await Cluster.own()
-            let restored = try await other.run("restore", cluster.dataPath("n1"))
+            let restored = try await other.run("restore", cluster.dataPath("n1"), "--yes")
             #expect(restored.text == "1 records restored, 1 left out: they have expired\n", "\(restored)")
         }
 
