@@ -44,15 +44,20 @@ extension SimulatedCluster {
         _ request: Request,
         on node: String
     ) -> String where Request.Response == MutationResponse {
-        var outcome: String?
-        send(request, from: "client", to: node, timeoutMilliseconds: 3000) { result in
-            switch result {
-            case .success(let response): outcome = response.isConditionFailed ? "condition failed" : "done"
-            case .failure(let error): outcome = "\(error)"
+        func attempt() -> String {
+            var outcome: String?
+            send(request, from: "client", to: node, timeoutMilliseconds: 3000) { result in
+                switch result {
+                case .success(let response): outcome = response.isConditionFailed ? "condition failed" : "done"
+                case .failure(let error): outcome = "\(error)"
+                }
             }
+            _ = run(atMost: 4000) { outcome != nil }
+            return outcome ?? "no answer"
         }
-        _ = run(atMost: 4000) { outcome != nil }
-        return outcome ?? "no answer"
+        // After its absence, a node refuses the first write on an idle connection, but not the second (S11).
+        let first = attempt()
+        return first.contains("it may be older than its timeout") ? attempt() : first
     }
 
     /// - Returns: the value, "nothing", or the error.
