@@ -118,7 +118,9 @@ extension ProcessTests {
             _ = try await cluster.server("n3").finish()
 
             let status = try await shardkv("status", "--shardmap", old, environment: cluster.credentials)
-            #expect(status.exitCode == 0 && !status.text.contains("n3"), "\(status.text)")
+            // Only the recent events name the removed node.
+            let present = status.text.components(separatedBy: "recent events")[0]
+            #expect(status.exitCode == 0 && !present.contains("n3"), "\(status.text)")
             #expect(status.errors.contains("is not the shard map in force"))
         }
 

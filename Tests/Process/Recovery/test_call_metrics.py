@@ -78,18 +78,21 @@ def test_a_script_cannot_invent_series(cluster: Cluster, members: list[str]) -> 
         assert growth.by("code", "request_errors_total", port="redis") == {"ERR": 10}
 
 
-def test_the_wait_in_the_socket_counts(cluster: Cluster, members: list[str]) -> None:
-    callers = {port: cluster.enter_context(kind(cluster, members[0])) for port, kind in CALLERS.items()}
-    growth = MetricGrowth(cluster)
-    cluster.send(signal.SIGSTOP, members[0])
-    for caller in callers.values():
-        caller.send_get("absent")
-    time.sleep(0.2)
-    cluster.send(signal.SIGCONT, members[0])
-    for port, caller in callers.items():
-        assert caller.answer().code == "OK"
-        wait_for_calls(growth, 1, port=port, method=caller.GET)
-        assert growth.total("request_seconds_sum", port=port, method=caller.GET) > 0.15
+def test_the_wait_in_the_socket_counts() -> None:
+    """The node is alone, so that its stop causes no failover."""
+    with Cluster(1, shard_map=[["n1"]], hash_tags=True, etcd_members=0, disks=False, grpc=True, redis=True) as cluster:
+        callers = {port: cluster.enter_context(kind(cluster, "n1")) for port, kind in CALLERS.items()}
+        growth = MetricGrowth(cluster)
+        cluster.send(signal.SIGSTOP)
+        for caller in callers.values():
+            caller.send_get("absent")
+        # A loop cannot tell a stop from its own sleep, which lasts up to a second.
+        time.sleep(1.2)
+        cluster.send(signal.SIGCONT)
+        for port, caller in callers.items():
+            assert caller.answer().code == "OK"
+            wait_for_calls(growth, 1, port=port, method=caller.GET)
+            assert growth.total("request_seconds_sum", port=port, method=caller.GET) > 0.15
 
 
 def test_a_caller_that_half_closes_is_served(cluster: Cluster, members: list[str]) -> None:

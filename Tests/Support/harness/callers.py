@@ -231,7 +231,7 @@ class RedisCaller(Caller):
         return Answer("OK", int(line) if kind == b":" else line)
 
     def slow_script(self, cluster: Cluster, key: str) -> list[object]:
-        """A command that keeps the node's loop busy for at least 20 ms on this machine."""
+        """A command that keeps the node's loop busy for about 25 ms on this machine."""
         source = "local n = 0 for i = 1, tonumber(ARGV[1]) do n = n + i end return redis.call('get', KEYS[1])"
 
         def seconds_of(steps: int) -> float:
@@ -241,11 +241,13 @@ class RedisCaller(Caller):
                 self.ask("EVAL_RO", source, 1, key, steps)
             return max(process.children_cpu_seconds - seconds for process, seconds in before) / 5
 
+        # It measures short scripts, because a crowded machine makes long ones exceed their time, which ends the worker.
         steps = 100_000
-        while not all(seconds_of(steps) > 0.02 for _ in range(2)):
+        while (seconds := min(seconds_of(steps) for _ in range(2))) < 0.003:
             steps = steps * 3 // 2
             if steps > 1 << 32:
                 raise HarnessError(f"no script is slow: {self.ask('EVAL_RO', source, 1, key, 1)}")
+        steps = int(steps * 0.025 / seconds)
         return ["EVAL_RO", source, 1, key, steps]
 
 
