@@ -80,7 +80,7 @@ package struct Backup {
 
     private struct CopiedShard {
         var recordCount = 0
-        var position = Version.none
+        var position = ShardReader.beginning
         /// The version of the newest record that makes a Redis database sharded.
         var layoutVersion = Version.none
     }

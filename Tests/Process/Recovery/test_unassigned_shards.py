@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
+import re
 import socket
 from collections.abc import Iterator
 
 import pytest
-from harness import Cluster, call, server_program
+from harness import Cluster, HarnessError, call, eventually, server_program
 
 from shardkv import BeginAgainError, Client, Options
 
@@ -44,6 +45,25 @@ def test_commands_pass_over_them(cluster: Cluster, client: Client) -> None:
     with socket.create_connection(("127.0.0.1", cluster.nodes["n1"].redis_port), timeout=60) as redis:
         redis.sendall(b"FLUSHALL\r\n")
         assert redis.recv(200) == b"+OK\r\n"
+
+
+def test_sharding_is_refused_before_it_writes(cluster: Cluster) -> None:
+    with pytest.raises(HarnessError, match="first assign shards 1, 3, 5"):
+        cluster.run("redis", "shard", 0, "--yes")
+    assert not cluster.run("keys")
+
+
+def test_continuous_backups_advance_until_such_a_shard_gets_a_node(cluster: Cluster) -> None:
+    folder = cluster.folder / "backups"
+
+    def covered_times() -> set[str]:
+        return set(re.findall(r"\S+\.\d{3}Z", call(cluster.program, "log", "check", folder)))
+
+    with cluster.launch("backup", folder, "--follow", "--every", "1000d") as follower:
+        eventually("a full backup", lambda: "on schedule" in follower.errors)
+        eventually("the rounds continue it", lambda: len(covered_times()) > 1, pause=1)
+        cluster.write_map([["n2"], *SHARDS[1:]])
+        eventually("the new shard needs a full backup", lambda: "1 shards have a gap" in follower.errors)
 
 
 def test_a_watch_follows_a_shard_that_gets_a_node_and_loses_it(cluster: Cluster, client: Client) -> None:

@@ -41,6 +41,11 @@ package final class RoundWriter: Sendable {
         disk = folder.disk
         var pieces = reader.map.shards.map { _ in Round.Piece() }
         for (index, piece) in zip(pieces.indices, previous?.pieces ?? []) { pieces[index].position = piece.position }
+        // A shard without a node has no changes, and must not hold back the time that the others reach.
+        for shard in reader.map.shards where reader.map.members(of: shard).isEmpty {
+            let position = max(ShardReader.beginning, pieces[shard - 1].position)
+            pieces[shard - 1] = Round.Piece(since: position, position: position)
+        }
         let round = Round(cluster: cluster, began: time.milliseconds, previous: previous?.ended ?? 0, pieces: pieces)
         let identity = LogIdentity(cluster: cluster, node: LogIdentity.backupNode)
         let file = try RecordFileWriter(

@@ -1,4 +1,5 @@
 import KVAdmin
+import KVCluster
 import KVCore
 package import KVOperations
 import KVRedis
@@ -51,7 +52,14 @@ package struct DatabaseSharding: Sendable {
     /// Changes nothing. Returns nil if the database is sharded already.
     /// - Throws: if it cannot be sharded.
     package func inspect() async throws(CommandFailure) -> ShardingOutlook? {
-        try await transfer.retry {
+        let unassigned = reader.map.shards.filter { reader.map.members(of: $0).isEmpty }
+        guard unassigned.isEmpty else {
+            throw CommandFailure(
+                "nothing was changed: a sharded database has keys in every shard, "
+                    + "so first assign \(unassigned.listedShards) in the shard map"
+            )
+        }
+        return try await transfer.retry {
             guard try await value(of: layoutKey) != Self.sharded else { return nil }
             let outlook = try await ShardingOutlook(of: database, in: home, reader.map, session)
             // The copy of an interrupted run takes memory that the next one gets back.
