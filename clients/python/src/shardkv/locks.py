@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from time import monotonic
-from typing import Self
+from typing import Literal, Self
 from weakref import ref
 
 from . import arguments, kv_pb2
@@ -60,6 +60,8 @@ class _Tenure:
         self._renewed_uptime = -math.inf
         """The same moment by `uptime`."""
         self.is_granted = self.is_lost = self.is_over = False
+        self.events: dict[Literal["lost", "released"], threading.Event] = {}
+        """Each is made when a thread needs it, because that costs a tenth of a short lock."""
         self._session, self._key, self._ttl_ms = session, key, ttl_ms
         self._process = os.getpid()
         self._series: CallSeries | None = None
@@ -262,14 +264,15 @@ class Lock(_Lock):
     If the lock is lost, that thread sets `lost` and calls `on_lost`, and the release raises LockLostError.
     """
 
-    lost: threading.Event
-    """Set when the lock is lost. `lost.wait(seconds)` is a sleep that ends then."""
+    @property
+    def lost(self) -> threading.Event:
+        """Set when the lock is lost. `lost.wait(seconds)` is a sleep that ends then."""
+        return self._begun().events.setdefault("lost", threading.Event())
 
     def acquire(self) -> Self:
         """Waits for the lock, and returns this handle. Raises LockTimeoutError, or the errors of a write."""
         tenure = self._begin()
-        self.lost, self._released = threading.Event(), threading.Event()
-        self._keeper = partial(self._keep, ref(self), tenure, self._released)
+        self._keeper = partial(self._keep, ref(self), tenure)
         try:
             finish(tenure.acquire(self._wait))
             _keepers.start(self._keeper, tenure.renew_at)
@@ -283,7 +286,8 @@ class Lock(_Lock):
         if not (ending := self._end()):
             return
         tenure, was_held = ending
-        self._released.set()
+        if released := tenure.events.get("released"):
+            released.set()
         _keepers.cancel(self._keeper)
         try:
             was_held &= finish(tenure.release())
@@ -304,7 +308,8 @@ class Lock(_Lock):
                 raise
 
     @staticmethod
-    def _keep(handle: ref[Lock], tenure: _Tenure, released: threading.Event) -> None:
+    def _keep(handle: ref[Lock], tenure: _Tenure) -> None:
+        released = tenure.events["released"] = threading.Event()
         while tenure.is_held and not released.wait(tenure.renew_at - monotonic()) and handle():
             finish(tenure.keep())
         if not tenure.is_over and (lock := handle()):
