@@ -30,7 +30,7 @@ STAND_INS = {
         case $1 in
         enable) [ -e "$state.pid" ] || start ;;
         disable) rm -f "$state.pid" ;;
-        restart) start ;;
+        restart) [ -e "$HOST_ROOT/ignores-restarts" ] || start ;;
         is-active) [ -e "$state.pid" ] ;;
         show) cat "$state.pid" 2>/dev/null || echo 0 ;;
         reload) kill -HUP "$(cat "$state.pid")" ;;

@@ -115,7 +115,13 @@ def test_a_new_program_is_started_in_turn() -> None:
     with Site() as site:
         site.starts.clear()
         site.replace_program()
+        fault = site.folder / site.hosts[1] / "ignores-restarts"
+        fault.touch()
         with no_call_fails(site):
+            with pytest.raises(HarnessError, match="shardkv@n2 is still the same process"):
+                site.install()
+            assert site.starts == NODES[:1]
+            fault.unlink()
             site.install()
         site.install()
         assert site.starts == NODES
