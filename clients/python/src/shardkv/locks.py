@@ -61,7 +61,7 @@ class _Tenure:
         """The same moment by `uptime`."""
         self.is_granted = self.is_lost = self.is_over = False
         self.events: dict[Literal["lost", "released"], threading.Event] = {}
-        """Each is made when a thread needs it, because that costs a tenth of a short lock."""
+        """Each is made when a thread needs it, which is rare for a short lock."""
         self._session, self._key, self._ttl_ms = session, key, ttl_ms
         self._process = os.getpid()
         self._series: CallSeries | None = None
