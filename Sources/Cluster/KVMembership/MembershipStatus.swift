@@ -55,6 +55,11 @@ package struct MembershipStatus: Sendable {
 
     package func hasDisk(_ node: String) -> Bool { roster.hasDisk(node) }
 
+    /// Whether the node is known to run release 0.3.0, which has fewer Redis commands.
+    package func lacksRecentRedisCommands(_ node: String) -> Bool {
+        roster.registrations[node]?.node.hasRecentRedisCommands == false
+    }
+
     package var hasAnyDisk: Bool { roster.registrations.keys.contains(where: roster.hasDisk) }
 
     /// The addresses of all known nodes, including registered nodes that are no longer in the shard map.

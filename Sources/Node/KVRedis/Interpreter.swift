@@ -30,6 +30,7 @@ package final class Interpreter {
     package let slots = SlotTracker()
     let clocks: RunClocks
     @exclusivity(unchecked) var publisher = Publisher()
+    @exclusivity(unchecked) private var seedCount: UInt64 = 0
     private let parser = CommandParser()
     /// Nil until the Run or the script uses a large collection.
     @exclusivity(unchecked) private var pages: PageCache?
@@ -131,6 +132,12 @@ package final class Interpreter {
 
     /// Forgets all pages, with their changes. Call it after a script that has failed.
     package func discardPages() { if pages != nil { pages = nil } }
+
+    /// A seed that differs for each command, even if neither the time nor the data has changed.
+    func nextSeed(at microseconds: Int) -> UInt64 {
+        seedCount += 1
+        return UInt64(truncatingIfNeeded: microseconds) ^ seedCount << 40
+    }
 
     func pages(in keyspace: any Keyspace) -> PageCache {
         let cache =

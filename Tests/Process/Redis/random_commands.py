@@ -70,6 +70,18 @@ FORMS = """
     ! ZRANGE LEX bound bound BYLEX REV|WITHSCORES|LIMIT,integer,integer*
     ! ZRANGEBYLEX|ZREVRANGEBYLEX LEX bound bound LIMIT,integer,integer?
     ! ZLEXCOUNT|ZREMRANGEBYLEX LEX bound bound
+    ! LPOS list name RANK,integer|RANK,-1|COUNT,integer|COUNT,0|MAXLEN,integer|COUNT,X|X*
+    ! SRANDMEMBER set 0|X|1000|1000|1000,X
+    ! HRANDFIELD,hash|ZRANDMEMBER,zset 0|X|1000|1000|9223372036854775807 WITHVALUES|WITHSCORES?
+""".strip().splitlines()
+
+# Redis 7.0 lacks these. Few values make a match likely.
+VALKEY_FORMS = """
+    SET string 1|2
+    SET string 1|2|value IFEQ 1|2 NX|XX|GET|GET|KEEPTTL|EX,ex|PX,px|IFEQ,1?
+    SET string 1|2 NX|XX|GET|KEEPTTL|PXAT,pxat IFEQ 1|2|value
+    DELIFEQ string 1|2|value
+    ! HGETDEL hash FIELDS 1,name|2,name,name|3,name,name,name|integer,name|X,name
 """.strip().splitlines()
 
 READERS = {
@@ -101,8 +113,9 @@ EXPIRY_SPACING = 10_000
 
 
 class Generator:
-    def __init__(self, seed: int, more_names: int = 0) -> None:
-        """With `more_names`, collections grow larger."""
+    def __init__(self, seed: int, more_names: int = 0, for_valkey: bool = False) -> None:
+        """With `more_names`, collections grow larger. `for_valkey` adds the commands that need Valkey 9.1."""
+        self._forms = FORMS + (VALKEY_FORMS if for_valkey else [])
         self._names = NAMES + [f"a{number}" for number in range(more_names)]
         self._random = random.Random(seed)
         self._expiries: list[int] = []
@@ -132,7 +145,7 @@ class Generator:
         return commands + [[word] for word in self._expand("EXEC|EXEC|EXEC|EXEC|DISCARD|EXEC,EXEC|EXEC,DISCARD")]
 
     def _command(self) -> Command:
-        form = self._random.choice(FORMS).strip()
+        form = self._random.choice(self._forms).strip()
         command = self._expand(form.removeprefix("!"))
         if not form.startswith("!") and self._random.random() < 0.15:
             mutant, index = list(command), self._random.randint(1, len(command))

@@ -65,6 +65,15 @@ def in_order(name: str, reply: Reply) -> Reply:
     return Reply(reply.kind, sorted(reply.content)) if is_unordered else reply
 
 
+def sorted_sample(command: Command, reply: Reply) -> Reply:
+    """Sorts the items of SRANDMEMBER and its relatives, which the generator asks for all items or for none."""
+    if "RAND" not in command[0].upper() or not isinstance(reply.content, list):
+        return reply
+    width = 2 if len(command) == 4 and all(item.kind == "$" for item in reply.content) else 1
+    items = sorted(reply.content[start : start + width] for start in range(0, len(reply.content), width))
+    return Reply(reply.kind, [word for item in items for word in item])
+
+
 def are_equal(name: str, ours: Reply, theirs: Reply, elapsed: float) -> bool:
     """The servers ran the command up to `elapsed` seconds apart, so expiries may differ by as much."""
     if name in ("TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME") and ours.kind == theirs.kind == ":":
@@ -161,7 +170,6 @@ def test_trees_of_tiny_pages_reply_alike_and_leave_no_page(tmp_path: Path) -> No
 
 
 def compare(target: Cluster, tmp_path: Path, protocol: int, has_tiny_pages: bool) -> None:
-    generator = Generator(2 * SEED + protocol, more_names=60 * has_tiny_pages)
     tally: Counter[str] = Counter()
     # Only a hash in Redis' compact encoding keeps its order, and comes in one page.
     with (
@@ -171,12 +179,15 @@ def compare(target: Cluster, tmp_path: Path, protocol: int, has_tiny_pages: bool
     ):
         shardkv, reference = Connection(wire.socket, protocol), Connection(other, protocol)
         is_newer = not reference.version.startswith("7.0.")
+        is_valkey = reference.server == "valkey" and tuple(map(int, reference.version.split("."))) >= (9, 1)
+        generator = Generator(2 * SEED + protocol, more_names=60 * has_tiny_pages, for_valkey=is_valkey)
         while tally["commands"] < COUNT / 2:
             commands, start = generator.round(1000), time.monotonic()
             results = executed(commands, shardkv.ask(commands), reference.ask(commands))
             elapsed = time.monotonic() - start
             tally["commands"] += len(commands)
-            for index, (command, ours, theirs) in enumerate(results):
+            for index, (command, *replies) in enumerate(results):
+                ours, theirs = (sorted_sample(command, reply) for reply in replies)
                 tally["error replies"] += theirs.kind == "-"
                 if are_equal(command[0].upper(), ours, theirs, elapsed):
                     continue

@@ -6,6 +6,7 @@ internal import KVRedis
 struct RedisLanguage: Language {
     private static let words = """
         a b c {a}b 0 1 2 3 -1 1.5 100 inf -inf (1 nan 9223372036854775807 -9223372036854775808 * [ nx xx ex px get \
+        ifeq ifne fields withvalues rank maxlen -9223372036854775807 -100000 \
         keepttl withscores limit byscore rev match count type load exists slots masters setname db0 set notify-keyspace-events \
         KEx keyspace +switch-master __key* __keyevent@0__:del __keyevent@*__:expired __keyspace@0__:a __keyspace@0__:*
         """.split(separator: " ").map(String.init) + ["", "\r\n", String(repeating: "x", count: 3000)]

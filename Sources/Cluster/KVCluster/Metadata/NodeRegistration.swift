@@ -14,6 +14,8 @@ package struct NodeRegistration: Sendable, Hashable {
     package var redisAddress: NodeAddress?
     /// The process's incarnation, if a rebuild of the registry has given this entry another revision.
     package var incarnation: UInt64?
+    /// Whether the node executes the Redis commands that release 0.3.0 lacks, even if it has no Redis port.
+    package var hasRecentRedisCommands = false
     package var unknownFields = UnknownFields()
 
     /// Whether the process started without any records: it has no data directory, or is the first to use it.
@@ -35,6 +37,7 @@ extension NodeRegistration: RegistryValue {
         disk = try fields.takeIfPresent("disk")
         redisAddress = try (fields.takeIfPresent("redis") as String?).flatMap { NodeAddress(parsing: $0) }
         incarnation = try fields.takeIfPresent("incarnation")
+        hasRecentRedisCommands = try fields.takeIfPresent("recentRedisCommands") ?? false
         guard address.port <= 65_535 else { throw RegistryValueError("\"port\" is above 65535") }
     }
 
@@ -46,5 +49,6 @@ extension NodeRegistration: RegistryValue {
         fields.put("disk", disk)
         fields.put("redis", redisAddress?.description)
         fields.put("incarnation", incarnation)
+        fields.put("recentRedisCommands", hasRecentRedisCommands ? true : nil)
     }
 }

@@ -24,6 +24,8 @@ final class Forwarder: Sendable {
         let connection: ConnectionLiveness?
         /// The size of the request, plus the expected size of its response if known.
         let bytes: Int
+        /// A Redis command in the request that release 0.3.0 lacks.
+        var recentCommand: String?
         /// The view in which the last attempt was made, and the number of attempts in that view.
         fileprivate var view = View.Number.none
         fileprivate var attempts = 0
@@ -88,6 +90,7 @@ final class Forwarder: Sendable {
     }
 
     private let directory: ShardDirectory
+    private let membership: MembershipDriver
     private let environment: any NodeEnvironment
     private let clock: ClusterClock
     private let times: ReplicationTimes
@@ -109,6 +112,7 @@ final class Forwarder: Sendable {
     /// - Parameter client: a random number, not 0.
     init(
         directory: ShardDirectory,
+        membership: MembershipDriver,
         environment: any NodeEnvironment,
         clock: ClusterClock,
         times: ReplicationTimes,
@@ -118,6 +122,7 @@ final class Forwarder: Sendable {
         ablations: Ablations
     ) {
         self.directory = directory
+        self.membership = membership
         self.environment = environment
         self.clock = clock
         self.times = times
@@ -340,6 +345,11 @@ final class Forwarder: Sendable {
         next.attempts = next.view == origin.view ? origin.attempts + 1 : 1
         guard let view, view.number > 0, let primary = view.members.first else {
             return completion(.failure(directory.notReady(origin.shard)), next)
+        }
+        // Such a primary would fail only this command, and execute the rest of its transaction.
+        if let command = origin.recentCommand, membership.read({ $0.lacksRecentRedisCommands(primary.node) }) {
+            let message = "the primary, \(primary.node), runs release 0.3.0, which lacks \(command): upgrade all nodes"
+            return completion(.failure(RPCError(.failedPrecondition, message)), next)
         }
         let now = environment.now
         let transfer = UInt64(origin.bytes / Self.bytesPerMillisecond)

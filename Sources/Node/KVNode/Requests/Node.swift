@@ -150,6 +150,7 @@ package final class Node: Sendable {
         planner = PlannerDriver(context, membership: membership, reporter: reporter)
         forwarder = Forwarder(
             directory: replicas.directory,
+            membership: membership,
             environment: environment,
             clock: context.clock,
             times: times,

@@ -1,5 +1,6 @@
 import KVCore
 import KVMembership
+import KVRedis
 import KVServing
 import KVShard
 import KVSharding
@@ -11,6 +12,7 @@ final class RequestRouter {
     private let loop: LoopContext
     private let node: Node
     private let waiting: LazyWaitingRoom
+    private let parser = CommandParser()
     /// The liveness flags of the connections that have had a request forwarded.
     private var waitingConnections: [UInt64: ConnectionLiveness] = [:]
 
@@ -76,7 +78,9 @@ final class RequestRouter {
             case .run:
                 var run = try RunRequest(decoding: request.payload)
                 run.clientHost = loop.access.name(of: request.connection).host
-                forwarder.write(run, for: origin())
+                var source = origin()
+                source.recentCommand = run.commands.withUnsafeBytes { CommandTable.firstRecent(in: $0, parser: parser) }
+                forwarder.write(run, for: source)
             case .lock: forward(try LockRequest(decoding: request.payload), request, of: shard, now: now)
             default:
                 guard let type = request.method.writeRequest else { return .notHosted(shard: shard) }

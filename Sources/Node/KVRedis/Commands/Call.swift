@@ -47,6 +47,15 @@ struct Call {
         return value
     }
 
+    /// An integer whose sign has a meaning of its own, so that its magnitude must be an `Int` too.
+    func negatableInteger(_ index: Int) throws -> Int {
+        let value = try integer(index)
+        guard value != .min else {
+            throw CommandError("ERR value is out of range, value must between \(-Int.max) and \(Int.max)")
+        }
+        return value
+    }
+
     /// The optional count of LPOP, SPOP and ZPOPMIN.
     func popCount() throws -> Int? {
         guard count > 2 else { return nil }

@@ -3,6 +3,23 @@ enum HashCommands {
         try CollectionCommands.look(call, in: .hash, many: many) { try call.replyWithinLimit($0?.value) }
     }
 
+    static func getAndDelete(_ call: Call) throws {
+        guard call[2].spells("fields") else { throw CommandError.syntax }
+        guard try call.integer(3) == call.count - 4 else {
+            throw CommandError("ERR numfields should be greater than 0 and match the provided number of fields")
+        }
+        var hash = try call.collection(.hash)
+        var ranks = Set<Int>()
+        call.reply.array(call.count - 4)
+        for field in call.arguments.dropFirst(4) {
+            let isFirstMention = try hash.rank(of: field).map { ranks.insert($0).inserted } ?? false
+            try call.replyWithinLimit(isFirstMention ? hash.item(named: field)?.value : nil)
+        }
+        if ranks.isEmpty { return }
+        try hash.remove(at: Array(ranks))
+        try call.store(hash, after: .hdel)
+    }
+
     static func valueLength(_ call: Call) throws {
         try CollectionCommands.look(call, in: .hash) { call.reply.integer($0?.value.count ?? 0) }
     }

@@ -1,3 +1,5 @@
+internal import KVWire
+
 enum ListCommands {
     enum End { case left, right }
 
@@ -70,6 +72,30 @@ enum ListCommands {
         call.reply.integer(list.count)
     }
 
+    static func positions(_ call: Call) throws {
+        let search = try ListSearch(call)
+        let list = try call.collection(.list)
+        let isReversed = search.rank < 0
+        let range = isReversed ? (0..<list.count).suffix(search.maxLength) : (0..<list.count).prefix(search.maxLength)
+        var position = isReversed ? list.count - 1 : 0
+        var matchCount = 0
+        var found: [Int] = []
+        try list.visit(range, reversed: isReversed) { item in
+            try call.budget.spend(2 + item.name.count / 64)
+            if item.name.equals(call[2]) {
+                matchCount += 1
+                if matchCount >= abs(search.rank) { found.append(position) }
+            }
+            position += isReversed ? -1 : 1
+            return found.count < search.count ?? 1
+        }
+        if search.count != nil { call.reply.array(found.count) } else if found.isEmpty { call.reply.null() }
+        for position in found {
+            call.reply.integer(position)
+            guard call.reply.output.count <= call.replyLimit else { throw ExceededLimit(.reply) }
+        }
+    }
+
     static func range(_ call: Call) throws {
         let start = try call.integer(2)
         let stop = try call.integer(3)
@@ -116,5 +142,36 @@ enum ListCommands {
             return ranks.count < limit
         }
         return ranks
+    }
+}
+
+/// The options of LPOS.
+private struct ListSearch {
+    /// The first match to return, from 1 on. A negative rank searches from the end.
+    private(set) var rank = 1
+    private(set) var count: Int?
+    private(set) var maxLength = Int.max
+
+    private static let zeroRank = CommandError(
+        "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... "
+            + "or use negative to start from the end of the list"
+    )
+
+    init(_ call: Call) throws {
+        for index in stride(from: 3, to: call.count, by: 2) {
+            guard index + 1 < call.count else { throw CommandError.syntax }
+            switch call[index] {
+            case "rank": rank = try call.negatableInteger(index + 1)
+            case "count": count = try Self.limit(call[index + 1], named: "COUNT")
+            case "maxlen": maxLength = try Self.limit(call[index + 1], named: "MAXLEN")
+            default: throw CommandError.syntax
+            }
+            if rank == 0 { throw Self.zeroRank }
+        }
+    }
+
+    private static func limit(_ text: Bytes, named name: String) throws -> Int {
+        guard let limit = text.integer, limit >= 0 else { throw CommandError("ERR \(name) can't be negative") }
+        return limit == 0 ? .max : limit
     }
 }

@@ -6,14 +6,19 @@ enum StringCommands {
         private(set) var get = false
         private(set) var keepTTL = false
         private(set) var persist = false
+        /// The index of the value that IFEQ expects.
+        private(set) var expectedIndex: Int?
         private var expiry: (format: TimeFormat, index: Int)?
 
         init(_ call: Call, isSet: Bool) throws {
             var index = isSet ? 3 : 2
             while index < call.count {
                 switch call[index] {
-                case "nx" where isSet && !xx: nx = true
-                case "xx" where isSet && !nx: xx = true
+                case "nx" where isSet && !xx && expectedIndex == nil: nx = true
+                case "xx" where isSet && !nx && expectedIndex == nil: xx = true
+                case "ifeq" where isSet && !nx && !xx && expectedIndex == nil && index + 1 < call.count:
+                    index += 1
+                    expectedIndex = index
                 case "get" where isSet: get = true
                 case "keepttl" where isSet && expiry == nil: keepTTL = true
                 case "persist" where !isSet && expiry == nil: persist = true
@@ -38,8 +43,10 @@ enum StringCommands {
         let options = try Options(call, isSet: true)
         let deadline = try options.deadline(for: call)
         let needsOld = options.nx || options.xx || options.keepTTL
-        let old = options.get ? try call.string() : needsOld ? call.find(call.key) : nil
-        let isRefused = old == nil ? options.xx : options.nx
+        let needsString = options.get || options.expectedIndex != nil
+        let old = needsString ? try call.string() : needsOld ? call.find(call.key) : nil
+        var isRefused = old == nil ? options.xx : options.nx
+        if let index = options.expectedIndex { isRefused = old?.value.equals(call[index]) != true }
         options.get ? call.reply.bulk(old?.value) : isRefused ? call.reply.null() : call.reply.ok()
         if isRefused { return }
         if let deadline, deadline <= call.now { return call.find(call.key) == nil ? () : call.delete(call.key) }
@@ -62,6 +69,23 @@ enum StringCommands {
         guard let old = try call.string() else { return call.reply.null() }
         call.delete(call.key)
         call.reply.bulk(old.value)
+    }
+
+    /// Deletes a string that equals `value`, or one that differs from it.
+    static func delete(_ call: Call, comparingWith value: Bytes, ifEqual: Bool = true) throws {
+        guard try call.string()?.value.equals(value) == ifEqual else { return call.reply.integer(0) }
+        call.delete(call.key)
+        call.reply.integer(1)
+    }
+
+    /// DELEX of Redis 8.4, without its conditions on digests.
+    static func deleteOnCondition(_ call: Call) throws {
+        if call.count == 2 { return KeyCommands.delete(call) }
+        guard call.count == 4 else { throw call.arityError }
+        guard call[2].spells("ifeq") || call[2].spells("ifne") else {
+            throw CommandError("ERR Invalid condition. ShardKV supports only IFEQ and IFNE")
+        }
+        try delete(call, comparingWith: call[3], ifEqual: call[2].spells("ifeq"))
     }
 
     static func getAndExpire(_ call: Call) throws {

@@ -144,6 +144,7 @@ package struct Enrollment: Sendable {
         node.flushLog()
         let key = "node/\(name)"
         var registration = NodeRegistration(address: address, process: process, zone: zone, disk: node.diskID)
+        registration.hasRecentRedisCommands = true
         registration.redisAddress = redis
         while true {
             let expected = try await registry.read().entries.first { $0.key == key }?.revision ?? 0
