@@ -1,4 +1,5 @@
 import KVCluster
+package import KVCore
 package import KVOperations
 import KVRedis
 import KVSharding
@@ -59,14 +60,22 @@ package struct ClusterCapacity: Sendable {
     private static func leastBytes(key: Int, value: Int) -> Int { key + value + 16 }
 
     /// The memory that a record takes, as a node counts it against the limit of a database.
-    static func bytesOfRecord(key: Int, value: Int) -> Int { key + value + 40 }
+    package static func bytesOfRecord(key: Int, value: Int) -> Int { key + value + 40 }
+
+    /// The size limits, or nil if no node has answered.
+    package var limits: Limits? {
+        settings.map { Limits(maxKeyBytes: $0.maxKeyBytes, maxValueBytes: $0.maxValueBytes) }
+    }
 
     /// Says which size limit a record exceeds, if any.
     package func excess(keyBytes: Int, valueBytes: Int) -> String? {
-        guard let settings else { return nil }
-        if keyBytes > settings.maxKeyBytes { return "key too large: \(keyBytes) bytes (limit \(settings.maxKeyBytes))" }
-        guard valueBytes > settings.maxValueBytes else { return nil }
-        return "value too large: \(valueBytes) bytes (limit \(settings.maxValueBytes))"
+        limits.flatMap { Self.excess(keyBytes: keyBytes, valueBytes: valueBytes, over: $0) }
+    }
+
+    package static func excess(keyBytes: Int, valueBytes: Int, over limits: Limits) -> String? {
+        if keyBytes > limits.maxKeyBytes { return "key too large: \(keyBytes) bytes (limit \(limits.maxKeyBytes))" }
+        guard valueBytes > limits.maxValueBytes else { return nil }
+        return "value too large: \(valueBytes) bytes (limit \(limits.maxValueBytes))"
     }
 
     /// Whether so many bytes fit each node and each database.
