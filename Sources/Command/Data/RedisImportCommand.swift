@@ -10,20 +10,23 @@ import KVWire
 struct RedisImportCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "import",
-        abstract: "Import a running Redis or Valkey, or a dump file, into empty Redis databases.",
+        abstract: "Import a running Redis or Valkey, or dump files, into empty Redis databases.",
         discussion: """
             The command checks that the cluster can store all keys, copies them, and follows the source's changes. \
             When it is ready, stop the writers, and type switch, or send it the signal USR1. It then copies the last \
             changes, compares all values and TTLs, and exits with 0. Start the writers at the cluster only after that. \
-            A dump file needs no switch. After an interruption, run the command again.
+            Dump files need no switch. After an interruption, run the command again.
 
-            It runs valkey-server or redis-server as a temporary replica, so this host needs that program, and memory \
-            for the source's data. It never changes the source's data.
+            The source may be one server, any node of a Cluster, or a sentinel. The command reads it as a client, and \
+            changes neither its data nor its settings. For dump files, this host needs valkey-server or redis-server, \
+            and memory for their data.
 
             EXAMPLES
+              shardkv redis import redis://old-host:6379 --dry-run
               shardkv redis import redis://old-host:6379
               REDISCLI_AUTH=secret shardkv redis import rediss://old-host:6380 --source-ca ca.pem --database 0:3
-              shardkv redis import dump.rdb
+              shardkv redis import redis://sentinel:26379 --sentinel-master mymaster --prefix session:
+              shardkv redis import first.rdb second.rdb third.rdb
             """
     )
 
@@ -34,12 +37,21 @@ struct RedisImportCommand: AsyncParsableCommand {
 
     @Argument(
         help: """
-            redis://[USER:PASSWORD@]HOST[:PORT], rediss://… for TLS, or the path of a dump file. The password may also \
+            redis://[USER:PASSWORD@]HOST[:PORT], rediss://… for TLS, or the paths of dump files. The password may also \
             be in REDISCLI_AUTH.
             """,
         completion: .file()
     )
-    var source: String
+    var source: [String]
+
+    @Flag(help: "Only tell whether the source can move, and exit with 1 after any finding. It needs no cluster.")
+    var dryRun = false
+
+    @Option(name: .customLong("prefix"), help: "Only the keys that begin with this text. May be repeated.")
+    var prefixes: [String] = []
+
+    @Option(help: ArgumentHelp("The group to import, if the source is a sentinel of several.", valueName: "name"))
+    var sentinelMaster: String?
 
     @Option(
         name: .customLong("database"),
@@ -64,7 +76,7 @@ struct RedisImportCommand: AsyncParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "The program that reads the source. (default: valkey-server, or else redis-server)",
+            "The program that reads dump files. (default: valkey-server, or else redis-server)",
             valueName: "path"
         )
     )
@@ -102,6 +114,10 @@ struct RedisImportCommand: AsyncParsableCommand {
             display.cancel()
             signals.cancel()
             try? StandardStream.error.write(clearLine)
+        }
+        if dryRun {
+            guard try await redisImport.dryRun(monitor) else { throw CommandFailure("", exitCode: 1) }
+            return
         }
         try await options.withSession { session throws(CommandFailure) in
             try await redisImport.run(into: session, transfer, monitor)
@@ -142,15 +158,21 @@ struct RedisImportCommand: AsyncParsableCommand {
         }
         return RedisImport(
             try parseSource(),
-            databases: mapping,
-            serverProgram: serverProgram,
+            choice: RedisImport.Choice(databases: mapping, prefixes: prefixes.map { Array($0.utf8) }),
             comparesFirst: compareFirst
         )
     }
 
     private func parseSource() throws -> RedisImport.Source {
-        var address = SourceAddress(url: source)
-        if address == nil, source.contains("://") {
+        let hasURL = source.contains { $0.contains("://") }
+        if hasURL, source.count > 1 {
+            throw ValidationError(
+                "Give one URL, or only dump files. The import finds a Cluster's other nodes by itself"
+            )
+        }
+        if !hasURL, sentinelMaster != nil { throw ValidationError("--sentinel-master needs a sentinel's URL") }
+        var address = source.first.flatMap(SourceAddress.init(url:))
+        if address == nil, hasURL {
             throw ValidationError(
                 "The source must be redis://[USER:PASSWORD@]HOST[:PORT], or rediss://…; choose databases with --database"
             )
@@ -161,9 +183,10 @@ struct RedisImportCommand: AsyncParsableCommand {
         address?.tls?.authority = sourceCa
         address?.tls?.certificate = sourceCert
         address?.tls?.key = sourceKey
-        if address?.password == nil, let password = getenv("REDISCLI_AUTH"), password.pointee != 0 {
-            address?.password = Array(UnsafeRawBufferPointer(start: password, count: strlen(password)))
+        if let password = getenv("REDISCLI_AUTH"), password.pointee != 0 {
+            address?.passwords.append(Array(UnsafeRawBufferPointer(start: password, count: strlen(password))))
         }
-        return address.map { .server($0) } ?? .file(path: source)
+        return address.map { .server($0, sentinelMaster: sentinelMaster) }
+            ?? .dumps(paths: source, serverProgram: serverProgram)
     }
 }

@@ -6,6 +6,14 @@ package final class ImportMonitor: Sendable {
     package enum Event: String, Sendable {
         case warning
         case cannotStore = "cannot_store"
+        case missingCommand = "missing_command"
+        case largeCollection = "large_collection"
+        /// A dry run's estimate.
+        case memory
+        /// A dry run's verdict.
+        case checked
+        /// The source is back after an interruption. The import reads it again, and is then ready again.
+        case resumed
         case differs
         /// The import has caught up, so the operator may stop the writers and ask for the switch.
         case ready
@@ -43,7 +51,13 @@ package final class ImportMonitor: Sendable {
     /// Tells the import that the writers have stopped.
     package func requestSwitch() { state.withLock { $0.isSwitchRequested = true } }
 
-    func takeSwitchRequest() -> Bool { state.withLock { exchange(&$0.isSwitchRequested, with: false) } }
+    /// A request stands until it is refused.
+    var isSwitchRequested: Bool { state.withLock { $0.isSwitchRequested } }
+
+    func refuseSwitch(_ reason: String) {
+        state.withLock { $0.isSwitchRequested = false }
+        report(.switchRefused, "not switched: \(reason); the import goes on following the source")
+    }
 
     func begin(_ activity: String, keyCount: Int? = nil) {
         state.withLock { state in
@@ -59,6 +73,8 @@ package final class ImportMonitor: Sendable {
             state.eventCounts[event, default: 0] += 1
             return state.eventCounts[event, default: 0]
         }
-        if count <= Self.maxNamedKeys || ![.cannotStore, .differs].contains(event) { handler(event, message) }
+        if count <= Self.maxNamedKeys || ![.cannotStore, .largeCollection, .differs].contains(event) {
+            handler(event, message)
+        }
     }
 }

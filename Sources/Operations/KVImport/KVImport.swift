@@ -1,8 +1,14 @@
-// KVImport moves the keys of a running Redis or Valkey, or of a dump file, into a cluster's Redis databases.
+// KVImport moves the keys of a running Redis or Valkey, or of dump files, into a cluster's Redis databases.
 //
-// A `TemporaryServer` of Redis or Valkey replicates the source, or loads the file, so no code here knows their formats.
-// The import copies states, and replays no commands: the `Mirror` learns from key events which keys have changed, reads
-// each one as it is now, and writes all of it into its `TargetDatabase`. So a key that has expired in the cluster comes
-// back with its next renewal, a retry does no harm, and a thousand changes of one key cost one write.
+// A `RunningSource` is read as any client would, at the primaries that `Discovery` finds. Each dump is loaded by a
+// `TemporaryServer` of Redis or Valkey, so no code here knows how values are encoded.
 //
-// `RedisImport` orders the phases: the check, the copy, following the source, and the switch with its `Comparison`.
+// The import copies states, and replays no commands: the `Mirror` learns by client tracking which keys have changed,
+// reads each one as it is now, and writes all of it into its `TargetDatabase`. So a key that has expired in the cluster
+// comes back with its next renewal, a retry does no harm, and a thousand changes of one key cost one write.
+//
+// A lost connection, a failover and a moved slot are all one `Interruption`. After it, the import finds the primaries
+// again, makes sure that they have lost nothing, reads all keys again, and writes those that differ from its `Ledger`.
+//
+// `RedisImport` orders the phases: the `Assessment`, the copy, following the source, and the switch with its
+// `Comparison`.

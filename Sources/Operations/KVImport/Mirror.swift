@@ -2,7 +2,7 @@ import KVBackup
 import KVOperations
 import KVRedis
 
-/// Keeps the cluster's databases equal to the local copy of the source.
+/// Keeps the cluster's databases equal to the source.
 ///
 /// Each key is either equal in both, or stale, or an obstacle. Copying a stale key writes its whole present value, so
 /// the result does not depend on what the cluster had, or on how long the key has waited.
@@ -12,26 +12,22 @@ final class Mirror {
         var names: [[UInt8]] = []
         var refusals: [[UInt8]: String] = [:]
         var busy: [(name: [UInt8], value: Value)] = []
-        /// How many of the keys a writer has deleted, before they could expire.
-        var deletionCount = 0
     }
 
-    private let copy: LocalCopy
+    private let keys: ChosenKeys
     private let targets: Targets
+    private let assessment: Assessment
     private let monitor: ImportMonitor
-    var capacity: ClusterCapacity
 
-    /// The keys that have changed since they were copied.
-    private(set) var stale: Set<SourceKey> = []
+    private var ledger = Ledger()
     /// The keys that the cluster cannot store, with the reasons.
     private(set) var obstacles: [SourceKey: String] = [:]
-    /// Counts the changes at the source that cannot be expiries. A deletion counts once it has been copied.
+    /// Grows with each copied change that cannot be an expiry.
     private(set) var writeCount = 0
-    /// Whether any key may be stale. That is so at first, and after changes that cause no events.
-    private(set) var isAllStale = true
-    private var generation: [String?]?
-    /// The source's replication stream, as last seen.
-    private var stream: String?
+    /// Whether the next round must read all keys, whatever the source reports.
+    private var isAllStale = true
+    /// The keys that the present round has found expired.
+    private var expired: Set<Name> = []
     /// The large collections that have changed during the import, as the cluster has them. Only their differences are
     /// written. They get their expiry times at the switch: one that took longer to write than it lives would otherwise
     /// have to be written again and again.
@@ -40,65 +36,61 @@ final class Mirror {
     /// read, but two writes of one key never overlap.
     private var writes: [Int: Task<Outcome, any Error>] = [:]
 
-    init(from copy: LocalCopy, to targets: Targets, capacity: ClusterCapacity, monitor: ImportMonitor) {
-        self.copy = copy
+    init(from keys: ChosenKeys, to targets: Targets, assessment: Assessment, monitor: ImportMonitor) {
+        self.keys = keys
         self.targets = targets
-        self.capacity = capacity
+        self.assessment = assessment
         self.monitor = monitor
     }
 
     deinit { for write in writes.values { write.cancel() } }
 
-    /// Says why the cluster cannot store a key, if it cannot.
-    func obstacle(to found: LocalCopy.Found, at name: [UInt8], in target: TargetDatabase?) -> String? {
-        switch found {
-        case .absent: return nil
-        case .unsupported(let reason): return reason
-        case .value(let value):
-            guard let target else { return "the cluster has databases 0 to 15; choose one with --database" }
-            return capacity.excess(keyBytes: target.key(name).record.count, valueBytes: value.longestItemBytes)
-                .map { "\($0); shardkv settings raises the limits" }
+    /// Claims a database that an earlier run has left unfinished. Each of its keys will be rewritten or removed.
+    func takeOver(_ database: Int) async throws {
+        try await targets.claim(database)?.scan { names in
+            for name in names { ledger.record(.unknown, for: SourceKey(database: database, name: name)) }
+            return true
         }
     }
 
-    /// Learns which keys have changed.
-    /// - Returns: the state of the local copy. All changes up to its position are known now.
-    @discardableResult
-    func noteChanges() throws -> LocalCopy.State {
-        let state = try copy.state()
-        try copy.takeEvents { key, isRemoval in
-            guard targets.isChosen(key.database) else { return }
-            stale.insert(key)
-            if !isRemoval { writeCount += 1 }
-        }
-        // If a source without a disk restarts, the cluster has the only copy of its keys.
-        if let present = state.position?.stream, let earlier = exchange(&stream, with: present), earlier != present,
-            generation != state.generation
-        {
-            throw CommandFailure(
-                "the source has restarted or was replaced, so check that it has lost no keys; the cluster keeps its "
-                    + "copy until the next run"
-            )
-        }
-        // A replica that has lost its source has no generation, and may still resume where it was.
-        if generation == nil || state.position != nil, exchange(&generation, with: state.generation) != state.generation
-        {
-            isAllStale = true
+    /// Performs one round: copies the keys that have changed.
+    func copy(_ changes: Changes) async throws {
+        // If the import's own read makes a key expire, the source reports that in the next round.
+        let expiredBefore = exchange(&expired, with: [])
+        if exchange(&isAllStale, with: false) || changes.affectAll {
+            try await copyAll()
             writeCount += 1
-        }
-        return state
-    }
-
-    /// Copies the keys that are known to be stale.
-    func copyStaleKeys(of state: LocalCopy.State) async throws {
-        if exchange(&isAllStale, with: false) { try await copyAll(of: state) }
-        for (database, keys) in Dictionary(grouping: exchange(&stale, with: []), by: \.database) {
-            try await write(keys.map(\.name), of: database, haveChanged: true)
+        } else if !changes.names.isEmpty {
+            let names = changes.names.map(\.bytes)
+            for database in Set(keys.counts.keys).union(ledger.databases) {
+                try await write(names, of: database, haveChanged: true)
+            }
+            // A writer may leave no trace, as when it takes a lock and releases it. But if only some databases are
+            // chosen, such a report may be about one of the others.
+            if keys.choice.databases.isEmpty {
+                writeCount += changes.names.count { !expired.contains($0) && !expiredBefore.contains($0) }
+            }
         }
         for database in Array(writes.keys) { try await finishWrite(of: database) }
     }
 
-    func retryObstacles() { stale.formUnion(obstacles.keys) }
+    func retryObstacles() async throws {
+        try await copy(Changes(names: Set(obstacles.keys.map { Name(bytes: $0.name) })))
+    }
+
+    /// Checks against a quiet source's own counts that no key was overlooked. Keys with TTLs cannot be counted exactly.
+    /// - Returns: the difference, if any. The next round then reads all keys again.
+    func checkCounts() -> String? {
+        guard keys.choice.prefixes.isEmpty else { return nil }
+        for (database, count) in keys.counts {
+            let copied = ledger.countWithoutTTL(in: database)
+            guard count.all - count.expiring != copied else { continue }
+            isAllStale = true
+            return "the source counts \(count.all - count.expiring) keys without a TTL in database \(database), but "
+                + "has shown \(copied): stop all writers, and check that no node has keys of another's slots"
+        }
+        return nil
+    }
 
     /// Gives the busy collections their expiry times.
     func setWithheldDeadlines() async throws {
@@ -109,63 +101,70 @@ final class Mirror {
         }
     }
 
-    private func copyAll(of state: LocalCopy.State) async throws {
-        let counts = state.keyCounts.filter { targets.isChosen($0.key) }
-        monitor.begin("copying", keyCount: counts.values.reduce(0, +))
-        retryObstacles()
-        let databases = Set(counts.keys).union(targets.claimed).sorted()
+    private func copyAll() async throws {
         // Remove the keys that the source no longer has first, to make room.
-        for database in databases {
-            try await targets.claim(database)?.scan { names in
-                try await write(copy.absent(of: names, in: database), of: database, haveChanged: false)
-                return true
+        monitor.begin("looking for deleted keys")
+        for database in ledger.databases {
+            for names in ledger.names(in: database).batches(of: 16384) {
+                try await write(keys.absent(of: names, in: database), of: database, haveChanged: false)
             }
         }
-        var turns = databases.map { (database: $0, cursor: "0") }[...]
-        while let (database, cursor) = turns.popFirst() {
-            let (names, next) = try copy.page(of: database, at: cursor)
-            if let next { turns.append((database, next)) }
-            try await write(Array(Set(names)), of: database, haveChanged: false)
-            monitor.advance(by: names.count)
-            // Keep the events from piling up in the server.
-            try noteChanges()
+        try await keys.scan("copying", monitor) { database, names in
+            try await write(names, of: database, haveChanged: false)
         }
     }
 
-    /// Reads keys, and starts to write them.
+    /// Reads keys, and starts to write those that differ from the ledger.
     private func write(_ names: [[UInt8]], of database: Int, haveChanged: Bool) async throws {
-        let target = try await targets.claim(database)
-        try await copy.read(names, in: database) { portion in
+        try await keys.read(names, in: database) { portion in
             try await finishWrite(of: database)
+            let portion = portion.filter { record($0.found, for: SourceKey(database: database, name: $0.name)) }
+            if portion.isEmpty { return }
+            let target = try await targets.claim(database)
             if target != nil { try await targets.checkClaim(on: database) }
             var small: [(name: [UInt8], value: Value?)] = []
             var large: [(name: [UInt8], value: Value, old: Value?)] = []
             var outcome = Outcome(names: portion.map(\.name))
-            // The busy collections that have expired. The cluster has them without their expiry times.
-            var expired: Set<[UInt8]> = []
             for (name, found) in portion {
-                let old = busy.isEmpty ? nil : busy.removeValue(forKey: SourceKey(database: database, name: name))
-                if let reason = obstacle(to: found, at: name, in: target) {
+                let key = SourceKey(database: database, name: name)
+                let old = busy.isEmpty ? nil : busy.removeValue(forKey: key)
+                if let reason = assessment.obstacle(to: found, at: key, isSharded: target?.isSharded == true) {
                     outcome.refusals[name] = reason
                 } else if case .value(let value) = found {
                     if value.isLarge { large.append((name, value, old)) } else { small.append((name, value)) }
                 } else {
                     small.append((name, nil))
-                    if let target, let deadline = old?.deadline, !target.lasts(until: target.clusterTime(deadline)) {
-                        expired.insert(name)
-                    }
                 }
             }
-            writes[database] = Task { [small, large, outcome, expired] in
+            writes[database] = Task { [small, large, outcome] in
                 guard let target else { return outcome }
-                async let written = target.write(small)
+                async let refusals = target.write(small)
                 var outcome = try await Self.write(large, to: target, areBusy: haveChanged, addingTo: outcome)
-                let (refusals, deleted) = try await written
-                outcome.refusals.merge(refusals) { first, _ in first }
-                outcome.deletionCount = deleted.count { !expired.contains($0) }
+                outcome.refusals.merge(try await refusals) { first, _ in first }
                 return outcome
             }
         }
+    }
+
+    /// Notes a key's new state, and whether a writer has caused it.
+    /// - Returns: whether the key must be written.
+    private func record(_ found: KeyReader.Found, for key: SourceKey) -> Bool {
+        let entry: Ledger.Entry? =
+            switch found {
+            case .absent: nil
+            case .value(let value): .of(value)
+            case .unsupported: .unknown
+            }
+        let old = ledger.record(entry, for: key)
+        guard old != entry || entry == .unknown else { return false }
+        let now = Int(CalendarTime.now.milliseconds)
+        guard entry == nil, let old, (0..<now + TargetDatabase.tolerance).contains(old.deadline) else {
+            writeCount += 1
+            return true
+        }
+        expired.insert(Name(bytes: key.name))
+        // Otherwise the cluster's key has expired too.
+        return old.deadline > now || busy[key] != nil
     }
 
     private static func write(
@@ -194,13 +193,13 @@ final class Mirror {
 
     private func finishWrite(of database: Int) async throws {
         guard let outcome = try await writes.removeValue(forKey: database)?.value else { return }
-        writeCount += outcome.deletionCount
         for (name, value) in outcome.busy { busy[SourceKey(database: database, name: name)] = value }
         if outcome.refusals.isEmpty, obstacles.isEmpty { return }
         for name in outcome.names {
             let key = SourceKey(database: database, name: name)
             let reason = outcome.refusals[name]
             if let reason, obstacles[key] == nil { monitor.report(.cannotStore, "cannot store \(key): \(reason)") }
+            if reason != nil { ledger.record(.unknown, for: key) }
             obstacles[key] = reason
         }
     }

@@ -1,128 +1,134 @@
-import Glibc
 package import KVBackup
+import KVCore
 package import KVOperations
 
-/// Imports a running Redis or Valkey, or a dump file.
+/// Imports a running Redis or Valkey, or dump files.
 package struct RedisImport: Sendable {
     package enum Source: Sendable {
-        case server(SourceAddress)
-        case file(path: String)
+        /// One server, any node of a Cluster, or a sentinel. A sentinel of several groups needs the name of one.
+        case server(SourceAddress, sentinelMaster: String?)
+        /// The program loads the files. If it is nil, it is the first one on the PATH.
+        case dumps(paths: [String], serverProgram: String?)
+    }
 
-        /// The name by which a later run recognizes this one's keys.
-        fileprivate var name: String {
-            switch self {
-            case .server(let address): return "\(address)"
-            case .file(let path):
-                let absolute = realpath(path, nil)
-                defer { free(absolute) }
-                return absolute.map { String(cString: $0) } ?? path
-            }
+    /// Which keys are imported, and where to.
+    package struct Choice: Sendable {
+        let databases: [Int: Int]
+        let prefixes: [[UInt8]]
+
+        /// - Parameters:
+        ///   - databases: the cluster's database for each chosen one of the source. If it is empty, all are imported.
+        ///   - prefixes: a key must begin with one of them, unless there are none.
+        package init(databases: [Int: Int], prefixes: [[UInt8]]) {
+            self.databases = databases
+            self.prefixes = prefixes
         }
+
+        func includes(database: Int) -> Bool { databases.isEmpty || databases[database] != nil }
+        func includes(name: [UInt8]) -> Bool { prefixes.isEmpty || prefixes.contains { name.starts(with: $0) } }
+        func target(of database: Int) -> Int { databases[database] ?? database }
     }
 
     private let source: Source
-    private let databases: [Int: Int]
-    private let serverProgram: String?
+    private let choice: Choice
     private let comparesFirst: Bool
 
-    /// - Parameters:
-    ///   - databases: the cluster's database for each chosen one of the source. If it is empty, all are imported.
-    ///   - serverProgram: the program that reads the source, or nil for the first one on the PATH.
-    ///   - comparesFirst: whether to compare while the writers still run, instead of in their pause.
-    package init(_ source: Source, databases: [Int: Int], serverProgram: String?, comparesFirst: Bool) {
+    /// - Parameter comparesFirst: whether to compare while the writers still run, instead of in their pause.
+    package init(_ source: Source, choice: Choice, comparesFirst: Bool) {
         self.source = source
-        self.databases = databases
-        self.serverProgram = serverProgram
+        self.choice = choice
         self.comparesFirst = comparesFirst
+    }
+
+    /// Reports what stands in the way of a move to a cluster with the default limits, and the memory that it needs.
+    /// - Returns: whether it has found nothing.
+    package func dryRun(_ monitor: ImportMonitor) async throws(CommandFailure) -> Bool {
+        do {
+            let keys = try await open(monitor)
+            let assessment = Assessment(of: keys, limits: Limits(), monitor)
+            do {
+                // This only tries whether the source allows it, so the prefix is one that no key is likely to have.
+                try (keys.source as? RunningSource)?.followChanges(prefixes: [Array("\0dry run".utf8)])
+            } catch let failure as CommandFailure { assessment.warn(failure.message) }
+            try assessment.checkUse()
+            var count = 0
+            var bytes = 0
+            let refusal = try await assessment.checkKeys(isSharded: { _ in false }) { key, value in
+                count += 1
+                bytes += ClusterCapacity.bytesOfRecord(key: key.record.count, value: value.usualStoredBytes)
+            }
+            // Records get three quarters of a small budget, and should fill at most four fifths of that.
+            let budget = max(256, (bytes * 5 / 3) >> 20 + 1)
+            monitor.report(
+                .memory,
+                "\(count) keys need about \(bytes >> 20 + 1) MiB of memory: give each of three nodes --max-memory "
+                    + "\(budget)MiB or more"
+            )
+            let warnings = assessment.findings.count
+            let verdict = warnings == 0 ? "nothing stands in the way of a move" : "see the \(warnings) warnings"
+            monitor.report(.checked, "checked: \(refusal ?? "the cluster can store all keys; \(verdict)")")
+            return refusal == nil && warnings == 0
+        } catch { throw CommandFailure(wrapping: error) }
     }
 
     /// Returns after the switch. After a failure, it is safe to run it again.
     package func run(into session: ClusterSession, _ transfer: Transfer, _ monitor: ImportMonitor)
         async throws(CommandFailure)
     {
-        var targets = Targets?.none
-        var server = TemporaryServer?.none
+        var written = Targets?.none
         do {
-            var running = RunningSource?.none
-            if case .server(let address) = source { running = try RunningSource(address) }
-            if running?.hasFunctions == true {
-                monitor.report(
-                    .warning,
-                    "the source has functions, which are not imported: the Redis port has no FCALL"
-                )
-            }
             let capacity = try await ClusterCapacity(session, transfer)
-            let chosen = await Targets(session, transfer, source: source.name, mapping: databases)
-            targets = chosen
-            let unfinished = try await chosen.unfinished()
-            let started = try TemporaryServer(source, program: serverProgram)
-            server = started
-            let copy = try await load(started, monitor)
-            let mirror = Mirror(from: copy, to: chosen, capacity: capacity, monitor: monitor)
-            try await check(copy, for: chosen, mirror, monitor)
-            for database in unfinished { _ = try await chosen.claim(database) }
-            try copy.subscribe()
-            let move = Switchover(source: running, copy: copy, targets: chosen, mirror: mirror, monitor: monitor)
-            try await move.run(comparesFirst: comparesFirst) { try await ClusterCapacity(session, transfer) }
+            let keys = try await open(monitor)
+            let running = keys.source as? RunningSource
+            let targets = await Targets(session, transfer, sourceNames: keys.source.names, choice: choice)
+            written = targets
+            let unfinished = try await targets.unfinished()
+            let assessment = Assessment(of: keys, limits: capacity.limits ?? Limits(), monitor)
+            if let running {
+                try running.followChanges(prefixes: choice.prefixes)
+                try await running.persist(monitor) { try await check(assessment, for: targets, capacity) }
+            } else {
+                try await check(assessment, for: targets, capacity)
+            }
+            let mirror = Mirror(from: keys, to: targets, assessment: assessment, monitor: monitor)
+            for database in unfinished { try await mirror.takeOver(database) }
+            let move = Switchover(
+                keys: keys,
+                targets: targets,
+                mirror: mirror,
+                assessment: assessment,
+                monitor: monitor
+            )
+            guard let running else { return try await move.copyOnce() }
+            try await move.follow(running, comparesFirst: comparesFirst) {
+                try await ClusterCapacity(session, transfer).limits
+            }
         } catch {
-            var failure = CommandFailure(wrapping: error)
-            // If the server has died, its connections break a moment before its supervisor notes that.
-            try? await Task.sleep(for: .milliseconds(200))
-            do { try server?.checkHealth() } catch { failure = CommandFailure(wrapping: error) }
-            guard targets?.claimed.isEmpty == false else { throw CommandFailure("nothing was changed: \(failure)") }
+            let failure = CommandFailure(wrapping: error)
+            guard written?.claimed.isEmpty == false else { throw CommandFailure("nothing was changed: \(failure)") }
             throw CommandFailure(
                 "\(failure); the import is unfinished: keep the writers at the source, and run it again"
             )
         }
     }
 
-    /// Waits until the server has all keys.
-    private func load(_ server: TemporaryServer, _ monitor: ImportMonitor) async throws -> LocalCopy {
-        while true {
-            try server.checkHealth()
-            if let connection = try? server.connect(), let info = try? connection.require(command("INFO")).fields,
-                info["loading"] == "0", info["master_link_status"] != "down"
-            {
-                return try LocalCopy(server, connection)
-            }
-            monitor.begin("loading: \(server.activity)")
-            try await Task.sleep(for: .milliseconds(100))
+    private func open(_ monitor: ImportMonitor) async throws -> ChosenKeys {
+        switch source {
+        case .server(let address, let master):
+            ChosenKeys(source: try await RunningSource.open(address, sentinelMaster: master), choice: choice)
+        case .dumps(let paths, let program):
+            ChosenKeys(source: try await Dumps(paths, program: program, monitor), choice: choice)
         }
     }
 
     /// Reads all keys, and throws if the cluster cannot take them. It writes nothing.
-    private func check(_ copy: LocalCopy, for targets: Targets, _ mirror: Mirror, _ monitor: ImportMonitor) async throws
-    {
-        let counts = try copy.state().keyCounts.filter { targets.isChosen($0.key) }
-        var databases: [(number: Int, target: TargetDatabase?)] = []
-        for number in counts.keys.sorted() { databases.append((number, try await targets.inspect(number)?.database)) }
-        monitor.begin("checking", keyCount: counts.values.reduce(0, +))
-        var capacity = mirror.capacity
-        var obstacleCount = 0
-        for (database, target) in databases {
-            try await copy.scan(database) { names in
-                try await copy.read(names, in: database) { portion in
-                    for (name, found) in portion {
-                        if let reason = mirror.obstacle(to: found, at: name, in: target) {
-                            monitor.report(
-                                .cannotStore,
-                                "cannot store \(SourceKey(database: database, name: name)): \(reason)"
-                            )
-                            obstacleCount += 1
-                        } else if let target, case .value(let value) = found {
-                            capacity.add(key: target.key(name).record, valueBytes: value.leastStoredBytes)
-                        }
-                    }
-                }
-                monitor.advance(by: names.count)
-            }
-        }
-        if obstacleCount > 0 {
-            throw CommandFailure(
-                "the cluster cannot store \(obstacleCount) keys; remove them at the source, or choose other databases "
-                    + "with --database"
-            )
-        }
-        if let shortage = capacity.shortage { throw CommandFailure(shortage) }
+    private func check(_ assessment: Assessment, for targets: Targets, _ capacity: ClusterCapacity) async throws {
+        var capacity = capacity
+        try assessment.checkUse()
+        let refusal = try await assessment.checkKeys(
+            isSharded: { try await targets.inspect($0)?.database.isSharded == true },
+            { key, value in capacity.add(key: key.record, valueBytes: value.leastStoredBytes) }
+        )
+        if let problem = refusal ?? capacity.shortage { throw CommandFailure(problem) }
     }
 }

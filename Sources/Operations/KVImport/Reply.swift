@@ -28,14 +28,9 @@ enum Reply: Sendable {
     var error: String? { if case .error(let text) = self { text } else { nil } }
     var elements: [Reply] { if case .array(let elements) = self { elements } else { [] } }
 
-    /// The fields of a reply to INFO.
-    var fields: [String: String] {
-        var fields: [String: String] = [:]
-        for line in text.split(whereSeparator: \.isNewline) {
-            let parts = line.split(separator: ":", maxSplits: 1)
-            if parts.count == 2 { fields[String(parts[0])] = String(parts[1]) }
-        }
-        return fields
+    /// The fields of an array in which each name is followed by its value.
+    var pairs: [String: String] {
+        Dictionary(elements.batches(of: 2).map { ($0[0].text, $0[$0.count - 1].text) }) { first, _ in first }
     }
 }
 

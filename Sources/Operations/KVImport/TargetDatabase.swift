@@ -43,32 +43,34 @@ struct TargetDatabase: Sendable {
 
     /// Calls `body` with the names of the keys, some at a time, until it returns false. A name may come twice.
     func scan(_ body: ([[UInt8]]) async throws -> Bool) async throws {
-        let prefix = RedisDatabase(number, in: session).keyPrefix(isSharded: isSharded)
-        try await transfer.retry {
-            var names: [[UInt8]] = []
-            for try await item in try KeyValueAccess(session).keys(withPrefix: prefix) {
-                guard item.key.withUnsafeBytes(RecordGroup.init(ofRecord:))?.kind == .key else { continue }
-                names.append(Array(item.key.drop { $0 != UInt8(ascii: "}") }.dropFirst(2)))
-                guard names.count == 4096 else { continue }
-                transfer.advance()
-                guard try await body(exchange(&names, with: [])) else { return }
-            }
-            if !names.isEmpty { _ = try await body(names) }
+        // The retries would turn an interruption of the source into a failure.
+        let interruption: Interruption? = try await transfer.retry {
+            do { try await scanOnce(body) } catch let interruption as Interruption { return interruption }
+            return nil
         }
+        if let interruption { throw interruption }
+    }
+
+    private func scanOnce(_ body: ([[UInt8]]) async throws -> Bool) async throws {
+        let prefix = RedisDatabase(number, in: session).keyPrefix(isSharded: isSharded)
+        var names: [[UInt8]] = []
+        for try await item in try KeyValueAccess(session).keys(withPrefix: prefix) {
+            guard item.key.withUnsafeBytes(RecordGroup.init(ofRecord:))?.kind == .key else { continue }
+            names.append(Array(item.key.drop { $0 != UInt8(ascii: "}") }.dropFirst(2)))
+            guard names.count == 4096 else { continue }
+            transfer.advance()
+            guard try await body(exchange(&names, with: [])) else { return }
+        }
+        if !names.isEmpty { _ = try await body(names) }
     }
 
     // MARK: Writing
 
     /// Replaces or deletes keys whose values are not large.
-    /// - Returns: the keys that the cluster has refused, with the reasons, and the deleted keys that were not about to
-    ///   expire.
-    func write(_ values: [(name: [UInt8], value: Value?)]) async throws
-        -> (refusals: [[UInt8]: String], deleted: [[UInt8]])
-    {
+    /// - Returns: the keys that the cluster has refused, with the reasons.
+    func write(_ values: [(name: [UInt8], value: Value?)]) async throws -> [[UInt8]: String] {
         let steps = values.map { name, value in
-            guard let value else {
-                return Step(name: name, commands: ["PEXPIRETIME", "DEL"].map { RedisKey.command($0, name) })
-            }
+            guard let value else { return Step(name: name, commands: [RedisKey.command("DEL", name)]) }
             let time = value.deadline.map { "\(clusterTime($0))" }
             let commands =
                 value.type == .string
@@ -79,17 +81,14 @@ struct TargetDatabase: Sendable {
         }
         let absent = Set(values.lazy.filter { $0.value == nil }.map(\.name))
         var refusals: [[UInt8]: String] = [:]
-        var deleted: [[UInt8]] = []
-        for (name, outcome) in try await perform(steps, readOnly: false) {
+        // The cluster also refuses to delete a key that it could never have stored.
+        for (name, outcome) in try await perform(steps, readOnly: false) where !absent.contains(name) {
             switch outcome {
-            case .success(let replies) where absent.contains(name):
-                if let expiry = replies[0].integer, lasts(until: expiry) { deleted.append(name) }
             case .success(let replies): if let error = replies.compactMap(\.error).first { refusals[name] = error }
-            // The cluster also refuses to delete a key that it could never have stored.
-            case .failure(let failure): if !absent.contains(name) { refusals[name] = failure.message }
+            case .failure(let failure): refusals[name] = failure.message
             }
         }
-        return (refusals, deleted)
+        return refusals
     }
 
     /// Makes a key equal to a large collection, by writing only what differs. The key is left without an expiry time,

@@ -7,35 +7,41 @@ import ShardKV
 ///
 /// Before its first write to a database, an import stores `unfinished SOURCE` in that database's state record, and at
 /// the switch `switched SOURCE`. So a later run knows whose keys it finds. Each run changes the record's version, by
-/// which an earlier run that is still alive notices that it must stop.
+/// which an earlier run that is still alive notices that it must stop. SOURCE lists all names of the source.
 final class Targets {
     private let session: ClusterSession
     private let transfer: Transfer
-    private let source: String
-    private let mapping: [Int: Int]
+    private var sourceNames: [String]
+    private let choice: RedisImport.Choice
     private let clockOffset: Int
     /// By the source's database.
     private var claims: [Int: (database: TargetDatabase, version: Entry.Version)] = [:]
 
-    /// - Parameter mapping: the cluster's database for each chosen one of the source. If it is empty, all are imported.
-    init(_ session: ClusterSession, _ transfer: Transfer, source: String, mapping: [Int: Int]) async {
+    init(_ session: ClusterSession, _ transfer: Transfer, sourceNames: [String], choice: RedisImport.Choice) async {
         self.session = session
         self.transfer = transfer
-        self.source = source
-        self.mapping = mapping
+        self.sourceNames = sourceNames
+        self.choice = choice
         clockOffset = Int(await ClusterTime(session).offset)
     }
 
     /// The source's databases whose targets this run has claimed.
     var claimed: [Int] { claims.keys.sorted() }
 
-    func isChosen(_ database: Int) -> Bool { mapping.isEmpty || mapping[database] != nil }
+    /// Adds the names that the source has got by a failover to the claims.
+    func addSourceNames(_ names: [String]) async throws {
+        let added = names.filter { !sourceNames.contains($0) }
+        if added.isEmpty { return }
+        sourceNames += added
+        try await mark("unfinished")
+    }
 
     /// Returns the source's databases that an earlier run has left unfinished. Throws if one has switched.
     func unfinished() async throws -> [Int] {
         var found: [Int] = []
-        for database in mapping.isEmpty ? Array(0..<RedisPartition.databaseCount) : mapping.keys.sorted()
-        where try await state(of: database)?.value == text("unfinished", database) {
+        for database in choice.databases.isEmpty
+            ? Array(0..<RedisPartition.databaseCount) : choice.databases.keys.sorted()
+        where isOwn(try await state(of: database), "unfinished", database) {
             found.append(database)
         }
         return found
@@ -58,7 +64,7 @@ final class Targets {
             clockOffset: clockOffset
         )
         let state = try await state(of: database)
-        if state?.value == text("unfinished", database) { return (target, state) }
+        if isOwn(state, "unfinished", database) { return (target, state) }
         var hasKeys = false
         try await target.scan { _ in
             hasKeys = true
@@ -66,7 +72,7 @@ final class Targets {
         }
         guard hasKeys else { return (target, state) }
         throw CommandFailure(
-            "database \(number) of the cluster has keys that are not from an unfinished import of \(source): "
+            "database \(number) of the cluster has keys that are not from an unfinished import of \(sourceNames[0]): "
                 + "empty it, or choose databases with --database \(database):OTHER"
         )
     }
@@ -88,27 +94,43 @@ final class Targets {
         if try await state(of: database)?.version != claims[database]?.version { throw takenOver(database) }
     }
 
-    func markSwitched() async throws {
+    func markSwitched() async throws { try await mark("switched") }
+
+    private func mark(_ stage: String) async throws {
         for (database, claim) in claims {
-            try await transfer.retry {
-                let state = try await KeyValueAccess(session).get(stateKey(database))
-                if state == text("switched", database) { return }
-                _ = try await set("switched", database, if: .version(claim.version))
+            try await checkClaim(on: database)
+            let version = try await transfer.retry {
+                let state = try await KeyValueAccess(session).getEntry(stateKey(database))
+                if let state, state.value == text(stage, database) { return state.version }
+                return try await set(stage, database, if: .version(claim.version))
             }
+            claims[database]?.version = version
         }
     }
 
-    private func number(of database: Int) -> Int { mapping[database] ?? database }
+    private func number(of database: Int) -> Int { choice.target(of: database) }
     private func stateKey(_ database: Int) -> [UInt8] { RedisDatabase.importStateKey(of: number(of: database)) }
-    private func text(_ stage: String, _ database: Int) -> [UInt8] { Array("\(stage) \(source) db\(database)".utf8) }
+
+    private func text(_ stage: String, _ database: Int) -> [UInt8] {
+        Array("\(stage) \(sourceNames.joined(separator: "\t")) db\(database)".utf8)
+    }
+
+    /// Whether a state record says that an import of this source has reached the stage.
+    private func isOwn(_ state: Entry?, _ stage: String, _ database: Int) -> Bool {
+        let text = String(decoding: state?.value ?? [], as: UTF8.self)
+        let (start, end) = ("\(stage) ", " db\(database)")
+        guard text.hasPrefix(start), text.hasSuffix(end) else { return false }
+        let names = text.dropFirst(start.count).dropLast(end.count).split(separator: "\t")
+        return names.contains { sourceNames.contains(String($0)) }
+    }
 
     /// Reads a state record. Throws if the writers have switched from this source.
     private func state(of database: Int) async throws -> Entry? {
         let state = try await transfer.retry { try await KeyValueAccess(session).getEntry(stateKey(database)) }
-        guard state?.value == text("switched", database) else { return state }
+        guard isOwn(state, "switched", database) else { return state }
         throw CommandFailure(
-            "the writers of \(source) have switched to database \(number(of: database)), so another import would undo "
-                + "their writes; if that was a rehearsal, empty the database, and run shardkv delete "
+            "the writers of \(sourceNames[0]) have switched to database \(number(of: database)), so another import "
+                + "would undo their writes; if that was a rehearsal, empty the database, and run shardkv delete "
                 + String(decoding: stateKey(database), as: UTF8.self).quotedForShell
         )
     }

@@ -1,6 +1,13 @@
 import KVOperations
 import KVRedis
 
+/// The name of a key or an item. It hashes its bytes at once, instead of one by one.
+struct Name: Hashable {
+    let bytes: [UInt8]
+
+    func hash(into hasher: inout Hasher) { bytes.withUnsafeBytes { hasher.combine(bytes: $0) } }
+}
+
 /// The whole value of a Redis key, with its expiry time.
 struct Value: Sendable {
     /// A command for one key, whose items may be spread over several commands.
@@ -8,13 +15,6 @@ struct Value: Sendable {
         let name: String
         var words: [[UInt8]] = []
         var wordsPerItem = 1
-    }
-
-    /// Hashes bytes at once, instead of one by one.
-    private struct Name: Hashable {
-        let bytes: [UInt8]
-
-        func hash(into hasher: inout Hasher) { bytes.withUnsafeBytes { hasher.combine(bytes: $0) } }
     }
 
     /// The types by their names in the reply to TYPE.
@@ -65,6 +65,28 @@ struct Value: Sendable {
 
     /// A lower bound on the size in the cluster, where a score is shorter than its text.
     var leastStoredBytes: Int { itemBytes.reduce(0, +) }
+
+    /// An estimate of the size in the cluster. The pages of a large collection are partly empty, and those of a sorted
+    /// set have each member twice.
+    var usualStoredBytes: Int {
+        if type == .string { return bytes }
+        let packed = leastStoredBytes + words.count / wordsPerItem * (type == .zset ? 12 : 4)
+        return packed <= 8 << 10 ? packed : packed * (type == .zset ? 2 : 1) * 3 / 2
+    }
+
+    /// The size of a reply with all items.
+    var replyBytes: Int { words.reduce(bytes) { $0 + "\($1.count)".utf8.count + 5 } }
+
+    /// A hash of the type and the content, for use within this process. The order of a hash or a set does not count.
+    var digest: Int {
+        stride(from: 0, to: words.count, by: wordsPerItem).reduce(0) { sum, index in
+            var hasher = Hasher()
+            hasher.combine(type)
+            hasher.combine(type == .list ? index : words[index].count)
+            for word in words[index..<index + wordsPerItem] { hasher.combine(Name(bytes: word)) }
+            return sum &+ hasher.finalize()
+        }
+    }
 
     private var itemBytes: some Sequence<Int> {
         stride(from: 0, to: words.count, by: wordsPerItem).lazy.map {

@@ -43,3 +43,19 @@ def own() -> Iterator[Cluster]:
     """A small cluster for one test that stops nodes."""
     with Cluster(redis=True, policy={"shards": 4}) as cluster:
         yield cluster
+
+
+@pytest.fixture(scope="module")
+def import_node() -> Iterator[Cluster]:
+    policy = {"shards": 4, "replicas": 1, "max_value_bytes": "256KiB"}
+    with Cluster(1, redis=True, etcd_members=0, policy=policy) as cluster:
+        cluster.run("redis", "shard", 1)
+        yield cluster
+
+
+@pytest.fixture
+def target(import_node: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
+    """An empty node to import into. Its database 1 is sharded."""
+    connect(import_node).flushall()
+    import_node.environment["TMPDIR"] = str(tmp_path_factory.mktemp("t"))
+    return import_node

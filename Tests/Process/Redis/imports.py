@@ -7,7 +7,7 @@ import signal
 from typing import Any
 
 import redis
-from harness import Cluster, eventually, redis_program
+from harness import Cluster, Process, eventually, redis_program, server_program
 
 HOUR = 3600
 
@@ -44,6 +44,14 @@ class Import:
     def failure(self) -> str:
         assert self.process.finish(120) == 2 and not self.messages("switched")
         return self.process.errors
+
+
+def dry_run(*sources: object, exit_code: int) -> str:
+    """Returns all that it prints."""
+    options = ("--dry-run", "--server-program", redis_program("server"))
+    with Process(server_program(), "redis", "import", *sources, *options) as process:
+        assert process.finish(120) == exit_code, process.output + process.errors
+        return process.output + process.errors
 
 
 def contents(client: redis.Redis) -> dict[bytes, object]:

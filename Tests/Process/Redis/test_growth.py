@@ -107,7 +107,7 @@ def test_a_database_that_outgrows_a_node_is_named_and_not_restored(small: Cluste
 @pytest.mark.long
 def test_new_keys_must_leave_the_other_databases_their_memory(tmp_path: Path) -> None:
     """Each copy fits the node alone."""
-    with one_node("40MiB") as cluster, real_redis(tmp_path, "--repl-diskless-sync-delay", 0) as port:
+    with one_node("40MiB") as cluster, real_redis(tmp_path) as port:
         resident, source, value = connect(cluster), redis.Redis(port=port), "x" * 100_000
         for number in range(cluster.status()["nodes"][0]["memory_limit_bytes"] * 55 // 100 // len(value)):
             resident.set(str(number), value)

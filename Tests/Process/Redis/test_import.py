@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import functools
 import itertools
-import os
 import random
+import re
 import signal
 import time
 from collections.abc import Iterator
@@ -13,31 +13,14 @@ from pathlib import Path
 
 import pytest
 import redis
-from harness import Cluster, Process, eventually, free_port, real_redis, redis_program
-from imports import HOUR, Import, contents
+from harness import ROOT, Cluster, Process, eventually, free_port, real_redis, redis_program
+from imports import HOUR, Import, contents, dry_run
 from servers import connect
-
-QUICK = ("--repl-diskless-sync-delay", 0)
-
-
-@pytest.fixture(scope="module")
-def started() -> Iterator[Cluster]:
-    policy = {"shards": 4, "replicas": 1, "max_value_bytes": "256KiB"}
-    with Cluster(1, redis=True, etcd_members=0, policy=policy) as cluster:
-        cluster.run("redis", "shard", 1)
-        yield cluster
-
-
-@pytest.fixture
-def target(started: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
-    connect(started).flushall()
-    started.environment["TMPDIR"] = str(tmp_path_factory.mktemp("t"))
-    return started
 
 
 @pytest.fixture
 def port(tmp_path: Path) -> Iterator[int]:
-    with real_redis(tmp_path, *QUICK, "--databases", 20) as listening:
+    with real_redis(tmp_path, "--databases", 20) as listening:
         yield listening
 
 
@@ -86,7 +69,6 @@ def test_both_layouts_get_all_types_and_their_changes(target: Cluster, port: int
     running.switch()
     assert [contents(new) for _, new in pairs] == [contents(old) for old, _ in pairs] == expected
     assert connect(target, db=2).get("plain") == b"text"
-    assert not list(Path(target.environment["TMPDIR"]).iterdir())
 
     pairs[0][1].set("session", "newer")
     assert "have switched" in Import(target, port).failure()
@@ -120,14 +102,9 @@ def test_changes_without_events_arrive_too(target: Cluster, port: int) -> None:
     eventually("the flush arrives", lambda: not new.exists("flushed"))
     old.swapdb(0, 2)
     eventually("the swap arrives", lambda: new.exists("swapped"))
-    # The replica misses more than the backlog holds, so it must synchronize again.
-    old.config_set("repl-backlog-size", 16384)
-    missed = old.pipeline().client_kill_filter(_type="replica").rename("swapped", "renamed")
-    for _ in range(20):
-        missed.set("filler", "x" * 50_000)
-    missed.execute()
+    old.pipeline().client_kill_filter(_type="pubsub").rename("swapped", "renamed").execute()
     running.switch()
-    assert old.info("stats")["sync_full"] == 2
+    assert running.messages("resumed")
     assert contents(new) == contents(old) and connect(target, db=2).dbsize() == 0
 
 
@@ -215,18 +192,82 @@ def test_the_copy_outlives_a_source_that_restarts_empty(target: Cluster, port: i
     running.wait_for("ready")
     old.shutdown(nosave=True)
     running.ask_to_switch()
-    options = ("--bind", "127.0.0.1", "--port", port, "--dir", tmp_path, "--dbfilename", "none", *QUICK)
+    options = ("--bind", "127.0.0.1", "--port", port, "--dir", tmp_path, "--dbfilename", "none")
     with Process(redis_program("server"), *options):
         assert "the source has restarted" in running.failure()
     assert connect(target).get("only") == b"copy"
 
 
-def test_the_end_of_the_temporary_replica_is_named(target: Cluster, port: int) -> None:
+def test_a_writer_that_leaves_no_trace_blocks_the_switch(target: Cluster, port: int) -> None:
+    old = redis.Redis(port=port)
     running = Import(target, port)
     running.wait_for("ready")
-    (socket,) = Path(target.environment["TMPDIR"]).glob("*/socket")
-    os.kill(redis.Redis(unix_socket_path=str(socket)).info()["process_id"], signal.SIGKILL)
-    assert "has exited" in running.failure()
+    running.ask_to_switch()
+    while not running.messages("switch_refused"):
+        assert running.process.is_running
+        old.pipeline().set("lock", 1).delete("lock").execute()
+    running.switch()
+
+
+def test_keys_that_are_not_chosen_block_nothing(target: Cluster, port: int) -> None:
+    old, other = redis.Redis(port=port), redis.Redis(port=port, db=2)
+    old.mset({"session:1": 1, "lock[a]": 1, "locka": 1})
+    old.xadd("jobs", {"a": 1})
+    prefixes = [f"--prefix={prefix}" for prefix in ("session:", "session:1", "lock[a]", "typo")]
+    running = Import(target, port, "--database", 0, *prefixes)
+    running.wait_for("ready")
+    assert '"typo"' in running.wait_for("warning")
+    old.set("session:2", 2)
+    running.ask_to_switch()
+    while running.process.is_running:
+        assert not running.messages("switch_refused")
+        old.xadd("jobs", {"a": 1}, maxlen=1)
+        other.incr("session:1")
+    running.succeed()
+    assert sorted(connect(target).keys()) == [b"lock[a]", b"session:1", b"session:2"]
+    assert connect(target).get("session:1") == b"1"
+
+
+def test_missing_commands_are_named_at_the_start_and_at_the_switch(target: Cluster, port: int) -> None:
+    old = redis.Redis(port=port)
+    old.pipeline().pfadd("visitors", "ann").setbit("seen", 7, 1).lpush("jobs", 1, 2).brpop("jobs", 1).execute()
+    running = Import(target, port)
+    running.wait_for("ready")
+    assert re.findall(r"lacks (\w+)", running.process.output) == ["BRPOP", "PFADD", "SETBIT"]
+    old.pfcount("visitors")
+    old.rpush("long", *["x" * 1000] * 300)
+    running.switch()
+    assert re.findall(r"lacks (\w+)", running.process.output)[3:] == ["PFCOUNT"]
+    assert '"long"' in running.wait_for("large_collection")
+
+
+def test_a_dry_run_needs_no_cluster_and_changes_nothing(port: int) -> None:
+    old = redis.Redis(port=port)
+    fill(old)
+    # The second run sees the commands of the first.
+    for _ in range(2):
+        assert "nothing stands in the way" in dry_run(f"redis://127.0.0.1:{port}", exit_code=0)
+    old.xadd("jobs", {"a": 1})
+    old.hset("wide", mapping={str(number): "x" * 100_000 for number in range(50)})
+    old.function_load("#!lua name=mine\nredis.register_function('one', function() return 1 end)")
+    old.config_set("maxmemory", "1gb", "maxmemory-policy", "allkeys-lru")
+    before = old.info()["rdb_changes_since_last_save"], old.config_get()
+    report = dry_run(f"redis://127.0.0.1:{port}", exit_code=1)
+    for finding in ("lacks XADD", 'cannot store key "jobs"', "one HGETALL", "functions", "eviction", "about 8 MiB"):
+        assert finding in report
+    assert (old.info()["rdb_changes_since_last_save"], old.config_get()) == before
+    assert old.info()["total_forks"] == 0
+
+
+def test_collections_are_read_in_pages(target: Cluster, port: int) -> None:
+    old = redis.Redis(port=port)
+    items = {f"item{number}": number for number in range(2000)}
+    old.pipeline().hset("h", mapping=items).sadd("s", *items).rpush("l", *items, "item0").zadd("z", items).execute()
+    running = Import(target, port)
+    running.wait_for("ready")
+    running.switch()
+    assert not {"cmdstat_hgetall", "cmdstat_smembers"} & set(old.info("commandstats"))
+    assert contents(connect(target)) == contents(old)
 
 
 def test_the_comparison_finds_differences_and_a_second_run_repairs_them(target: Cluster, port: int) -> None:
@@ -251,8 +292,6 @@ def test_the_comparison_finds_differences_and_a_second_run_repairs_them(target: 
     old.set("plain", "newer")
     assert "another import has taken over" in earlier.failure()
     killed.process.kill()
-    eventually("its replica is gone", lambda: old.info("replication")["connected_slaves"] == 0)
-    assert not list(Path(target.environment["TMPDIR"]).iterdir())
     old.delete("doomed", "large:hash")
     last = Import(target, port)
     last.wait_for("ready")
@@ -275,10 +314,10 @@ def test_a_source_with_a_password_and_tls(target: Cluster, tmp_path: Path) -> No
         files[2],
     )
     trust = ("--source-cert", files[0], "--source-key", files[1], "--source-ca", files[2])
-    with real_redis(tmp_path, *QUICK, *tls, "--requirepass", 'p@ss "word') as port:
+    with real_redis(tmp_path, *tls, "--requirepass", 'p@ss "word') as port:
         old = redis.Redis(port=port, password='p@ss "word')
         fill(old)
-        needed = ("+info", "+time", "+ping", "+psync", "+replconf")
+        needed = re.findall(r"ACL SETUSER mover on >PASSWORD (.*)", (ROOT / "docs/redis.md").read_text())[0].split()
         old.execute_command("ACL", "SETUSER", "mover", "on", '>p@ss "word', *needed)
         url = f"rediss://mover:p%40ss%20%22word@127.0.0.1:{secure}"
         assert "certificate is refused" in Import(target, url, *trust[:4]).failure()
@@ -290,14 +329,57 @@ def test_a_source_with_a_password_and_tls(target: Cluster, tmp_path: Path) -> No
         assert contents(connect(target)) == contents(old)
 
 
-def test_a_source_that_allows_no_replica_is_imported_from_its_dump(target: Cluster, port: int, tmp_path: Path) -> None:
+def test_a_hosted_source_is_imported_live(target: Cluster, tmp_path: Path) -> None:
+    forbidden = ("PSYNC", "SYNC", "REPLCONF", "CONFIG", "DEBUG", "SAVE", "BGSAVE", "KEYS")
+    with real_redis(tmp_path, *(word for name in forbidden for word in ("--rename-command", name, ""))) as port:
+        old = redis.Redis(port=port)
+        old.execute_command("ACL", "SETUSER", "default", "-@admin")
+        fill(old)
+        running = Import(target, port)
+        running.wait_for("ready")
+        change(old, random.Random(1))
+        running.switch()
+        assert contents(connect(target)) == contents(old)
+
+
+def test_a_source_that_hides_some_keys_is_refused(target: Cluster, port: int) -> None:
+    old = redis.Redis(port=port)
+    old.mset({"open": 1, "secret": 1})
+    old.execute_command("ACL", "SETUSER", "default", "resetkeys", "~open")
+    assert "NOPERM" in Import(target, port).failure()
+
+
+def test_a_source_without_tracking_is_imported_from_its_dump(target: Cluster, port: int, tmp_path: Path) -> None:
     old, dump = redis.Redis(port=port), tmp_path / "dump.rdb"
     fill(old)
-    old.execute_command("ACL", "SETUSER", "default", "-psync", "-sync")
+    old.execute_command("ACL", "SETUSER", "default", "-client|tracking")
     assert "import a dump file" in Import(target, port).failure()
+    assert "import a dump file" in dry_run(f"redis://127.0.0.1:{port}", exit_code=1)
     old.save()
     saved = dump.read_bytes()
-    (tmp_path / "cut.rdb").write_bytes(saved[:-100])
-    assert "nothing was changed" in Import(target, tmp_path / "cut.rdb").failure()
     Import(target, dump).succeed()
     assert contents(connect(target)) == contents(old) and dump.read_bytes() == saved
+    assert not list(Path(target.environment["TMPDIR"]).iterdir())
+
+
+@pytest.mark.parametrize("checksum", ["yes", "no"])
+def test_input_that_would_be_read_in_part_is_refused(tmp_path: Path, checksum: str) -> None:
+    with real_redis(tmp_path, "--appendonly", "yes", "--rdbchecksum", checksum) as port:
+        fill(redis.Redis(port=port))
+        redis.Redis(port=port).save()
+    dump, damaged = tmp_path / "dump.rdb", tmp_path / "damaged"
+    assert "13 keys" in dry_run(dump, exit_code=0)
+    saved, deletion = dump.read_bytes(), b"*2\r\n$3\r\nDEL\r\n$5\r\nplain\r\n"
+    for content, cause in (
+        (b"", "truncated"),
+        (saved[:-100], "truncated"),
+        (saved + saved, "more bytes after"),
+        (saved + deletion, "more bytes after" if checksum == "yes" else "damaged"),
+        (deletion, "not an uncompressed RDB"),
+        (b"REDIS0999\xff" + bytes(8), "at least as new"),
+    ):
+        damaged.write_bytes(content)
+        assert cause in dry_run(damaged, exit_code=2)
+    assert "append-only" in dry_run(*tmp_path.glob("appendonlydir/*.rdb"), exit_code=2)
+    assert "not a file" in dry_run(tmp_path / "appendonlydir", exit_code=2)
+    assert "is both in" in dry_run(dump, dump, exit_code=2)

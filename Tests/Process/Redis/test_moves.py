@@ -64,7 +64,7 @@ def test_an_import_under_load_survives_the_death_of_a_node(cluster: Cluster, tmp
     victim = json.loads(cluster.run("explain", "--json", "{db1}:"))["replicas"][0]["node"]
     survivor = next(name for name in cluster.nodes if name != victim)
     news = [connect(cluster, survivor, db=database) for database in (1, 2)]
-    with real_redis(tmp_path, "--repl-diskless-sync-delay", 0) as port, ThreadPoolExecutor() as pool:
+    with real_redis(tmp_path) as port, ThreadPoolExecutor() as pool:
         olds = [redis.Redis(port=port, db=database) for database in (1, 2)]
         for old in olds:
             fill(old, KEYS // 2)

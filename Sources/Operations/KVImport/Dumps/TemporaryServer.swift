@@ -1,8 +1,8 @@
 import Glibc
 import KVOperations
 
-/// A process of `valkey-server` or `redis-server` that replicates the source, or has loaded a dump file. It listens
-/// only on a Unix socket in a private directory, and never writes a dump of its own.
+/// A process of `valkey-server` or `redis-server` that loads a dump file. It listens only on a Unix socket
+/// in a private directory, and never writes a dump of its own.
 ///
 /// A shell runs it, and waits for the end of a pipe from this process. Then it removes the directory and kills the
 /// server, so nothing is left even after `kill -9`.
@@ -11,19 +11,16 @@ final class TemporaryServer {
         { "$1" "$2/config"; : >"$2/ended"; } >"$2/log" 2>&1 </dev/null &
         read -r _; rm -rf "$2"; kill -9 0
         """
-    /// The messages of a replica that would try again for ever, and make its source fork each time.
-    private static let hopeless = [
-        "aborted replication with an error", "Unable to AUTH", "Can't handle RDB format", "Wrong signature",
-        "Failed trying to load", "Write error or short write",
-    ]
 
+    private let dump: DumpFile
     private let program: String
     private let directory: String
     private var pipeEnd: Int32 = -1
     private var shell: pid_t = 0
 
     /// - Parameter program: nil for the first of `valkey-server` and `redis-server` on the PATH.
-    init(_ source: RedisImport.Source, program: String?) throws {
+    init(_ dump: DumpFile, program: String?) throws {
+        self.dump = dump
         let candidates = program.map { [$0] } ?? ["valkey-server", "redis-server"]
         guard
             let found = candidates.first(where: {
@@ -31,7 +28,7 @@ final class TemporaryServer {
             })
         else {
             throw CommandFailure(
-                "cannot find \(candidates.joined(separator: " or ")), which reads the source: install it on this host, "
+                "cannot find \(candidates.joined(separator: " or ")), which reads a dump: install it on this host, "
                     + "or name it with --server-program"
             )
         }
@@ -42,7 +39,7 @@ final class TemporaryServer {
             let made = template.withUnsafeMutableBufferPointer({ mkdtemp($0.baseAddress!).map { String(cString: $0) } })
         else { throw CommandFailure("cannot use \(parent): set TMPDIR to a writable directory with a short path") }
         directory = made
-        do { try configure(for: source) } catch {
+        do { try configure() } catch {
             _ = Shell.exitCode(of: "rm -rf \(made.quotedForShell)")
             throw error
         }
@@ -55,29 +52,33 @@ final class TemporaryServer {
         while waitpid(shell, nil, 0) < 0, errno == EINTR {}
     }
 
-    func connect() throws -> RedisConnection { RedisConnection(try Socket(path: "\(directory)/socket")) }
-
-    /// Throws if the server has exited, or cannot replicate its source.
-    func checkHealth() throws {
-        let log = Self.lines(ofFile: "\(directory)/log")
-        let advice = "it must be at least as new as the source: see --server-program"
-        if access("\(directory)/ended", F_OK) == 0 {
-            throw CommandFailure(
-                "\(program) has exited: \(log.suffix(4).map(Self.message).joined(separator: "; ")) (it needs memory "
-                    + "for the source's data, and \(advice))"
-            )
+    /// Waits until the server has all keys.
+    func connect() async throws -> SourceServer {
+        while true {
+            try checkHealth()
+            if let socket = try? Socket(path: "\(directory)/socket") {
+                let server = SourceServer(socket, name: "\(program) with \(dump.path)")
+                // A server refuses DBSIZE while it loads.
+                if (try? server.require(command("DBSIZE"))) != nil {
+                    try server.refresh()
+                    return server
+                }
+            }
+            try await Task.sleep(for: .milliseconds(100))
         }
-        guard let line = log.first(where: { line in Self.hopeless.contains { line.contains($0) } }) else { return }
+    }
+
+    /// Throws if the server has exited.
+    func checkHealth() throws {
+        guard access("\(directory)/ended", F_OK) == 0 else { return }
+        let log = Self.lines(ofFile: "\(directory)/log").suffix(4).map(Self.message).joined(separator: "; ")
         throw CommandFailure(
-            "\(program) cannot replicate the source: \(Self.message(of: line)) (\(advice); if the source allows no "
-                + "replica, import a dump file)"
+            "\(program) has exited: \(log) (it needs memory for the data of \(dump.path), and must be at least as new "
+                + "as the server that wrote it: see --server-program)"
         )
     }
 
-    /// The last message of the server's log.
-    var activity: String { Self.lines(ofFile: "\(directory)/log").last.map(Self.message) ?? "starting \(program)" }
-
-    static func lines(ofFile path: String) -> [String] {
+    private static func lines(ofFile path: String) -> [String] {
         guard let file = fopen(path, "re") else { return [] }
         defer { fclose(file) }
         var bytes: [UInt8] = []
@@ -92,27 +93,12 @@ final class TemporaryServer {
         return words.count == 7 && words[5].count == 1 ? String(words[6]) : line
     }
 
-    private func configure(for source: RedisImport.Source) throws {
-        var lines = [
+    private func configure() throws {
+        let lines = [
             "port 0", "unixsocket \(Self.quoted("\(directory)/socket".utf8))", "dir \(Self.quoted(directory.utf8))",
-            "save \"\"", "databases 256", "notify-keyspace-events EA", "client-output-buffer-limit pubsub 0 0 0",
-            // Sentinel must neither promote this replica, nor send readers to it.
-            "replica-priority 0", "replica-announced no",
+            "save \"\"", "databases 256",
         ]
-        switch source {
-        case .file(let path):
-            guard access(path, R_OK) == 0, let absolute = realpath(path, nil) else {
-                throw CommandFailure("cannot read \(path): \(Socket.systemFailure().message)")
-            }
-            defer { free(absolute) }
-            guard symlink(absolute, "\(directory)/dump.rdb") == 0 else { throw Socket.systemFailure() }
-        case .server(let address):
-            let isDirect = address.tls == nil
-            let port = isDirect ? address.port : try TLSTunnel.open(to: address)
-            lines.append("replicaof \(Self.quoted((isDirect ? address.host : "127.0.0.1").utf8)) \(port)")
-            if let user = address.user { lines.append("masteruser \(Self.quoted(user))") }
-            if let password = address.password { lines.append("masterauth \(Self.quoted(password))") }
-        }
+        guard symlink(dump.path, "\(directory)/dump.rdb") == 0 else { throw Socket.systemFailure() }
         guard let file = fopen("\(directory)/config", "we") else { throw Socket.systemFailure() }
         let text = lines.joined(separator: "\n") + "\n"
         fwrite(text, 1, text.utf8.count, file)

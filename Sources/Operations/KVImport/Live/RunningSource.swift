@@ -1,76 +1,142 @@
 import KVOperations
+import KVRedis
+import KVWire
 
-/// A point in a Redis server's replication stream.
-struct StreamPosition {
-    /// Identifies the stream. A restart of the source begins another one.
-    let stream: String
-    let offset: Int
+/// A running Redis or Valkey: one server, a Sentinel group or a Cluster. Neither its data nor its settings are changed.
+final class RunningSource: KeySource {
+    private let discovery: Discovery
+    private var primaries: [Primary] = []
+    /// The index of each slot's primary.
+    private var owners: [Int] = []
+    /// Nil until the changes are followed.
+    private var trackedPrefixes: [[UInt8]]?
+    /// The changes since the last `takeChanges`.
+    private(set) var changes = Changes()
 
-    func includes(_ other: StreamPosition) -> Bool { stream == other.stream && offset >= other.offset }
-}
+    private init(_ discovery: Discovery) throws {
+        self.discovery = discovery
+        try adopt(discovery.primaries())
+    }
 
-/// The import's own connection to its source. It sends only commands that read: AUTH, INFO, TIME and FUNCTION LIST.
-final class RunningSource {
-    let address: SourceAddress
-    private var connection: RedisConnection?
-
-    /// Throws if the source cannot be reached, or is not fit for an import.
-    init(_ address: SourceAddress) throws {
-        self.address = address
-        _ = try position()
-        try use { connection in
-            if try connection.require(command("INFO", "cluster")).fields["cluster_enabled"] == "1" {
-                throw CommandFailure("it is a node of a Redis Cluster, which has only a part of the keys")
+    /// Throws if the source cannot be reached, or is not fit for an import. It waits some seconds for a failover's end.
+    static func open(_ address: SourceAddress, sentinelMaster: String?) async throws -> RunningSource {
+        let discovery = try Discovery(address, sentinelMaster: sentinelMaster)
+        let end = ContinuousClock.now + .seconds(10)
+        while true {
+            do { return try RunningSource(discovery) } catch let interruption as Interruption {
+                if interruption.refusesSwitch || .now > end { throw interruption }
+                try await Task.sleep(for: .milliseconds(250))
             }
-            try Self.checkClock(connection)
         }
     }
 
-    /// Whether the source has functions, which the Redis port cannot run.
-    var hasFunctions: Bool { (try? use { try $0.require(command("FUNCTION", "LIST")) })?.elements.isEmpty == false }
+    var servers: [SourceServer] { primaries.map(\.server) }
 
-    /// The position after all writes that the source has executed.
-    func position() throws -> StreamPosition {
-        try use { connection in
-            let fields = try connection.require(command("INFO", "replication")).fields
-            guard fields["role"] == "master", let stream = fields["master_replid"],
-                let offset = fields["master_repl_offset"].flatMap({ Int($0) })
-            else { throw CommandFailure("it is not a primary, so it may lack writes: import from its primary") }
-            return StreamPosition(stream: stream, offset: offset)
+    /// With the streams, a later run recognizes the source also at the address of a promoted replica.
+    var names: [String] {
+        let streams = servers.flatMap { [$0.info.stream, $0.info.formerStream?.id ?? ""] }
+        return discovery.names + streams.filter { $0.contains { $0 != "0" } }
+    }
+
+    func divide(_ names: [[UInt8]], in database: Int) -> [[[UInt8]]] {
+        if primaries.count == 1 { return [names] }
+        var parts = [[[UInt8]]](repeating: [], count: primaries.count)
+        for name in names { parts[owners[name.withUnsafeBytes(HashSlot.of(key:))]].append(name) }
+        return parts
+    }
+
+    /// Also collects the changes, which would otherwise pile up in the servers.
+    func verify() throws {
+        for primary in primaries {
+            try primary.poll(into: &changes)
+            discovery.remember(replicasOf: primary)
         }
     }
 
-    /// Expiry times are absolute, so a replica whose clock is ahead would hide keys that are alive at the source.
-    private static func checkClock(_ connection: RedisConnection) throws {
+    func followChanges(prefixes: [[UInt8]]) throws {
+        for primary in primaries { try primary.track(prefixes: prefixes) }
+        trackedPrefixes = prefixes
+    }
+
+    /// Returns all changes that the source has acknowledged since the last call.
+    func takeChanges() throws -> Changes {
+        try verify()
+        return exchange(&changes, with: Changes())
+    }
+
+    /// Throws unless the servers that are being read are still the source's primaries.
+    func confirmPrimaries() throws {
+        let present = try interrupting { try discovery.primaries() }
+        guard present.map(\.server.info.runID) == servers.map(\.info.runID) else {
+            throw Interruption("the source has another primary")
+        }
+    }
+
+    /// Runs `body` again after each interruption, as soon as the source is back. Throws if it may have lost keys.
+    func persist<Result>(_ monitor: ImportMonitor, _ body: () async throws -> Result) async throws -> Result {
+        var cause = Interruption?.none
+        while true {
+            do {
+                if let cause {
+                    try reconnect()
+                    let addresses = primaries.map { "\($0.address)" }.joined(separator: ", ")
+                    monitor.report(.resumed, "\(cause); reading all keys again at \(addresses)")
+                }
+                cause = nil
+                return try await body()
+            } catch let interruption as Interruption {
+                cause = cause ?? interruption
+                monitor.begin("waiting: \(interruption)")
+                if interruption.refusesSwitch, monitor.isSwitchRequested { monitor.refuseSwitch("\(interruption)") }
+                try await Task.sleep(for: .milliseconds(250))
+            }
+        }
+    }
+
+    private func reconnect() throws {
+        // A deposed primary may have taken more writes, which its successor lacks.
+        for primary in primaries { try? primary.poll(into: &changes) }
+        changes = Changes(affectAll: true)
+        let present = try interrupting { try discovery.primaries() }
+        if let loss = primaries.compactMap({ $0.loss(among: present) }).first {
+            throw CommandFailure(
+                "\(loss), so check that it has lost no keys; the cluster keeps its copy until the next run"
+            )
+        }
+        try adopt(present)
+    }
+
+    /// A server that has just started may refuse anything, such as a login.
+    private func interrupting<Result>(_ body: () throws -> Result) throws -> Result {
+        do { return try body() } catch let failure as CommandFailure {
+            throw Interruption(failure.message, refusesSwitch: true)
+        }
+    }
+
+    private func adopt(_ present: [Primary]) throws {
+        var owners = [Int](repeating: 0, count: RedisPartition.slotCount)
+        for (index, primary) in present.enumerated() {
+            try Self.checkClock(of: primary.server)
+            // From Redis 7.2 on, the import's reads then have no effect on which keys the source evicts.
+            _ = try primary.server.ask(command("CLIENT", "NO-TOUCH", "ON"))
+            if let trackedPrefixes { try primary.track(prefixes: trackedPrefixes) }
+            for slot in primary.slots.joined() { owners[slot] = index }
+        }
+        self.owners = owners
+        primaries = present
+    }
+
+    /// Expiry times are absolute, and are taken to be in this host's time.
+    private static func checkClock(of server: SourceServer) throws {
         let before = Int(CalendarTime.now.milliseconds)
-        let time = try connection.require(command("TIME")).elements.compactMap { Int($0.text) }
-        guard time.count == 2 else { throw CommandFailure("its reply to TIME is malformed") }
+        let time = try server.require(command("TIME")).elements.compactMap { Int($0.text) }
+        guard time.count == 2 else { throw CommandFailure("\(server.name): its reply to TIME is malformed") }
         let milliseconds = time[0] * 1000 + time[1] / 1000
         let difference = max(before - milliseconds, milliseconds - Int(CalendarTime.now.milliseconds))
         guard difference > 500 else { return }
         throw CommandFailure(
-            "its clock differs from this host's by \(difference) ms, which would change the TTLs: correct the clocks"
+            "\(server.name): its clock differs from this host's by \(difference) ms, which would change the TTLs: "
+                + "correct the clocks"
         )
-    }
-
-    private func use<Result>(_ body: (RedisConnection) throws -> Result) throws -> Result {
-        do {
-            let connection = try self.connection ?? connect()
-            self.connection = connection
-            return try body(connection)
-        } catch {
-            connection = nil
-            let message = "\(error)"
-            let advice = message.contains("NOAUTH") ? " Set REDISCLI_AUTH to its password." : ""
-            throw CommandFailure("the source \(address): \(message)\(advice)")
-        }
-    }
-
-    private func connect() throws -> RedisConnection {
-        let connection = RedisConnection(try Socket(to: address))
-        if let password = address.password {
-            try connection.require(command("AUTH") + [address.user, password].compactMap(\.self))
-        }
-        return connection
     }
 }

@@ -13,25 +13,13 @@ final class RedisConnection {
 
     init(_ socket: Socket) { self.socket = socket }
 
-    /// Sends commands as a pipeline, and returns their replies. It waits while the server is loading its data.
+    /// Sends commands as a pipeline, and returns their replies.
     func ask(_ commands: [Command]) throws -> [Reply] {
-        while true {
-            try send(commands)
-            let replies = try commands.map { _ in try receive() }
-            guard replies.contains(where: { $0.error?.hasPrefix("LOADING") == true }) else { return replies }
-            usleep(100_000)
-        }
+        try send(commands)
+        return try commands.map { _ in try receive() }
     }
 
-    /// Sends one command, and throws if it fails.
-    @discardableResult
-    func require(_ command: Command) throws -> Reply {
-        let reply = try ask([command])[0]
-        if let error = reply.error { throw CommandFailure("\(String(decoding: command[0], as: UTF8.self)): \(error)") }
-        return reply
-    }
-
-    func send(_ commands: [Command]) throws {
+    private func send(_ commands: [Command]) throws {
         defer { output.truncate(to: 0) }
         for command in commands { RedisKey.encode(command, to: output) }
         try socket.write(output.bytes)

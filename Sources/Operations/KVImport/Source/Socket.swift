@@ -5,12 +5,12 @@ import KVWire
 
 /// A blocking connection, with or without TLS. It belongs to one thread at a time.
 final class Socket {
-    static let streamType = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue)
+    private static let streamType = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue)
 
-    let descriptor: Int32
+    private let descriptor: Int32
     private var tls: OpaquePointer?
 
-    init(descriptor: Int32) { self.descriptor = descriptor }
+    private init(descriptor: Int32) { self.descriptor = descriptor }
 
     /// Connects to a Unix socket.
     convenience init(path: String) throws {
@@ -24,7 +24,21 @@ final class Socket {
         guard result == 0 else { throw Self.systemFailure() }
     }
 
-    convenience init(to source: SourceAddress) throws {
+    /// Nodes name each other by IP addresses, which certificates seldom have. So a certificate may also be for the host
+    /// that the operator has named.
+    static func open(_ source: SourceAddress, timeoutSeconds: Int) throws -> Socket {
+        var socket = try Socket(to: source.endpoint, timeoutSeconds: timeoutSeconds)
+        guard let files = source.tls else { return socket }
+        do { try socket.startTLS(files, host: source.endpoint.host) } catch
+            where source.endpoint.host != source.givenHost
+        {
+            socket = try Socket(to: source.endpoint, timeoutSeconds: timeoutSeconds)
+            try socket.startTLS(files, host: source.givenHost)
+        }
+        return socket
+    }
+
+    private convenience init(to source: Endpoint, timeoutSeconds: Int) throws {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
         var found: UnsafeMutablePointer<addrinfo>?
@@ -35,7 +49,7 @@ final class Socket {
         var failure = CommandFailure("the host has no address")
         for address in sequence(first: found.pointee, next: { $0.ai_next?.pointee }) where connected == nil {
             let descriptor = socket(address.ai_family, Self.streamType, 0)
-            var timeout = timeval(tv_sec: 10, tv_usec: 0)
+            var timeout = timeval(tv_sec: timeoutSeconds, tv_usec: 0)
             for option in [SO_SNDTIMEO, SO_RCVTIMEO] {
                 setsockopt(descriptor, SOL_SOCKET, option, &timeout, socklen_t(MemoryLayout<timeval>.size))
             }
@@ -48,7 +62,6 @@ final class Socket {
         }
         guard let connected else { throw failure }
         self.init(descriptor: connected)
-        if let files = source.tls { try startTLS(files, host: source.host) }
     }
 
     deinit {
@@ -71,15 +84,14 @@ final class Socket {
         }
     }
 
-    /// Appends what has arrived. That may be nothing, because TLS also has messages of its own. It never leaves a part
-    /// of a TLS record behind, so `poll` tells whether there is more.
+    /// Appends what has arrived. That may be nothing, because TLS also has messages of its own.
     func read(into buffer: OutputBuffer) throws {
         let room = 256 << 10
         let start = buffer.reserve(room)
         errno = 0
         let count = tls.map { Int(SSL_read($0, start, Int32(room))) } ?? recv(descriptor, start, room, 0)
         if count > 0 { return buffer.commit(count) }
-        if errno == EAGAIN { throw CommandFailure("no reply for 10 s") }
+        if errno == EAGAIN { throw CommandFailure("the reply timed out") }
         if errno == EINTR || tls.map({ SSL_get_error($0, Int32(count)) == SSL_ERROR_WANT_READ }) == true { return }
         throw failure()
     }

@@ -1,5 +1,20 @@
 import KVOperations
 
+struct Endpoint: Hashable, Sendable, CustomStringConvertible {
+    let host: String
+    let port: Int
+
+    var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
+}
+
+extension Endpoint {
+    /// Takes two fields of a server's reply.
+    init?(_ host: String?, _ port: String?) {
+        guard let host, !host.isEmpty, let port = Int(port ?? ""), port > 0 else { return nil }
+        self.init(host: host, port: port)
+    }
+}
+
 /// Where a running Redis or Valkey is, and how to log in to it.
 package struct SourceAddress: Sendable, CustomStringConvertible {
     /// The paths of PEM files.
@@ -11,10 +26,12 @@ package struct SourceAddress: Sendable, CustomStringConvertible {
         package var key: String?
     }
 
-    let host: String
-    let port: Int
+    private(set) var endpoint: Endpoint
+    /// The host in the URL.
+    let givenHost: String
     private(set) var user: [UInt8]?
-    package var password: [UInt8]?
+    /// They are tried in order, because sentinels may have another password than their servers.
+    package var passwords: [[UInt8]] = []
     package var tls: TLS?
 
     /// Parses `redis[s]://[[USER]:PASSWORD@]HOST[:PORT]`, and returns nil for any other text.
@@ -26,7 +43,7 @@ package struct SourceAddress: Sendable, CustomStringConvertible {
         if let end = rest.lastIndex(of: "@") {
             let words = rest[..<end].split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
             if words.count == 2, !words[0].isEmpty { user = Self.unescaped(words[0]) }
-            password = words.last.map(Self.unescaped)
+            passwords = words.suffix(1).map(Self.unescaped)
             rest = rest[end...].dropFirst()
         }
         var port = Int?.some(6379)
@@ -38,11 +55,18 @@ package struct SourceAddress: Sendable, CustomStringConvertible {
         guard let port, (1...65535).contains(port), !rest.isEmpty, !rest.contains(where: "/?".contains) else {
             return nil
         }
-        host = String(rest)
-        self.port = port
+        givenHost = String(rest)
+        endpoint = Endpoint(host: givenHost, port: port)
     }
 
-    package var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
+    package var description: String { endpoint.description }
+
+    /// Another server of the same source.
+    func at(_ endpoint: Endpoint) -> SourceAddress {
+        var other = self
+        other.endpoint = endpoint
+        return other
+    }
 
     /// Decodes the escapes `%XX`.
     private static func unescaped(_ text: Substring) -> [UInt8] {

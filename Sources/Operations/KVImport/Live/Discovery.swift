@@ -1,0 +1,125 @@
+import KVOperations
+import KVWire
+
+/// Finds the source's present primaries.
+///
+/// A deposed primary may call itself master for a long time, so its own word is not enough. The other primaries of its
+/// Cluster must agree, or its sentinels. Without those, none of its replicas may have been promoted.
+final class Discovery {
+    private let address: SourceAddress
+    private let isCluster: Bool
+    private var sentinels: SentinelGroup?
+    /// All servers with data that were ever named, in the order in which to try them.
+    private var known: [Endpoint] = []
+    /// The names by which a later run recognizes the source.
+    private(set) var names: [String]
+
+    init(_ address: SourceAddress, sentinelMaster: String?) throws {
+        self.address = address
+        let server = try SourceServer(address)
+        isCluster = server.info.isClusterNode
+        if server.info.isSentinel {
+            let group = try SentinelGroup(of: server, at: address, chosen: sentinelMaster)
+            sentinels = group
+            names = ["\(address)/\(group.name)"]
+        } else {
+            guard sentinelMaster == nil else { throw CommandFailure("--sentinel-master needs a sentinel's address") }
+            known = [address.endpoint]
+            names = ["\(address)"]
+        }
+    }
+
+    /// Uses new connections, because a host's name may lead to another server by now.
+    func primaries() throws -> [Primary] {
+        let found = isCluster ? try firstAnswer(clusterPrimaries) : [try onlyPrimary()]
+        for primary in found { remember(replicasOf: primary) }
+        return found
+    }
+
+    func remember(replicasOf primary: Primary) { remember(primary.server.info.replicas.map(\.endpoint)) }
+
+    private func remember(_ endpoints: [Endpoint]) {
+        for endpoint in endpoints where !known.contains(endpoint) { known.append(endpoint) }
+    }
+
+    /// Tries the known servers in turn, and throws the first one's error if all fail.
+    private func firstAnswer<Answer>(_ ask: (SourceAddress) throws -> Answer) throws -> Answer {
+        var failure: (any Error)?
+        for (index, endpoint) in known.enumerated() {
+            do {
+                let answer = try ask(address.at(endpoint))
+                if isCluster { known.swapAt(0, index) }
+                return answer
+            } catch {
+                if (error as? Interruption)?.refusesSwitch == true { throw error }
+                failure = failure ?? error
+            }
+        }
+        throw failure ?? Interruption("no sentinel of \(names[0]) answers")
+    }
+
+    private func clusterPrimaries(seenBy seed: SourceAddress) throws -> [Primary] {
+        let view = try ClusterView(of: SourceServer(seed), at: seed)
+        remember(view.nodes.compactMap(\.endpoint))
+        let missing = RedisPartition.slotCount - view.owners.flatMap(\.slots).reduce(0) { $0 + $1.count }
+        guard missing == 0 else {
+            throw Interruption("\(missing) slots of the source have no primary: see redis-cli --cluster check \(seed)")
+        }
+        let primaries = try view.owners.map { node in
+            guard let endpoint = node.endpoint else {
+                throw Interruption("the source's node \(node.id) has no address")
+            }
+            let primary = try Primary(address.at(endpoint), slots: node.slots)
+            let own = try ClusterView(of: primary.server, at: primary.address)
+            guard own.ownSlots == node.slots, own.agrees(with: view) else {
+                throw Interruption("the source's nodes \(seed) and \(endpoint) disagree about the slots")
+            }
+            return primary
+        }
+        if primaries.count == 1 { try checkForRival(of: primaries[0]) }
+        names = [names[0]] + view.owners.map(\.id)
+        return primaries
+    }
+
+    private func onlyPrimary() throws -> Primary {
+        let verdict = try sentinels?.primary()
+        let primary = try verdict?.endpoint.map { try Primary(address.at($0)) } ?? firstAnswer(primary(of:))
+        remember([primary.address.endpoint])
+        if verdict?.isCertain == true { return primary }
+        if sentinels == nil, let found = try SentinelGroup(watching: primary.server, at: primary.address) {
+            sentinels = found
+            return try onlyPrimary()
+        }
+        try checkForRival(of: primary)
+        if sentinels != nil, primary.server.info.replicas.isEmpty {
+            throw Interruption(
+                "\(primary.server.name) may have been deposed: it has no replica, and too few of its sentinels answer; "
+                    + "import from a sentinel's address, with its password in the URL",
+                refusesSwitch: true
+            )
+        }
+        return primary
+    }
+
+    /// Returns the server itself, or the one that it replicates.
+    private func primary(of seed: SourceAddress) throws -> Primary {
+        let info = try SourceServer(seed, timeoutSeconds: known.count == 1 ? 10 : 2).info
+        return try Primary(Endpoint(info["master_host"], info["master_port"]).map(address.at) ?? seed)
+    }
+
+    /// Throws if a server that no longer follows the primary continues its stream.
+    private func checkForRival(of primary: Primary) throws {
+        let info = primary.server.info
+        let following = info.replicas.filter { $0.silence <= 1 }.map(\.endpoint)
+        for endpoint in known where endpoint != primary.address.endpoint && !following.contains(endpoint) {
+            guard let other = try? SourceServer(address.at(endpoint), timeoutSeconds: 1).info, other.isPrimary,
+                other.formerStream?.id == info.stream || other.stream == info.formerStream?.id
+            else { continue }
+            throw Interruption(
+                "both \(primary.address) and \(endpoint) are primaries: make one a replica of the other, or run the "
+                    + "import again from the one that the writers use",
+                refusesSwitch: true
+            )
+        }
+    }
+}
