@@ -7,6 +7,7 @@
 # SHARDKV_TEST_SHARDS=N gives the shared cluster fewer shards.
 # SHARDKV_TEST_KEYS=N with "-k test_moves -s" imports N keys, and prints the figures. With "-k figures -s" it backs up,
 # restores and shards them. SHARDKV_OLDER_BINARY names the program of 0.3.0 for the tests that need it.
+# With "-k test_cluster_move -s" it imports them from a Redis Cluster, through two failovers.
 
 [ "${1:-}" = --trial ] || provide_redis_server
 provide_etcd
