@@ -122,6 +122,7 @@ mv "$root/usr" "$folder/shardkv-$version"
 tar --owner=0 --group=0 -C "$folder" -czf "$output/$name.tar.gz" "shardkv-$version"
 
 step "image"
+install_missing redis-check-rdb:redis-tools
 # shellcheck source=/dev/null
 (source scripts/lib/make-image.sh "$output/$name.tar.gz" "$output/$name.image.tar")
 

@@ -1,5 +1,6 @@
-# Builds a container image from the tarball of scripts/package.sh, without a Docker engine. The image has the tarball
-# and this machine's C library, and no shell. packaging/container/Dockerfile gives the same settings to a Debian base.
+# Builds a container image from the tarball of scripts/package.sh, without a Docker engine. The image has the tarball,
+# this machine's C library, and what an import of dumps runs.
+# packaging/container/Dockerfile gives the same settings to a Debian base.
 #
 # Its arguments are TARBALL and IMAGE.tar. The result is an OCI archive that also has Docker's manifest. Its name is
 # shardkv:VERSION.
@@ -17,6 +18,25 @@ version=${version#shardkv }
 version=${version%%+*}
 for library in $(ldd "$program" | grep -o '/[^ ]*' | grep -vF "$root"); do install -D "$library" "$root$library"; done
 install -D -m 644 /usr/share/doc/libc6/copyright "$root/opt/shardkv/share/doc/shardkv/libraries/libc6.copyright"
+
+# add_program FILE PATH copies a program of Debian into the image, with its libraries and their licenses.
+add_program() {
+    local file owner
+    install -D "$1" "$root$2"
+    for file in "$1" $(ldd "$1" | grep -o '/[^ ]*'); do
+        [ "$file" = "$1" ] || install -D "$file" "$root$file"
+        owner=$(dpkg -S "$file" 2>/dev/null || dpkg -S "/usr$file" 2>/dev/null || dpkg -S "${file#/usr}")
+        owner=$(tail -n 1 <<<"$owner" | cut -d: -f1)
+        install -m 644 "/usr/share/doc/$owner/copyright" \
+            "$root/opt/shardkv/share/doc/shardkv/libraries/$owner.copyright"
+    done
+}
+add_program /bin/dash /bin/sh
+add_program /bin/rm /opt/shardkv/bin/rm
+# Redis' programs are one file, which acts by its name.
+add_program /usr/bin/redis-check-rdb /opt/shardkv/bin/redis-server
+install -d -m 1777 "$root/tmp"
+
 echo "shardkv:x:$user:$user::/data:/sbin/nologin" >"$root/etc/passwd"
 echo "shardkv:x:$user:" >"$root/etc/group"
 echo "hosts: files dns" >"$root/etc/nsswitch.conf"
