@@ -1,18 +1,23 @@
 import ArgumentParser
+import Glibc
 import KVBackup
+import KVImport
 
 struct ExportCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "export",
-        abstract: "Print the keys of a backup as JSON lines, or as commands for Redis.",
+        abstract: "Print the keys of a backup, or write them into a Redis.",
         discussion: """
             Needs no cluster. It reads the same directories as shardkv restore, and leaves out values that have \
             expired by this host's clock. The others keep their expiry times.
 
+            With --to it writes into a Redis or a Redis Cluster, and refuses one that has old keys. Writes after the \
+            backup are not exported, so stop the writers as docs/redis.md says under "Go back to Redis".
+
             EXAMPLES
               shardkv export /backups/monday --prefix session: >sessions.jsonl
               shardkv export /backups --at 2027-03-01T14:02:00Z --database 0
-              shardkv export /backups/monday --format redis | redis-cli --pipe
+              shardkv export /backups/monday --to redis://old-host:6379
             """
     )
 
@@ -22,19 +27,74 @@ struct ExportCommand: AsyncParsableCommand {
 
     @OptionGroup var source: ArchiveOptions
 
-    @Option(help: "One JSON object a line, or commands for redis-cli --pipe.")
-    var format = Format.json
+    @Option(help: "One JSON object a line, or commands for redis-cli --pipe. (default: json)")
+    var format: Format?
 
-    @Option(help: ArgumentHelp("With --format redis: the database that gets the native keys.", valueName: "number"))
+    @Option(help: ArgumentHelp("The Redis database that gets the native keys.", valueName: "number"))
     var nativeDatabase = 0
+
+    @Option(
+        help: ArgumentHelp(
+            """
+            Write into this Redis, or into the Cluster of this node: redis://[USER:PASSWORD@]HOST[:PORT], or \
+            rediss://… for TLS. The password may also be in REDISCLI_AUTH.
+            """,
+            valueName: "url"
+        )
+    )
+    var to: String?
+
+    @Option(help: ArgumentHelp("With --to: write the one --database into this database.", valueName: "number"))
+    var into: Int?
+
+    @Option(help: ArgumentHelp("The authority of the target's certificate. (default: the system's)", valueName: "file"))
+    var targetCa: String?
+
+    @Option(help: ArgumentHelp("The client certificate, if the target demands one.", valueName: "file"))
+    var targetCert: String?
+
+    @Option(help: ArgumentHelp("The key of --target-cert.", valueName: "file"))
+    var targetKey: String?
 
     func validate() throws {
         if nativeDatabase < 0 { throw ValidationError("--native-database must be 0 or more") }
+        if to != nil, format == .json { throw ValidationError("Give either --to or --format json") }
+        if into != nil, to == nil || source.databases.count != 1 {
+            throw ValidationError("--into needs --to, and exactly one --database")
+        }
+        if to != nil, !source.prefixes.isEmpty, source.databases.isEmpty {
+            throw ValidationError("With --to, --prefix needs --database")
+        }
+        if try target()?.tls == nil, targetCa ?? targetCert ?? targetKey != nil {
+            throw ValidationError("--target-ca, --target-cert and --target-key need --to rediss://…")
+        }
+    }
+
+    private func target() throws -> SourceAddress? {
+        guard let to else { return nil }
+        guard var address = SourceAddress(url: to) else {
+            throw ValidationError("--to must be redis://[USER:PASSWORD@]HOST[:PORT], or rediss://…")
+        }
+        address.tls?.authority = targetCa
+        address.tls?.certificate = targetCert
+        address.tls?.key = targetKey
+        if let password = getenv("REDISCLI_AUTH"), password.pointee != 0 {
+            address.passwords.append(Array(UnsafeRawBufferPointer(start: password, count: strlen(password))))
+        }
+        return address
     }
 
     func run() async throws {
-        let export = Export(try source.open(), as: format == .json ? .json : .redis(nativeDatabase: nativeDatabase))
-        let counts = try await export.run { try StandardStream.output.write($0) }
+        let isRedis = format == .redis || to != nil
+        let export = Export(try source.open(), as: isRedis ? .redis(nativeDatabase: nativeDatabase) : .json)
+        let counts: (exported: Int, expired: Int)
+        if let address = try target() {
+            let prefixes = source.prefixes.map(RawArgument.bytes)
+            let upload = RedisUpload(to: address, databases: source.databases, prefixes: prefixes, into: into)
+            counts = try await upload.run(export)
+        } else {
+            counts = try await export.run { try StandardStream.output.write($0) }
+        }
         let leftOut = counts.expired > 0 ? ", \(counts.expired) left out: they have expired" : ""
         StandardStream.note("\(counts.exported) keys exported\(leftOut)")
     }

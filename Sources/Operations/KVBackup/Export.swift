@@ -20,6 +20,12 @@ package struct Export {
         self.format = format
     }
 
+    /// The databases that the format `redis` may select, in ascending order.
+    package var redisDatabases: [Int] {
+        guard case .redis(let nativeDatabase) = format else { return [] }
+        return Set(archive.survey.selectedDatabases.map { $0 ?? nativeDatabase }).sorted()
+    }
+
     /// Passes the encoded keys to `write`, one batch at a time.
     /// - Returns: the numbers of keys.
     package func run(write: ([UInt8]) throws -> Void) async throws -> (exported: Int, expired: Int) {

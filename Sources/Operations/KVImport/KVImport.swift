@@ -12,3 +12,5 @@
 //
 // `RedisImport` orders the phases: the `Assessment`, the copy, following the source, and the switch with its
 // `Comparison`.
+//
+// `RedisUpload` is the way back: it writes the export of a backup into a Redis or a Redis Cluster.

@@ -1,0 +1,23 @@
+"""Runs the recipe "Go back to Redis" of docs/redis.md."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from harness import ROOT, Cluster, call
+
+
+def go_back(cluster: Cluster, port: int, folder: Path) -> None:
+    """The nodes follow the operator's own tokens file here, so `setup install` has nothing to copy."""
+    assert cluster.credentials
+    recipe = re.findall(r"(?s)## Go back to Redis.*?```sh\n(.*?)```", (ROOT / "docs/redis.md").read_text())[0]
+    for documented, actual in {
+        "shardkv setup install cluster": "true",
+        "shardkv ": f"{cluster.program} ",
+        "cluster/operator": str(cluster.credentials.folder),
+        "OLD_HOST:6379": f"127.0.0.1:{port}",
+    }.items():
+        assert documented in recipe
+        recipe = recipe.replace(documented, actual)
+    call("env", "-C", folder, "bash", "-c", recipe, environment=cluster.environment | {"SHARDKV_URL": cluster.url})
