@@ -49,6 +49,7 @@ MEASURED = {
         Target("Its logged bytes, KiB", "", "logged, KiB", 24),
         Target("Memory of a sorted set of 100,000 UUIDs / Valkey's", "", RATIO, 1.5),
     ],
+    "redis-libraries": [Target("Cluster clients that recover only on Valkey", "^ShardKV", "only on Valkey", 0)],
     "pauses": [
         Target("Longest Set when a process is killed, ms", KILL, "Set", 600),
         Target("Longest Set when a host hangs or vanishes, ms", SILENCE, "Set", 1300),

@@ -192,6 +192,28 @@ provide_go() {
     export GO111MODULE=off GOPATH=$PWD/.build/go:/usr/share/gocode
 }
 
+# provide_redis_libraries installs phpredis and node-redis. Only Debian unstable has go-redis 9, which needs the Go of
+# Debian 13. It unpacks both into .build/tools/go-redis, and leaves the system's apt configuration alone.
+provide_redis_libraries() (
+    set -e
+    install_missing node:nodejs php:php-cli
+    dpkg -s php-redis node-redis >/dev/null 2>&1 || install_packages php-redis node-redis
+    mkdir -p .build/tools/go-redis/lists/partial
+    cd .build/tools/go-redis
+    [ ! -d usr ] || return 0
+    keyring=/usr/share/keyrings/debian-archive-keyring.gpg
+    printf 'deb [signed-by=%s] http://deb.debian.org/debian %s main\n' $keyring trixie $keyring sid >sources.list
+    apt=(apt-get -qq -o "Dir::Etc::SourceList=$PWD/sources.list" -o Dir::Etc::SourceParts=-
+        -o "Dir::State::Lists=$PWD/lists" -o "Dir::Cache=$PWD")
+    "${apt[@]}" update
+    "${apt[@]}" download golang-{1.24-{go,src},github-{cespare-xxhash,dgryski-go-rendezvous}-dev}/trixie \
+        golang-github-redis-go-redis-dev
+    for package in *.deb; do dpkg -x "$package" .; done
+    # Without modules, the version in an import path must be a folder.
+    ln -sfn . usr/share/gocode/src/github.com/redis/go-redis/v9
+    ln -sfn . usr/share/gocode/src/github.com/cespare/xxhash/v2
+)
+
 # provide_grpc_example compiles the C++ example of docs/grpc.md, as .build/tools/grpc-stubs/example.
 provide_grpc_example() {
     local stubs=.build/tools/grpc-stubs plugin libraries

@@ -39,13 +39,14 @@ def fetch(url: str, body: bytes | None = None, timeout: float = 60) -> bytes:
         return bytes(answer.read())
 
 
-def _requirements(*words: str) -> None:
+def provide(*words: str) -> None:
+    """Runs a function of scripts/lib/requirements.sh."""
     call("bash", "-c", 'cd "$0" && source scripts/lib/requirements.sh && "$@"', ROOT, *words)
 
 
 def install(*requirements: str) -> None:
     """Installs the Debian packages whose command is missing. Each requirement is COMMAND:PACKAGE."""
-    _requirements("install_missing", *requirements)
+    provide("install_missing", *requirements)
 
 
 def server_program() -> Path:
@@ -58,5 +59,5 @@ def etcd_program() -> Path:
     """The installed etcd, or else that of Debian's package, unpacked into .build/tools."""
     program = TOOLS / "usr/bin/etcd"
     if not program.exists():
-        _requirements("provide_etcd")
+        provide("provide_etcd")
     return program

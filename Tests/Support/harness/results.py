@@ -14,6 +14,7 @@ PAGES = {
         ["failovers", "workloads", "redis-cpu", "redis-scripts", "redis-collections"],
     ),
     "pauses": ("Pauses, beside etcd and Valkey", ["pauses-summary", "pauses", "pauses-etcd", "pauses-valkey"]),
+    "redis-libraries": ("Redis libraries through a removal, a rolling restart and a kill", ["redis-libraries"]),
     "faults": ("Faults under load", ["faults"]),
     "strain": ("Nodes with a third of a core, beside busy loops", ["strain"]),
     "overload": ("Overload, and what the metrics show", ["overload"]),
