@@ -1373,7 +1373,7 @@ const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor =
   (ProtobufCMessageInit) kv__heartbeat_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[23] =
+static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[24] =
 {
   {
     "process",
@@ -1651,6 +1651,18 @@ static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "masters_hash",
+    25,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatResponse, masters_hash),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
   20,   /* field[20] = accused */
@@ -1668,6 +1680,7 @@ static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
   1,   /* field[1] = incarnation */
   9,   /* field[9] = late */
   7,   /* field[7] = leaving */
+  23,   /* field[23] = masters_hash */
   15,   /* field[15] = memory_percent */
   11,   /* field[11] = padding */
   0,   /* field[0] = process */
@@ -1681,7 +1694,7 @@ static const ProtobufCIntRange kv__heartbeat_response__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 9, 7 },
-  { 0, 23 }
+  { 0, 24 }
 };
 const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
 {
@@ -1691,7 +1704,7 @@ const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
   "Kv__HeartbeatResponse",
   "kv",
   sizeof(Kv__HeartbeatResponse),
-  23,
+  24,
   kv__heartbeat_response__field_descriptors,
   kv__heartbeat_response__field_indices_by_name,
   2,  kv__heartbeat_response__number_ranges,

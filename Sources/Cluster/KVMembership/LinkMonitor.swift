@@ -88,6 +88,7 @@ struct LinkMonitor: Sendable {
         var row = Row()
         /// Whether the peer gets no answers from this node.
         var isUnreached = false
+        var mastersHash: UInt64 = 0
 
         /// When the peer's last heartbeat arrived.
         var requestReceivedAt = MonotonicTime.zero
@@ -379,6 +380,7 @@ struct LinkMonitor: Sendable {
         link.unansweredSince = nil
         link.isRefused = false
         link.isUnreached = answer.isUnreached
+        link.mastersHash = answer.mastersHash
         link.row = Row(down: answer.down, late: answer.late, slow: answer.slow, accused: answer.accused)
         link.capacity = Capacity(
             diskFails: answer.diskFails,
@@ -515,6 +517,14 @@ struct LinkMonitor: Sendable {
     func condition(of node: String) -> Condition { indices[node].map { links[$0].condition } ?? Condition() }
 
     func capacity(of node: String) -> Capacity { indices[node].map { links[$0].capacity } ?? Capacity() }
+
+    /// The hash of the node's `RedisMasters`, or nil if it is not in contact.
+    func mastersHash(of node: String) -> UInt64? { isInContact(node) ? self[node]?.mastersHash : nil }
+
+    /// Whether the node is known to be lost, stopped or shutting down.
+    func isAway(_ node: String) -> Bool {
+        self[node].map { $0.isLost || $0.isRefused || $0.condition.isLeaving } ?? false
+    }
 
     /// The nodes that get heartbeats.
     var calledNodes: [String] { links.filter(\.isCalled).map(\.node) }

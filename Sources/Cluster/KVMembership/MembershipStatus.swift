@@ -69,7 +69,35 @@ package struct MembershipStatus: Sendable {
         )
     }
 
+    /// The masters for Redis Cluster clients, without `isAgreed`. It is nil unless this process has registered a Redis
+    /// port.
+    package var redisMasters: RedisMasters? {
+        guard isRegistered, roster.registrations[known.node]?.node.redisAddress != nil else { return nil }
+        let names = (map?.nodes.keys.sorted() ?? [known.node]).filter {
+            roster.registrations[$0]?.node.redisAddress != nil && policy?.removed.contains($0) != true
+        }
+        // Such a node must not claim all slots. It is more likely that all others serve.
+        let isAlone = 2 * links.calledNodes.count(where: links.isLost) > links.calledNodes.count && isCutOff
+        // The last node to stop keeps the slots, so that clients still know a Cluster port after the restart.
+        let isLast = names.allSatisfy { $0 == known.node || links.isAway($0) }
+        let isMaster = names.contains(known.node) && (!isLeaving || isLast) && !isAlone
+        func describe(_ name: String) -> RedisMasters.Node? {
+            guard let registration = roster.registrations[name]?.node, let ordinary = registration.redisAddress,
+                let cluster = registration.redisClusterAddress
+            else { return nil }
+            let isServing = name == known.node ? isMaster : isAlone || !links.isAway(name)
+            return .init(name: name, clusterAddress: cluster, ordinaryAddress: ordinary, isServing: isServing)
+        }
+        let nodes = names.compactMap(describe)
+        var masters = RedisMasters(own: describe(known.node), nodes: nodes, isComplete: nodes.count == names.count)
+        masters.isCutOff = isAlone
+        return masters
+    }
+
     // MARK: Other nodes
+
+    /// The hash of another node's `redisMasters`, or nil if it is not in contact.
+    package func mastersHash(of node: String) -> UInt64? { links.mastersHash(of: node) }
 
     /// The link status of each peer that is in the shard map, or that a shard is waiting for.
     package var peers: [PeerStatus] {

@@ -237,10 +237,14 @@ struct  Kv__HeartbeatResponse
    * The room on the node's disk suffices only for deletes and a checkpoint.
    */
   protobuf_c_boolean disk_nearly_full;
+  /*
+   * A hash of the masters that the node names to Redis Cluster clients, or 0 if it names none.
+   */
+  uint64_t masters_hash;
 };
 #define KV__HEARTBEAT_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_response__descriptor) \
-    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0 }
+    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0 }
 
 
 /*

@@ -2979,6 +2979,8 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     package var isUnreached: Bool
     /// The room on the node's disk suffices only for deletes and a checkpoint.
     package var isDiskNearlyFull: Bool
+    /// A hash of the masters that the node names to Redis Cluster clients, or 0 if it names none.
+    package var mastersHash: UInt64
 
     package init(
         process: UInt64 = 0,
@@ -3003,7 +3005,8 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         validMilliseconds: Int = 0,
         accused: [String] = [],
         isUnreached: Bool = false,
-        isDiskNearlyFull: Bool = false
+        isDiskNearlyFull: Bool = false,
+        mastersHash: UInt64 = 0
     ) {
         self.process = process
         self.incarnation = incarnation
@@ -3028,6 +3031,7 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.accused = accused
         self.isUnreached = isUnreached
         self.isDiskNearlyFull = isDiskNearlyFull
+        self.mastersHash = mastersHash
     }
 
     package init(_ message: Kv__HeartbeatResponse) {
@@ -3054,10 +3058,11 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.accused = UnsafeBufferPointer(start: message.accused, count: message.n_accused).map { String(cString: $0!) }
         self.isUnreached = message.unreached != 0
         self.isDiskNearlyFull = message.disk_nearly_full != 0
+        self.mastersHash = message.masters_hash
     }
 
     package var maxEncodedBytes: Int {
-        var count = 141
+        var count = 151
         count += 7 * self.views.count
         for element in self.views { count += element.maxEncodedBytes }
         count += 7 * self.down.count
@@ -3113,6 +3118,7 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         message.accused = arena.list(self.accused) { element, arena in arena.text(element) }
         message.unreached = self.isUnreached ? 1 : 0
         message.disk_nearly_full = self.isDiskNearlyFull ? 1 : 0
+        message.masters_hash = self.mastersHash
         return message
     }
 }

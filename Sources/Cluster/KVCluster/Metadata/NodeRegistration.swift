@@ -12,6 +12,8 @@ package struct NodeRegistration: Sendable, Hashable {
     package var disk: UInt64?
     /// Where Redis clients reach the node; nil if it has no Redis port.
     package var redisAddress: NodeAddress?
+    /// Where Redis Cluster clients reach the node; nil if it has no Cluster port.
+    package var redisClusterAddress: NodeAddress?
     /// The process's incarnation, if a rebuild of the registry has given this entry another revision.
     package var incarnation: UInt64?
     package var unknownFields = UnknownFields()
@@ -34,6 +36,7 @@ extension NodeRegistration: RegistryValue {
         zone = try fields.takeIfPresent("zone")
         disk = try fields.takeIfPresent("disk")
         redisAddress = try (fields.takeIfPresent("redis") as String?).flatMap { NodeAddress(parsing: $0) }
+        redisClusterAddress = try (fields.takeIfPresent("redisCluster") as String?).flatMap { NodeAddress(parsing: $0) }
         incarnation = try fields.takeIfPresent("incarnation")
         guard address.port <= 65_535 else { throw RegistryValueError("\"port\" is above 65535") }
     }
@@ -45,6 +48,7 @@ extension NodeRegistration: RegistryValue {
         fields.put("zone", zone)
         fields.put("disk", disk)
         fields.put("redis", redisAddress?.description)
+        fields.put("redisCluster", redisClusterAddress?.description)
         fields.put("incarnation", incarnation)
     }
 }

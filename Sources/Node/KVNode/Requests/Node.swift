@@ -32,6 +32,7 @@ package final class Node: Sendable {
     let proofs: MembershipProofs
     let lockQueues = LockQueues()
     package let redis: RedisSupport
+    package let redisMasters = RedisMasterTracker()
     let subscriberReporter: SubscriberReporter
     private let copies: Copies
     private let quarantine: QuarantineWriter
@@ -181,6 +182,7 @@ package final class Node: Sendable {
         membership.step(.tick(memoryPercent: context.memoryPercent))
         let (silent, isCutOff) = membership.read { ($0.silentNodes, $0.isCutOff) }
         absences.update(silent: silent, isCutOff: isCutOff, now: environment.now)
+        membership.read(redisMasters.update)
         forwarder.tick()
         subscriberReporter.advance()
         redis.noteUsedMemory(bytes: usedMemoryBytes)
@@ -224,6 +226,7 @@ package final class Node: Sendable {
     /// Applies entries of the registry: all of them at first, and later the changed ones.
     package func registryChanged(_ entries: [RegistryEntry]) {
         guard membership.registryChanged(entries) else { return }
+        membership.read(redisMasters.update)
         let claimed = claimedIncarnation.load(ordering: .relaxed)
         guard claimed > 0, RegistryGeneration.of(entries) > RegistryGeneration.of(claimed) else { return }
         if !membership.read({ $0.isRegistered }) { registrationIsLost.store(true, ordering: .relaxed) }

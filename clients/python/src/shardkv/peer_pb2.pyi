@@ -144,7 +144,7 @@ class HeartbeatRequest(_message.Message):
     def __init__(self, node: _Optional[str] = ..., process: _Optional[int] = ..., incarnation: _Optional[int] = ..., known_process: _Optional[int] = ..., known_change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., padding: _Optional[bytes] = ..., frequent: bool = ..., accused: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
-    __slots__ = ["accused", "calls_crowded", "change", "copying", "disk_fails", "disk_nearly_full", "down", "flush_ms", "fresh_ms", "full_databases", "granted", "has_room", "incarnation", "late", "leaving", "memory_percent", "padding", "process", "slow", "unreached", "valid_ms", "views", "wall_ms"]
+    __slots__ = ["accused", "calls_crowded", "change", "copying", "disk_fails", "disk_nearly_full", "down", "flush_ms", "fresh_ms", "full_databases", "granted", "has_room", "incarnation", "late", "leaving", "masters_hash", "memory_percent", "padding", "process", "slow", "unreached", "valid_ms", "views", "wall_ms"]
     ACCUSED_FIELD_NUMBER: _ClassVar[int]
     CALLS_CROWDED_FIELD_NUMBER: _ClassVar[int]
     CHANGE_FIELD_NUMBER: _ClassVar[int]
@@ -160,6 +160,7 @@ class HeartbeatResponse(_message.Message):
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     LATE_FIELD_NUMBER: _ClassVar[int]
     LEAVING_FIELD_NUMBER: _ClassVar[int]
+    MASTERS_HASH_FIELD_NUMBER: _ClassVar[int]
     MEMORY_PERCENT_FIELD_NUMBER: _ClassVar[int]
     PADDING_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
@@ -183,6 +184,7 @@ class HeartbeatResponse(_message.Message):
     incarnation: int
     late: _containers.RepeatedScalarFieldContainer[str]
     leaving: bool
+    masters_hash: int
     memory_percent: int
     padding: bytes
     process: int
@@ -191,7 +193,7 @@ class HeartbeatResponse(_message.Message):
     valid_ms: int
     views: _containers.RepeatedCompositeFieldContainer[RegistryEntry]
     wall_ms: int
-    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., leaving: bool = ..., down: _Optional[_Iterable[str]] = ..., late: _Optional[_Iterable[str]] = ..., slow: _Optional[_Iterable[str]] = ..., padding: _Optional[bytes] = ..., flush_ms: _Optional[int] = ..., disk_fails: bool = ..., copying: bool = ..., memory_percent: _Optional[int] = ..., calls_crowded: bool = ..., full_databases: _Optional[int] = ..., fresh_ms: _Optional[int] = ..., valid_ms: _Optional[int] = ..., accused: _Optional[_Iterable[str]] = ..., unreached: bool = ..., disk_nearly_full: bool = ...) -> None: ...
+    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., leaving: bool = ..., down: _Optional[_Iterable[str]] = ..., late: _Optional[_Iterable[str]] = ..., slow: _Optional[_Iterable[str]] = ..., padding: _Optional[bytes] = ..., flush_ms: _Optional[int] = ..., disk_fails: bool = ..., copying: bool = ..., memory_percent: _Optional[int] = ..., calls_crowded: bool = ..., full_databases: _Optional[int] = ..., fresh_ms: _Optional[int] = ..., valid_ms: _Optional[int] = ..., accused: _Optional[_Iterable[str]] = ..., unreached: bool = ..., disk_nearly_full: bool = ..., masters_hash: _Optional[int] = ...) -> None: ...
 
 class IntroduceRequest(_message.Message):
     __slots__ = ["caller", "challenge", "cluster", "is_replication", "node", "process", "proof"]

@@ -64,7 +64,9 @@ struct ColdService {
             guard !node.membership.waitsForRegistry else {
                 throw RPCError(.unavailable, "\(node.name) waits for its registry", reason: .notReady)
             }
-            respond(node.membership.heartbeat(request))
+            var response = node.membership.heartbeat(request)
+            response.mastersHash = node.redisMasters.hash
+            respond(response)
         case .gather(let request): respond(try cluster.gather(request, now: now))
         case .getPositions(let request): respond(node.membership.positions(request))
         case .getCommits(let request): respond(cluster.commits(request))
