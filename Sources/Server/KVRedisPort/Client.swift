@@ -15,6 +15,10 @@ final class Client {
     let listing: ClientList.Entry
     let calls = Calls()
     let queue = CommandQueue()
+    /// Nil unless this is a connection of the Cluster port.
+    let redirector: Redirector?
+    /// The slots that the connection's unfinished SCAN lists.
+    var scannedSlots: SlotSet?
     let replies = OutputBuffer(capacity: OutputBuffer.sessionBytes)
     @exclusivity(unchecked) var database = 0
     @exclusivity(unchecked) var resp3 = false
@@ -40,6 +44,7 @@ final class Client {
         self.port = port
         self.limit = limit
         authenticator = context.authenticator
+        redirector = port.isForCluster ? Redirector(port, queue: queue) : nil
         meter = CommandMeter(context)
         listing = ClientList.Entry(number: number, address: context.address, now: meter.now)
     }
@@ -59,7 +64,7 @@ final class Client {
 
     func fail(_ error: ErrorReply) {
         reply.error(error.text)
-        meter.fail(CallOutcome(redisError: error.text.utf8))
+        meter.fail(error.outcome ?? CallOutcome(redisError: error.text.utf8))
         if let limit = error.limit { port.host.noteExceeded(limit) }
         if error.isOutage { queue.refuseQueued(now: meter.now) }
     }

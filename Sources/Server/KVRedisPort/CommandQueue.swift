@@ -27,6 +27,9 @@ final class CommandQueue {
 
     var bytes: Bytes { Bytes(start: buffer.base + start, count: count) }
     var count: Int { buffer.count - start }
+    /// How many bytes have ever arrived, and how many of them precede the first command.
+    var receivedBytes: Int { arrivals.byteCount }
+    var removedBytes: Int { receivedBytes - count }
     var heldBytes: Int { buffer.chargedBytes + parser.extraBytes }
     var mayHaveCommand: Bool { count >= neededBytes }
     /// Whether the first command must be refused, because it was already queued when an earlier one failed on an
@@ -123,7 +126,7 @@ private struct ArrivalTimes {
     /// Beyond this number, further reads share the time of the last one.
     private static var maxReads: Int { 256 }
 
-    private var byteCount = 0
+    private(set) var byteCount = 0
     private var oldest = StopwatchTime.zero
     /// The later reads, each with the number of bytes before it. Only a pipeline has any.
     private var later: [(start: Int, time: StopwatchTime)] = []

@@ -36,7 +36,7 @@ struct ConnectionCommands {
         client.name = name
         let greeting: Reply = [
             "server": "redis", "version": .text(Introspection.redisVersion), "proto": .integer(version),
-            "id": .integer(Int(client.number)), "mode": "standalone", "role": "master", "modules": [],
+            "id": .integer(Int(client.number)), "mode": .text(client.port.mode), "role": "master", "modules": [],
         ]
         greeting.write(to: client.reply)
     }

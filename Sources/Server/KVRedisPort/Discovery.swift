@@ -24,12 +24,14 @@ package struct RedisTopology: Sendable {
         self.addresses = addresses
         self.lost = lost
     }
+
+    func server(_ name: String) -> Discovery.Server? { addresses[name].map { .init(name: name, address: $0) } }
 }
 
-/// Answers SENTINEL and CLUSTER, by which clients find their server. An outdated answer is harmless: any node accepts
-/// any command, and forwards it if necessary.
+/// Answers SENTINEL, by which clients find their server. An outdated answer is harmless: any node accepts any command,
+/// and forwards it if necessary.
 final class Discovery: Sendable {
-    private struct Server {
+    struct Server {
         let name: String
         let address: NodeAddress
 
@@ -41,7 +43,6 @@ final class Discovery: Sendable {
     private static let standardNames = databaseNames + ["mymaster"]
     private static let maxAliases = 64
     private static let maxAliasBytes = 256
-    private static let lastSlot = RedisPartition.slotCount - 1
 
     private let topologyOfKey: @Sendable ([UInt8]) -> RedisTopology
     /// Non-standard master names that clients have asked for, the most recent last. They all refer to database 0.
@@ -52,16 +53,18 @@ final class Discovery: Sendable {
     func topology(of database: Int) -> RedisTopology { topologyOfKey(RedisPartition(whole: database).tag) }
 
     /// The address of each database's master.
-    var masters: [NodeAddress?] { Self.databaseNames.indices.map { try? servers(in: topology(of: $0))[0].address } }
+    var masters: [NodeAddress?] { Self.databaseNames.indices.map(master) }
+
+    func master(of database: Int) -> NodeAddress? { try? servers(in: topology(of: database))[0].address }
 
     func masterNames(of database: Int) -> [String] {
         [Self.databaseNames[database]] + (database == 0 ? ["mymaster"] + aliases.withLock { $0 } : [])
     }
 
     /// The shard's nodes that have a Redis port, the master first. If there are none, it returns this node instead.
-    private func servers(in topology: RedisTopology) throws(ErrorReply) -> [Server] {
+    func servers(in topology: RedisTopology) throws(ErrorReply) -> [Server] {
         for names in [topology.members, [topology.node]] {
-            let servers = names.compactMap { name in topology.addresses[name].map { Server(name: name, address: $0) } }
+            let servers = names.compactMap(topology.server)
             if !servers.isEmpty { return servers }
         }
         throw ErrorReply("LOADING this node is starting")
@@ -117,69 +120,5 @@ final class Discovery: Sendable {
             ("name", .text(name)), ("ip", .text(server.address.host)), ("port", "\(server.address.port)"),
             ("runid", .text(server.id)), ("flags", role), ("role-reported", role),
         ]
-    }
-
-    // MARK: Cluster
-
-    /// Answers CLUSTER as if the replicas of database 0 served all hash slots.
-    func cluster(_ arguments: Arguments) throws(ErrorReply) -> Reply {
-        let topology = topology(of: 0)
-        let servers = try servers(in: topology)
-        let range: [Reply] = [0, .integer(Self.lastSlot)]
-        switch (arguments[1], arguments.count) {
-        case ("keyslot", 3): return .integer(HashSlot.of(key: arguments[2]))
-        case ("slots", 2):
-            let listed = servers.prefix(1) + servers.dropFirst().filter { !topology.lost.contains($0.name) }
-            return [.array(range + listed.map { [.text($0.address.host), .integer($0.address.port), .text($0.id)] })]
-        case ("shards", 2):
-            let nodes = (servers + formerServers(in: topology)).enumerated().map { index, server -> Reply in
-                [
-                    "id": .text(server.id), "port": .integer(server.address.port), "ip": .text(server.address.host),
-                    "endpoint": .text(server.address.host), "role": index == 0 ? "master" : "replica",
-                    "replication-offset": 1, "health": topology.lost.contains(server.name) ? "fail" : "online",
-                ]
-            }
-            return [["slots": .array(range), "nodes": .array(nodes)]]
-        case ("nodes", 2): return .verbatim(nodeLines(servers, topology))
-        case ("info", 2):
-            let slots = RedisPartition.slotCount
-            let fields = [
-                "state:ok", "slots_assigned:\(slots)", "slots_ok:\(slots)", "slots_pfail:0", "slots_fail:0",
-                "known_nodes:\(servers.count + formerServers(in: topology).count)", "size:1",
-                "current_epoch:\(topology.view)", "my_epoch:\(topology.view)",
-            ]
-            return .verbatim(fields.map { "cluster_\($0)\r\n" }.joined())
-        default: throw .unknownSubcommand(arguments)
-        }
-    }
-
-    /// The dead nodes that are not, or no longer, members of the shard. Redis Cluster keeps listing a dead node, and
-    /// clients close their connections to it when they see that it has failed.
-    private func formerServers(in topology: RedisTopology) -> [Server] {
-        topology.lost.subtracting(topology.members).sorted().compactMap { name in
-            topology.addresses[name].map { Server(name: name, address: $0) }
-        }
-    }
-
-    /// Formats the reply to CLUSTER NODES. Clients look for a line with `myself`, so this node appears even if it has
-    /// no replica of database 0. A dead node that is no member appears as Redis Cluster shows a master after its
-    /// failover: failed, and without slots.
-    private func nodeLines(_ members: [Server], _ topology: RedisTopology) -> String {
-        func line(_ server: Server, role: String, master: String = "-", slots: String = "") -> String {
-            let isLost = topology.lost.contains(server.name)
-            let flags = (server.name == topology.node ? "myself," : "") + role + (isLost ? ",fail" : "")
-            let address = "\(server.address.host):\(server.address.port)"
-            let link = isLost ? "disconnected" : "connected"
-            return "\(server.id) \(address)@0 \(flags) \(master) 0 0 \(topology.view) \(link)\(slots)\n"
-        }
-        var replicas = Array(members.dropFirst())
-        if !members.contains(where: { $0.name == topology.node }), let address = topology.addresses[topology.node] {
-            replicas.append(Server(name: topology.node, address: address))
-        }
-        let lines =
-            [line(members[0], role: "master", slots: " 0-\(Self.lastSlot)")]
-            + replicas.map { line($0, role: "slave", master: members[0].id) }
-            + formerServers(in: topology).map { line($0, role: "master") }
-        return lines.joined()
     }
 }

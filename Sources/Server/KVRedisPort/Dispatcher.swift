@@ -34,6 +34,7 @@ final class Dispatcher {
         do throws(ErrorReply) {
             guard let info else { throw ErrorReply(CommandTable.unknownCommandError(arguments)) }
             try admit(info, arguments)
+            if info.session != .watch { try client.redirector?.admit(info, arguments, in: transaction.scope) }
             if transaction.isOpen, ![.multi, .exec, .discard, .watch, .quit, .reset].contains(info.session) {
                 try transaction.enqueue(info, arguments)
             } else {
@@ -90,11 +91,11 @@ final class Dispatcher {
             case .slowlog: try client.port.slowLog.execute(arguments, for: client)
             case .wait: try Introspection(client).wait(arguments)
             case .sentinel: try client.port.discovery.sentinel(arguments).write(to: reply)
-            case .cluster: try client.port.discovery.cluster(arguments).write(to: reply)
+            case .cluster: try ClusterDescription(at: client.port).reply(to: arguments).write(to: reply)
 
             case .multi: try transaction.begin()
             case .discard: try transaction.discard()
-            case .watch: try transaction.watch(arguments)
+            case .watch: try transaction.watch(info, arguments)
             case .unwatch: transaction.unwatch()
             case .exec: try transaction.commit { self.execute($0, $1, isInTransaction: true) }
 

@@ -1,4 +1,6 @@
 internal import KVRedis
+internal import KVServing
+internal import KVSharding
 internal import KVWire
 
 /// An error as a Redis client gets it.
@@ -9,6 +11,8 @@ struct ErrorReply: Error {
     private(set) var isOutage = false
     /// Whether the command may have written despite the error.
     private(set) var isInDoubt = false
+    /// What the metrics count, if not the error's code.
+    private(set) var outcome: CallOutcome?
     /// The port's own limit that the command has exceeded. The node counts the limits that it enforces.
     private(set) var limit: ExceededLimit.Kind?
 
@@ -59,6 +63,19 @@ struct ErrorReply: Error {
     static let notExecuted = Self("TRYAGAIN not executed, because an earlier command of this pipeline has failed")
     /// The encoded stand-in for a reply that the node's response lacks.
     static var malformedReply: Bytes { Bytes(literal: "-ERR the reply is malformed\r\n") }
+
+    static var clusterDown: Self {
+        var reply = Self("CLUSTERDOWN this node is cut off from the others")
+        reply.isOutage = true
+        reply.outcome = CallOutcome(redisError: "TRYAGAIN".utf8)
+        return reply
+    }
+
+    static func moved(_ slot: Int, to address: NodeAddress) -> Self {
+        var reply = Self("MOVED \(slot) \(address.host):\(address.port)")
+        reply.outcome = .ok
+        return reply
+    }
 
     static func unknownSubcommand(_ arguments: Arguments) -> Self {
         let name = arguments[1].word

@@ -32,7 +32,7 @@ final class PortStatistics: Sendable {
     }
 }
 
-/// Answers INFO. The keys are those of the whole cluster, and the other figures are this node's.
+/// Answers INFO. The keys are those of the whole cluster, or a master's share, and the other figures are this node's.
 struct Info {
     private let client: Client
     private let figures: RedisFigures
@@ -50,8 +50,10 @@ struct Info {
     func reply(mayWait: Bool) {
         guard mayWait, wants("Keyspace") else { return write(sections) }
         KeyCensus(client).count { counts in
-            let lines = counts.enumerated().filter { $1.keys > 0 }.map { database, count in
-                "db\(database):keys=\(count.keys),expires=\(count.expiring),avg_ttl=0"
+            let slots = client.port.listedSlots
+            let shares = counts.map { (keys: slots.share(of: $0.keys), expiring: slots.share(of: $0.expiring)) }
+            let lines = shares.enumerated().filter { $1.keys > 0 }.map { database, count in
+                "db\(database):keys=\(count.keys),expires=\(min(count.keys, count.expiring)),avg_ttl=0"
             }
             write(sections + [("Keyspace", lines)])
         }
@@ -80,7 +82,7 @@ struct Info {
         return [
             ("Server", server), ("Clients", clients), ("Memory", memory), ("Persistence", persistence),
             ("Stats", totals), ("Replication", replication), ("CPU", cpu), ("Modules", []),
-            ("Cluster", ["cluster_enabled:0"]),
+            ("Cluster", ["cluster_enabled:\(client.port.isForCluster ? 1 : 0)"]),
         ]
     }
 
@@ -90,10 +92,13 @@ struct Info {
     private var server: [String] {
         let uptime = client.port.host.now.milliseconds(since: client.port.statistics.startedAt) / 1000
         let topology = client.port.discovery.topology(of: client.database)
+        let address =
+            client.port.isForCluster ? client.port.host.masters.own?.clusterAddress : topology.addresses[topology.node]
         return [
             "redis_version:\(Introspection.redisVersion)", "server_name:shardkv", "redis_git_sha1:00000000",
-            "redis_git_dirty:0", "redis_mode:standalone", "os:\(Self.system)", "arch_bits:64", "multiplexing_api:epoll",
-            "process_id:\(getpid())", "run_id:\(runID)", "tcp_port:\(topology.addresses[topology.node]?.port ?? 0)",
+            "redis_git_dirty:0", "redis_mode:\(client.port.mode)", "os:\(Self.system)", "arch_bits:64",
+            "multiplexing_api:epoll",
+            "process_id:\(getpid())", "run_id:\(runID)", "tcp_port:\(address?.port ?? 0)",
             "uptime_in_seconds:\(uptime)", "uptime_in_days:\(uptime / 86400)", "config_file:",
         ]
     }

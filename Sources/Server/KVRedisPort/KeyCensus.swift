@@ -40,7 +40,7 @@ final class KeyCensus {
                 }
             } then: {
                 guard let total else { return client.fail(mayNotCount) }
-                client.reply.integer(total)
+                client.reply.integer(client.port.listedSlots.share(of: total))
             }
         }
     }

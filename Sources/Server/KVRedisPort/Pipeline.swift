@@ -21,10 +21,11 @@ final class Pipeline {
     static var requestID: UInt32 { 0 }
     static var maxCommands: Int { 128 }
     /// The size limit of a batch. A single command may exceed it.
-    private static var maxBytes: Int { 256 << 10 }
+    static var maxBytes: Int { 256 << 10 }
     private static var malformedResponse: RPCError { RPCError(.internal, "the node's response is malformed") }
 
     private let client: Client
+    private let isForCluster: Bool
     private let request = OutputBuffer(capacity: OutputBuffer.sessionBytes)
     @exclusivity(unchecked) private var batch: Batch?
     /// The commands of `batch` after its first, with their lengths in the queue. A lone command never touches them.
@@ -38,7 +39,10 @@ final class Pipeline {
     /// Whether a request is prepared, and the node has yet to take it.
     @exclusivity(unchecked) private(set) var isReady = false
 
-    init(_ client: Client) { self.client = client }
+    init(_ client: Client) {
+        self.client = client
+        isForCluster = client.port.isForCluster
+    }
 
     deinit { commands.deallocate() }
 
@@ -100,10 +104,12 @@ final class Pipeline {
         return true
     }
 
-    /// Like `partition`, but nil also for a script of a sharded database, which cannot be sent as it has arrived.
+    /// Like `partition`, but nil also for a script of a sharded database, which cannot be sent as it has arrived, and
+    /// for a command that may be redirected.
     @inline(__always)
     private func plainPartition(of info: CommandInfo, _ arguments: Arguments, isSharded: Bool) -> Int? {
         if isSharded, info.group == .scripts { return nil }
+        if isForCluster, client.redirector?.allows(info, arguments, in: .single) == false { return nil }
         return Self.partition(of: info, arguments, in: client.database, isSharded: isSharded)
     }
 

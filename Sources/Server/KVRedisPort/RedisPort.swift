@@ -16,6 +16,7 @@ package protocol RedisHost: Sendable {
     /// The databases that refuse flushes.
     var protectedDatabases: [Int] { get }
     var audit: AuditLog { get }
+    var masters: RedisMasters { get }
 
     func shard(of key: [UInt8]) -> Int
     /// Whether the shard map gives the shard to no node, so that it has no keys.
@@ -24,6 +25,8 @@ package protocol RedisHost: Sendable {
     func topology(of key: [UInt8]) -> RedisTopology
     /// Called when the port itself refuses a command because of a limit that Redis lacks.
     func noteExceeded(_ limit: ExceededLimit.Kind)
+    /// Called when a connection of the Cluster port first uses a key.
+    func noteClusterClient()
 }
 
 /// The port for the Redis protocol, RESP2 and RESP3. Any node accepts commands for any key, and forwards them if
@@ -37,11 +40,29 @@ package struct RedisPort: Port {
     let clients = ClientList()
     let slowLog = SlowLogView()
     let statistics: PortStatistics
+    /// Whether this is the Cluster port. Only the port tells a Cluster client from others: one that has cached the
+    /// slots begins a connection as any client does.
+    private(set) var isForCluster = false
 
     package init(host: any RedisHost) {
         self.host = host
         statistics = PortStatistics(startedAt: host.now)
         discovery = Discovery { host.topology(of: $0) }
+    }
+
+    /// The node's Cluster port, which shares this port's caches and statistics.
+    package var forClusterClients: RedisPort {
+        var port = self
+        port.isForCluster = true
+        return port
+    }
+
+    var mode: String { isForCluster ? "cluster" : "standalone" }
+
+    /// The slots whose keys this port lists and counts.
+    var listedSlots: SlotSet {
+        guard isForCluster, case let masters = host.masters, masters.isAnnounced else { return .all }
+        return SlotMap(masters).ownSlots
     }
 
     package func makeSession(_ context: SessionContext, configuration: ServerConfiguration) -> any PortSession {

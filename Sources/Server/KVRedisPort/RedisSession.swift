@@ -99,11 +99,19 @@ final class RedisSession: PortSession {
             let text = "\(problem) may have \(limit) bytes, and this one has \(length) or more"
             reject(ErrorReply(text, limit: client.isKnown ? .request : nil))
         case .incomplete: break
-        case .complete(let arguments, let length):
+        case .complete(var arguments, let length):
             stall = nil
             let info = arguments.first.flatMap(CommandTable.find)
             if !arguments.isEmpty { client.begin(info, length: length) }
             defer { if isDraining, !Self.preludes.contains(info?.session) { endInputOutsideTransaction() } }
+            if let redirector = client.redirector {
+                redirector.refresh()
+                if info != nil, client.queue.count > length {
+                    if beginSlotBatch(maxRequestBytes: limit) { return }
+                    // The attempt has reused the parser.
+                    arguments = client.queue.command(at: 0)!.arguments
+                }
+            }
             if let info, client.isKnown, !client.queue.isFirstRefused, isPlain || dispatcher.allowsFastPath,
                 pipeline.begin(
                     with: info,
@@ -119,6 +127,16 @@ final class RedisSession: PortSession {
             if let first = client.queue.command(at: 0) { dispatcher.dispatch(info, first.arguments) }
             client.queue.removeFirst(bytes: length)
         }
+    }
+
+    @inline(never)
+    private func beginSlotBatch(maxRequestBytes: Int) -> Bool {
+        guard client.port.layouts.isSharded(client.database), client.isKnown, !client.queue.isFirstRefused,
+            dispatcher.allowsFastPath, !dispatcher.isWatching,
+            let batch = SlotBatch(client, maxBytes: min(Pipeline.maxBytes, maxRequestBytes))
+        else { return false }
+        batch.sendNext()
+        return true
     }
 
     private func reject(_ error: ErrorReply) {
@@ -175,8 +193,10 @@ final class RedisSession: PortSession {
     var heldBytes: Int {
         client.queue.heldBytes + client.replies.chargedBytes + client.calls.heldBytes + client.collectedBytes
             + client.listedBytes + client.longReply.heldBytes + client.subscriptionBytes + pipeline.heldBytes
-            + (isPlain ? 0 : dispatcher.heldBytes)
+            + (isPlain ? 0 : dispatcher.heldBytes) + redirectionBytes
     }
+
+    private var redirectionBytes: Int { client.redirector?.heldBytes ?? 0 }
 
     func takeProgress() -> Bool { exchange(&hasMoved, with: false) }
 

@@ -37,10 +37,12 @@ struct Scans {
             default: throw .syntax
             }
         }
+        let slots = slotsToScan(from: cursor)
         var found = [[UInt8]]()
         var pagesLeft = Self.maxPagesPerScan
         readKeys(matching: pattern, from: cursor, pageBytes: 64 * count) { page, readOn in
-            found += page.keys
+            found += slots.select(page.keys)
+            client.scannedSlots = page.cursor == 0 ? nil : slots
             pagesLeft -= 1
             if page.cursor != 0, found.count < count, pagesLeft > 0 { return readOn() }
             filter(found, byType: type) {
@@ -51,10 +53,19 @@ struct Scans {
         }
     }
 
+    /// A scan may repeat keys, but should miss none if slots move meanwhile. So it keeps the slots with which it began.
+    /// And a node that has just lost all its slots lists every key, because their new masters may have been scanned.
+    private func slotsToScan(from cursor: UInt64) -> SlotSet {
+        if cursor != 0, let slots = client.scannedSlots { return slots }
+        let slots = client.port.listedSlots
+        return slots.ranges.isEmpty ? .all : slots
+    }
+
     func keys(matching pattern: Bytes) throws(ErrorReply) {
         let listing = KeyListing()
+        let slots = client.port.listedSlots
         readKeys(matching: try Self.glob(pattern)) { page, readOn in
-            listing.add(page.keys)
+            listing.add(slots.select(page.keys))
             client.listedBytes = listing.heldBytes
             page.cursor == 0 ? client.reply(withArrayOf: listing.count, in: listing.pieces) : readOn()
         }

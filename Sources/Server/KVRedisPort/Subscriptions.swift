@@ -37,7 +37,11 @@ final class Subscriptions {
 
     init(_ client: Client) { self.client = client }
 
-    deinit { subscriptions.values.compactMap(\.subscriber).forEach(client.port.host.subscribers.remove) }
+    deinit {
+        for subscriber in subscriptions.values.compactMap(\.subscriber) {
+            client.port.host.subscribers.remove(subscriber)
+        }
+    }
 
     var isEmpty: Bool { subscriptions.isEmpty }
     var followsPrimaries: Bool { !sentinelTopics.isEmpty }

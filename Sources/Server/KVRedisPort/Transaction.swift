@@ -42,6 +42,13 @@ final class Transaction {
     /// Whether the next EXEC depends on a WATCH.
     var isWatching: Bool { watches.database != nil || watches.unconfirmedCount > 0 }
 
+    /// What the next command is a part of.
+    var scope: Redirector.Scope {
+        if watches.database != nil { return .watchedTransaction }
+        guard isOpen || isWatching else { return .single }
+        return queue.commands.count == queue.localCount ? .startOfTransaction : .restOfTransaction
+    }
+
     func reset() {
         isOpen = false
         queue = Queue(database: 0)
@@ -67,9 +74,10 @@ final class Transaction {
 
     // MARK: WATCH
 
-    func watch(_ arguments: Arguments) throws(ErrorReply) {
+    func watch(_ info: CommandInfo, _ arguments: Arguments) throws(ErrorReply) {
         if isOpen { throw ErrorReply("ERR WATCH inside MULTI is not allowed") }
         watches.unconfirmedCount += 1
+        try client.redirector?.admit(info, arguments, in: scope)
         guard watches.database ?? client.database == client.database else { throw Self.twoDatabases }
         let command = Command("watch", arguments.dropFirst().map(Array.init))
         try charge(command)

@@ -59,6 +59,18 @@ struct TransactionBatch {
         guard executedCount > 1 || steps.contains(where: { $0.kind == .transaction }) else { return nil }
     }
 
+    /// Takes the one step at a byte offset of the queue, for a `SlotBatch`.
+    init?(stepAt offset: Int, of client: Client, maxBytes: Int) {
+        self.client = client
+        allowsTransactions = true
+        isSharded = true
+        guard let step = takeStep(at: offset, maxBytes: maxBytes) else { return nil }
+        steps = [step]
+    }
+
+    /// Makes the batch's first command the client's current one. It must be the first in the queue.
+    func makeCurrent() { client.begin(infos[0], length: steps[0].bytes) }
+
     /// The number of steps that the node executes.
     var executedCount: Int { steps.count { $0.count > 0 } }
     var writes: Bool { steps.contains(where: \.writes) }
@@ -125,6 +137,9 @@ struct TransactionBatch {
             ),
             own == partition ?? own
         else { return false }
+        let scope: Redirector.Scope =
+            step.kind == .command ? .single : step.count == 0 ? .startOfTransaction : .restOfTransaction
+        if client.redirector?.allows(command.info, command.arguments, in: scope) == false { return false }
         if isSharded, command.info.group == .scripts, Slots(of: command.info, command.arguments) != .none {
             let script = Command(command.info, command.arguments)
             guard let resolved = client.port.scripts.resolve(script, in: client.database, now: client.port.host.now),
@@ -165,6 +180,11 @@ struct TransactionBatch {
     func fail(with error: RPCError) {
         var infos = infos.makeIterator()
         for step in steps { answer(step, &infos) { client.fail(ErrorReply(error, mayHaveWritten: step.writes)) } }
+    }
+
+    func fail(with reply: ErrorReply) {
+        var infos = infos.makeIterator()
+        for step in steps { answer(step, &infos) { client.fail(reply) } }
     }
 
     /// - Parameter writeResult: writes the reply to the data command, or to EXEC.

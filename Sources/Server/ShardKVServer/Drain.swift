@@ -1,4 +1,5 @@
 import KVAdmin
+import KVCluster
 import KVEventLoop
 import KVNode
 import KVRegistry
@@ -12,6 +13,9 @@ struct Drain {
     /// remain are then still in use.
     private static let gracePeriod = Duration.milliseconds(500)
     private static let longestCommand = Duration.seconds(4)
+    /// Nodes that share no shard need two of their rare heartbeats to agree on the masters.
+    private static let longestAgreement = Duration.seconds(5)
+    private static let redirectPeriod = Duration.seconds(2)
     private static let pollInterval = Duration.milliseconds(10)
 
     private let node: Node
@@ -35,9 +39,26 @@ struct Drain {
             logger.warning("the drain timed out before all shards were handed over: raise --drain-timeout")
         }
         logger.reportLastHolder(of: node.lastHeldShards, node: node.name, hasDisk: hasDisk)
+        await redirectClusterClients()
         await dismissClients()
         await finishRunningCalls()
         return node.lastCopies
+    }
+
+    /// Many Redis Cluster clients learn of a change only from MOVED, so the node stays for a while to reply that.
+    private func redirectClusterClients() async {
+        let tracker = node.redisMasters
+        guard tracker.hasClients else { return }
+        let deadline = ContinuousClock.now + min(timeout, Self.longestAgreement)
+        while ContinuousClock.now < deadline {
+            let known = tracker.current
+            guard known.isAnnounced, !known.isCutOff, known.masters.contains(where: { $0 != known.own }) else { return }
+            if known.isAgreed, !known.hasSlots {
+                try? await Task.sleep(for: min(timeout, Self.redirectPeriod))
+                return
+            }
+            try? await Task.sleep(for: Self.pollInterval)
+        }
     }
 
     private func dismissClients() async {

@@ -11,14 +11,38 @@ import KVStorage
 
 /// Where a server offers the Redis protocol.
 package struct RedisListener: Sendable {
-    private let listen: NodeAddress
-    private let advertised: NodeAddress?
+    /// One of the two ports.
+    package struct Endpoint: Sendable {
+        fileprivate let listen: NodeAddress
+        fileprivate let advertised: NodeAddress?
 
-    /// - Parameter advertised: where clients reach the port, if that differs from `listen`.
-    package init(listen: NodeAddress, advertised: NodeAddress?) {
-        self.listen = listen
-        self.advertised = advertised
+        /// - Parameter advertised: where clients reach the port, if that differs from `listen`.
+        package init(listen: NodeAddress, advertised: NodeAddress?) {
+            self.listen = listen
+            self.advertised = advertised
+        }
+
+        fileprivate func address(boundTo bound: BoundAddress, nodeHost: String) -> NodeAddress {
+            let host = ["0.0.0.0", "::"].contains(listen.host) ? nodeHost : listen.host
+            return advertised ?? NodeAddress(host: host, port: Int(bound.port))
+        }
     }
+
+    typealias Addresses = (ordinary: NodeAddress, cluster: NodeAddress?)
+
+    private let ordinary: Endpoint
+    private let cluster: Endpoint?
+
+    /// - Parameter cluster: the port for Redis Cluster clients.
+    package init(ordinary: Endpoint, cluster: Endpoint?) {
+        self.ordinary = ordinary
+        self.cluster = cluster
+    }
+
+    var portCount: Int { cluster == nil ? 1 : 2 }
+
+    /// Whether the node is behind NAT, and does not know where clients reach its Cluster port.
+    var lacksClusterAddress: Bool { cluster != nil && ordinary.advertised != nil && cluster?.advertised == nil }
 
     /// Returns why a cluster with this key routing cannot serve Redis, or nil if it can.
     func objection(to routing: KeyRouting) -> String? {
@@ -27,16 +51,23 @@ package struct RedisListener: Sendable {
             + "\"hashTags\": true"
     }
 
-    func configuration(for node: Node, _ security: ServerSecurity) -> ListenerConfiguration {
-        var listener = security.bestListener(at: listen)
-        listener.translator = RedisPort(host: NodeAsRedisHost(node: node))
-        return listener
+    /// The ordinary port comes first.
+    func configurations(for node: Node, _ security: ServerSecurity) -> [ListenerConfiguration] {
+        let port = RedisPort(host: NodeAsRedisHost(node: node))
+        return zip([ordinary, cluster].compactMap(\.self), [port, port.forClusterClients]).map { endpoint, port in
+            var listener = security.bestListener(at: endpoint.listen)
+            listener.translator = port
+            return listener
+        }
     }
 
-    /// The address that SENTINEL and CLUSTER give to clients.
-    func address(boundTo bound: BoundAddress, nodeHost: String) -> NodeAddress {
-        let host = advertised?.host ?? (["0.0.0.0", "::"].contains(listen.host) ? nodeHost : listen.host)
-        return NodeAddress(host: host, port: advertised?.port ?? Int(bound.port))
+    /// The addresses that SENTINEL and CLUSTER give to clients.
+    /// - Parameter bound: in the order of `configurations`.
+    func addresses(boundTo bound: [BoundAddress], nodeHost: String) -> Addresses {
+        (
+            ordinary.address(boundTo: bound[0], nodeHost: nodeHost),
+            lacksClusterAddress ? nil : cluster?.address(boundTo: bound[1], nodeHost: nodeHost)
+        )
     }
 }
 
@@ -53,10 +84,12 @@ private struct NodeAsRedisHost: RedisHost {
     var expensiveCalls: [SlowCall] { node.expensiveCalls }
     var protectedDatabases: [Int] { node.protectedDatabases }
     var audit: AuditLog { node.audit }
+    var masters: RedisMasters { node.redisMasters.current }
 
     func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes(node.cluster.routing.shard) }
     func isUnassigned(_ shard: Int) -> Bool { node.isUnassigned(shard) }
     func noteExceeded(_ limit: ExceededLimit.Kind) { node.redis.noteExceeded(limit) }
+    func noteClusterClient() { node.redisMasters.noteClient() }
 
     func topology(of key: [UInt8]) -> RedisTopology {
         let members = node.members(of: shard(of: key))

@@ -73,9 +73,8 @@ struct Startup {
         let scripts = configureRedis(of: node)
         let server = makeServer(at: addresses.listen, node, environment.dialer)
         server.setServing(false)
-        let redisAddress = try listen(server).flatMap {
-            configuration.redis?.address(boundTo: $0, nodeHost: addresses.advertised.host)
-        }
+        let redisPorts = try listen(server)
+        let redisAddresses = configuration.redis?.addresses(boundTo: redisPorts, nodeHost: addresses.advertised.host)
         // The ports are open from here on, and the rest of the start may wait for long.
         let watchdog = Watchdog()
         watchdog.start(passes: server.passCounter, mayExit: data != nil, logger)
@@ -88,7 +87,7 @@ struct Startup {
         }
         try await settings.join()
         if let secret = configuration.fileSecret { try await membership.recordFingerprint(of: secret) }
-        try await register(node, at: addresses.advertised, redisAddress: redisAddress, data)
+        try await register(node, at: addresses.advertised, redis: redisAddresses, data)
         return NodeServer(
             configuration,
             logger,
@@ -211,10 +210,15 @@ struct Startup {
         return (address, isOwnName ? NodeAddress(host: "0.0.0.0", port: address.port) : address)
     }
 
-    private func register(_ node: Node, at address: NodeAddress, redisAddress: NodeAddress?, _ data: DataDirectory?)
+    private func register(
+        _ node: Node,
+        at address: NodeAddress,
+        redis: RedisListener.Addresses?,
+        _ data: DataDirectory?
+    )
         async throws
     {
-        guard try await enrollment.register(node, at: address, redis: redisAddress, zone: configuration.zone) else {
+        guard try await enrollment.register(node, at: address, redis: redis, zone: configuration.zone) else {
             let reason = data?.log.state.reason ?? "the disk fails"
             throw StartFailure("\(configuration.node) can't write to its data directory: \(reason)")
         }
@@ -313,7 +317,7 @@ struct Startup {
             serverConfiguration.listeners.append(listener)
         }
         if let redis = configuration.redis {
-            serverConfiguration.listeners.append(redis.configuration(for: node, configuration.security))
+            serverConfiguration.listeners += redis.configurations(for: node, configuration.security)
         }
         let rules = configuration.security.rules?.rules
         return EpollServer(configuration: serverConfiguration, logger: logger, dialer: dialer) { _, answers in
@@ -321,11 +325,12 @@ struct Startup {
         }
     }
 
-    /// Opens all ports. Returns the bound address of the Redis port, if there is one.
-    private func listen(_ server: EpollServer) throws(StartFailure) -> BoundAddress? {
+    /// Opens all ports. Returns the bound addresses of the Redis ports.
+    private func listen(_ server: EpollServer) throws(StartFailure) -> [BoundAddress] {
         do throws(ServerError) {
             var bound = try server.start()
-            let redis = configuration.redis.map { _ in bound.removeLast() }
+            let redis = Array(bound.suffix(configuration.redis?.portCount ?? 0))
+            bound.removeLast(redis.count)
             let grpc = configuration.grpcListen.map { _ in bound.removeLast() }
             logger.info(
                 "listening on \(bound.map(\.description).joined(separator: " and "))",
@@ -335,7 +340,12 @@ struct Startup {
                 ]
             )
             if let grpc { logger.info("serving gRPC on \(grpc)") }
-            if let redis { logger.info("serving Redis on \(redis)") }
+            for (name, address) in zip(["Redis", "Redis Cluster"], redis) {
+                logger.info("serving \(name) on \(address)")
+            }
+            if configuration.redis?.lacksClusterAddress == true {
+                logger.warning("no Cluster port is announced: with --redis-address, also set --redis-cluster-address")
+            }
             return redis
         } catch {
             let advice = error.cause == .notPermitted ? ": \(configuration.security.advice)" : ""

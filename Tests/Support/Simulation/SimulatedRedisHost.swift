@@ -22,10 +22,12 @@ struct SimulatedRedisHost: RedisHost {
     var subscribers: any SubscriberRegistry { node.redis.subscribers }
     var protectedDatabases: [Int] { node.protectedDatabases }
     var audit: AuditLog { node.audit }
+    var masters: RedisMasters { node.redisMasters.current }
 
     func shard(of key: [UInt8]) -> Int { key.withUnsafeBytes(node.cluster.routing.shard) }
     func isUnassigned(_ shard: Int) -> Bool { node.isUnassigned(shard) }
     func noteExceeded(_ limit: ExceededLimit.Kind) { node.redis.noteExceeded(limit) }
+    func noteClusterClient() { node.redisMasters.noteClient() }
 
     func topology(of key: [UInt8]) -> RedisTopology {
         let members = node.members(of: shard(of: key))

@@ -71,6 +71,17 @@ struct ServerCommand: AsyncParsableCommand {
     @Option(help: "The HOST:PORT that Sentinel and Cluster clients are told for this node, if not --redis-listen.")
     var redisAddress: NodeAddress?
 
+    @Option(
+        help: """
+            A second Redis port, HOST:PORT, at which Cluster clients find a master of slots (docs/redis.md). \
+            (default: SHARDKV_REDIS_CLUSTER_LISTEN)
+            """
+    )
+    var redisClusterListen: NodeAddress?
+
+    @Option(help: "The HOST:PORT that Cluster clients are told for that port, if not --redis-cluster-listen.")
+    var redisClusterAddress: NodeAddress?
+
     /// For tests of large Redis collections.
     @Flag(help: .private)
     var redisTinyPages = false
@@ -237,8 +248,7 @@ extension ServerCommand {
         server.address = address
         server.zone = zone
         server.grpcListen = grpcListen
-        if redisListen == nil, redisAddress != nil { throw ValidationError("--redis-address needs --redis-listen") }
-        server.redis = redisListen.map { RedisListener(listen: $0, advertised: redisAddress) }
+        server.redis = try redisListener()
         server.hasTinyPages = redisTinyPages
         server.fileSecret = try secret.read()
         server.loops = ServerConfiguration(listeners: [], threadCount: threads)
@@ -257,6 +267,33 @@ extension ServerCommand {
             server.ablations = Ablations(unsafeOff)
         #endif
         return server
+    }
+
+    private func redisListener() throws -> RedisListener? {
+        let clusterListen = try redisClusterListen ?? Self.defaultRedisClusterListen()
+        if clusterListen == nil, redisClusterAddress != nil {
+            throw ValidationError("--redis-cluster-address needs --redis-cluster-listen")
+        }
+        guard let redisListen else {
+            if redisAddress != nil { throw ValidationError("--redis-address needs --redis-listen") }
+            if redisClusterListen != nil { throw ValidationError("--redis-cluster-listen needs --redis-listen") }
+            return nil
+        }
+        return RedisListener(
+            ordinary: .init(listen: redisListen, advertised: redisAddress),
+            cluster: clusterListen.map { .init(listen: $0, advertised: redisClusterAddress) }
+        )
+    }
+
+    /// Release 0.3.0 refuses to start with an unknown `SHARDKV_SERVER_` variable. It ignores this one, so a host can be
+    /// rolled back with its settings.
+    private static func defaultRedisClusterListen() throws -> NodeAddress? {
+        let name = "SHARDKV_REDIS_CLUSTER_LISTEN"
+        guard let text = getenv(name).map({ String(cString: $0) }), !text.isEmpty else { return nil }
+        guard let address = NodeAddress(parsing: text) else {
+            throw ValidationError("\(name) must be HOST:PORT, and not '\(text)'")
+        }
+        return address
     }
 }
 

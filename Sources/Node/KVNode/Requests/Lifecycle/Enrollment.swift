@@ -137,14 +137,20 @@ package struct Enrollment: Sendable {
     /// Publishes the node's addresses, and that this process serves as the node from now on. That replaces any earlier
     /// process of the node.
     /// - Returns: false if the node cannot write its new incarnation to its disk.
-    package func register(_ node: Node, at address: NodeAddress, redis: NodeAddress?, zone: String?)
+    package func register(
+        _ node: Node,
+        at address: NodeAddress,
+        redis: (ordinary: NodeAddress, cluster: NodeAddress?)?,
+        zone: String?
+    )
         async throws(RegistryError) -> Bool
     {
         // The disk's id must be durable before the registry refers to it.
         node.flushLog()
         let key = "node/\(name)"
         var registration = NodeRegistration(address: address, process: process, zone: zone, disk: node.diskID)
-        registration.redisAddress = redis
+        registration.redisAddress = redis?.ordinary
+        registration.redisClusterAddress = redis?.cluster
         while true {
             let expected = try await registry.read().entries.first { $0.key == key }?.revision ?? 0
             let change = RegistryChange(key: key, expected: expected, value: registration.json)

@@ -1,0 +1,100 @@
+import KVCluster
+import KVCore
+import KVEventLoop
+import KVRedis
+import KVServing
+import KVWire
+import Synchronization
+
+@testable import KVRedisPort
+
+/// A Redis session without a socket, in a sharded database. The test plays its client and its node.
+final class SessionDriver {
+    struct Run {
+        let id: UInt32
+        /// The words of all its commands.
+        let text: String
+    }
+
+    private final class Host: RedisHost {
+        let known = Mutex(RedisMasters(count: 1))
+
+        var masters: RedisMasters { known.withLock { $0 } }
+        var memory: (used: Int, resident: Int, limit: Int) { (0, 0, 0) }
+        var now: MonotonicTime { .zero }
+        var expensiveCalls: [SlowCall] { [] }
+        var protectedDatabases: [Int] { [] }
+        var figures: RedisFigures { fatalError("no test sends INFO") }
+        var subscribers: any SubscriberRegistry { fatalError("no test subscribes") }
+        var audit: AuditLog { fatalError("no test flushes") }
+
+        func shard(of key: [UInt8]) -> Int { 1 }
+        func isUnassigned(_ shard: Int) -> Bool { false }
+        func topology(of key: [UInt8]) -> RedisTopology { fatalError("no test asks for a primary") }
+        func noteExceeded(_ limit: ExceededLimit.Kind) {}
+        func noteClusterClient() {}
+    }
+
+    let configuration = ServerConfiguration(listeners: [], threadCount: 1)
+    private let host = Host()
+    private let session: any PortSession
+
+    init(isForCluster: Bool = true) {
+        let port = RedisPort(host: host)
+        port.layouts.markSharded(0)
+        let context = SessionContext(connection: 1, address: "test", authenticator: nil, meter: CallMeter { .zero })
+        session = (isForCluster ? port.forClusterClients : port).makeSession(context, configuration: configuration)
+    }
+
+    func setMasters(_ masters: RedisMasters) { host.known.withLock { $0 = masters } }
+
+    func receive(_ commands: String...) {
+        let bytes = Command.encode(each: commands.map { $0.split(separator: " ").map { Array($0.utf8) } })
+        bytes.withUnsafeBytes { session.receive($0, Arrival(time: .zero), now: .zero) }
+    }
+
+    func takeRuns(atMost limit: Int = .max) throws -> [Run] {
+        let frames = UnsafeMutableBufferPointer<RequestFrame>.allocate(capacity: 1)
+        defer { frames.deallocate() }
+        var runs: [Run] = []
+        while runs.count < limit, session.peekRequests(into: frames, now: .zero, turn: .endless) == 1 {
+            let lines = Self.lines(of: try RunRequest(decoding: frames[0].payload).commands)
+            let words = lines.filter { !$0.hasPrefix("*") && !$0.hasPrefix("$") }
+            runs.append(Run(id: frames[0].requestID, text: words.joined(separator: " ")))
+            session.removeRequests(1)
+        }
+        return runs
+    }
+
+    /// - Parameter remaining: the number of commands at the end that did not run.
+    func answer(_ run: Run, _ lines: String..., remaining: Int64 = 0) {
+        let response = MutationResponse(value: Array(lines.map { $0 + "\r\n" }.joined().utf8), counter: remaining)
+        deliver(response.encoded(), code: 0, to: run)
+    }
+
+    func fail(_ run: Run, _ code: StatusCode) { deliver([], code: RPCError(code, "").headerCode, to: run) }
+
+    /// The lines that the client has got since the last call. An error other than MOVED is cut down to its code.
+    func takeReplies() -> [String] {
+        let output = OutputBuffer(capacity: 1024)
+        _ = session.write(to: output, limit: .max)
+        return Self.lines(of: Array(output.bytes)).map { $0.hasPrefix("-MOVED") ? $0 : String($0.prefix { $0 != " " }) }
+    }
+
+    private func deliver(_ payload: [UInt8], code: UInt16, to run: Run) {
+        let header = FrameHeader(
+            type: .response,
+            code: code,
+            requestID: run.id,
+            auxiliary: 0,
+            payloadLength: payload.count
+        )
+        var frame = [UInt8](repeating: 0, count: FrameHeader.byteCount) + payload
+        frame.withUnsafeMutableBytes { header.write(to: $0.baseAddress!) }
+        frame.withUnsafeBytes(session.deliver)
+    }
+
+    private static func lines(of bytes: [UInt8]) -> [String] {
+        String(decoding: bytes, as: UTF8.self).split(whereSeparator: \.isNewline).map(String.init)
+    }
+}
