@@ -7,7 +7,7 @@
 # each node's records in DIR/NODE, and the registry in DIR/registry. DIR may be moved or deleted between runs.
 #
 # Each server gets an admin port from 9100 up and a gRPC port from 9200 up, where they are free. If the map has
-# hashTags, it also gets a Redis port from 9300 up.
+# hashTags, it also gets a Redis port from 9300 up, and one for Redis Cluster clients from 9400 up.
 #
 # Prints "ready" once every node serves all its shards. Ctrl-C or SIGTERM stops the servers, each after its drain, and
 # exits 0. If a server does not start, says why, stops the others and exits 1. A server that exits later is reported
@@ -225,6 +225,7 @@ while IFS= read -r name; do
     if grep -qE '"hashTags" *: *true' "$map"; then
         open_port --redis-listen 9300
         addresses+=${address:+  Redis redis://$address}
+        open_port --redis-cluster-listen 9400
     fi
     # setsid lets Ctrl-C reach only this script, which then stops all servers.
     setsid "$shardkv" server --shardmap "$map" --node="$name" --run-folder "${data:-$logs}" \

@@ -266,6 +266,7 @@ package final class ClusterFolder {
         SHARDKV_SERVER_TLS_LISTEN=\(host.address.listener(Inventory.Port.native))
         SHARDKV_SERVER_GRPC_LISTEN=\(host.address.listener(Inventory.Port.grpc))
         SHARDKV_SERVER_REDIS_LISTEN=\(host.address.listener(Inventory.Port.redis))
+        SHARDKV_REDIS_CLUSTER_LISTEN=\(host.address.listener(Inventory.Port.redisCluster))
         SHARDKV_SERVER_ADMIN_LISTEN=\(host.address.listener(Inventory.Port.admin))
         SHARDKV_SERVER_ZONE=\(host.zone ?? "")
         SHARDKV_SERVER_DATA_DIR=/var/lib/shardkv/\(host.node)

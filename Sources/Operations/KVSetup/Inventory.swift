@@ -35,6 +35,7 @@ package struct Inventory: Codable, Equatable {
         static let admin = 9100
         static let grpc = 9101
         static let redis = 9102
+        static let redisCluster = 9103
         static let etcdClient = 9379
         static let etcdPeer = 9380
     }

@@ -18,6 +18,7 @@ spec:
     - {name: admin, port: 9100}
     - {name: grpc, port: 9101}
     - {name: redis, port: 6379}
+    - {name: redis-cluster, port: 6380}
 ---
 # The address for applications. It leads only to nodes that are ready.
 apiVersion: v1
@@ -67,6 +68,8 @@ spec:
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: SHARDKV_SERVER_ZONE, valueFrom: {fieldRef: {fieldPath: {{ .Values.zoneField | quote }}}}}
+            # Unlike the option, this variable does not stop an image of 0.3.0.
+            - {name: SHARDKV_REDIS_CLUSTER_LISTEN, value: "0.0.0.0:6380"}
             {{- if $isSecure }}
             # Commands in this container present the node's certificate, which allows everything.
             - {name: SHARDKV_TLS_CA, value: /tls/ca.crt}
@@ -102,6 +105,7 @@ spec:
             - {name: admin, containerPort: 9100}
             - {name: grpc, containerPort: 9101}
             - {name: redis, containerPort: 6379}
+            - {name: redis-cluster, containerPort: 6380}
           readinessProbe:
             httpGet: {path: /readyz, port: admin}
             periodSeconds: 2
