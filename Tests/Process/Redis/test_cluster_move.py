@@ -7,6 +7,7 @@ SHARDKV_TEST_RATE is the writes a second (4000).
 
 from __future__ import annotations
 
+import json
 import os
 import threading
 import time
@@ -70,11 +71,16 @@ def count_wrong_sessions(old: RedisCluster, new: redis.Redis) -> tuple[int, int]
     return wrong, alive
 
 
-def test_cluster_move() -> None:
+@pytest.mark.parametrize("layout", ["ordinary", "sharded"])
+def test_cluster_move(layout: str) -> None:
+    """Only the keys of one slot share a request to a sharded database, so there each session needs its own."""
     policy = {"shards": os.environ.get("SHARDKV_TEST_SHARDS", "256")}
     with Cluster(redis=True, policy=policy) as cluster, RedisCluster(replicas=1) as old, ThreadPoolExecutor() as pool:
-        cluster.run("redis", "shard", 0)
-        new, source = connect(cluster), redis.RedisCluster("127.0.0.1", old.port)
+        if layout == "sharded":
+            cluster.run("redis", "shard", 0)
+        victim = json.loads(cluster.run("explain", "--json", "{db0}:"))["replicas"][0]["node"]
+        survivor = next(name for name in cluster.nodes if name != victim)
+        new, source = connect(cluster, survivor), redis.RedisCluster("127.0.0.1", old.port)
         for first in range(0, KEYS, 100):
             source.mset(numbered(first, min(first + 100, KEYS)))
         stop, began = threading.Event(), time.monotonic()
@@ -82,7 +88,7 @@ def test_cluster_move() -> None:
         try:
             running = Import(cluster, old.port, "--compare-first")
             eventually("the copy has begun", lambda: any(new.mget(list(numbered(0, 1000)))), 900, pause=0.5)
-            cluster.kill("n3")
+            cluster.kill(victim)
             running.wait_for("ready", seconds=1800)
             failed, count = time.monotonic(), len(running.messages("ready"))
             old.fail_over()
@@ -96,8 +102,8 @@ def test_cluster_move() -> None:
         pause = time.monotonic() - stopped
         wrong, alive = count_wrong_sessions(old, new)
         wrong += count_wrong(new, KEYS)
-        print(f"{KEYS} keys and {alive} compared live sessions, {rate:.0f} writes/s: ", end="")
+        print(f"{layout}: {KEYS} keys and {alive} compared live sessions, {rate:.0f} writes/s: ", end="")
         print(f"{wrong} wrong or missing keys, the writers paused {pause:.2f} s")
         assert wrong == 0
-        assert alive > 0
+        assert alive > 0, "all sessions have expired during the pause"
         eventually("all sessions expire, and no other key is left", lambda: new.dbsize() == KEYS, pause=1)
