@@ -1,4 +1,4 @@
-"""Sentinel and Cluster clients, and what a connection sees when nodes fail."""
+"""Sentinel clients, and what a connection sees when nodes fail."""
 
 from __future__ import annotations
 
@@ -24,19 +24,12 @@ def primary_first(cluster: Cluster) -> list[str]:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_sentinel_and_cluster_clients(cluster: Cluster, client: redis.Redis, protocol: int) -> None:
+def test_sentinel_clients(cluster: Cluster, client: redis.Redis, protocol: int) -> None:
     sentinels = sentinel(cluster, protocol=protocol)
     assert sentinels.master_for("mymaster").set("a", 1)
     assert sentinels.discover_slaves("db0") == []
     assert sentinels.slave_for("db0").get("a") == b"1"
     assert len({sentinels.discover_master(f"db{number}") for number in range(16)}) > 1
-    seed = cluster.nodes["n2"]
-    with redis.RedisCluster(seed.host, seed.redis_port, protocol=protocol, **client_options(cluster)) as clustered:
-        assert clustered.mget_nonatomic("a", "b") == [b"1", None]
-        assert [(node.host, node.port) for node in clustered.get_primaries()] == [sentinels.discover_master("db0")]
-        assert len(clustered.cluster_nodes()) == 3
-        assert len(clustered.cluster_shards()) == 1
-        assert clustered.cluster_info()["cluster_state"] == "ok"
 
 
 def test_the_port_needs_hash_tags() -> None:

@@ -214,7 +214,7 @@ def test_a_slow_subscriber_is_disconnected_before_a_gap(cluster: Cluster) -> Non
 def test_subscribers_and_cluster_clients_see_a_failover(own: Cluster) -> None:
     primary, other, _ = primary_first(own)
     client = connect(own, other)
-    dead = f"{own.nodes[primary].host}:{own.nodes[primary].redis_port}"
+    dead = f"{own.nodes[primary].host}:{own.nodes[primary].redis_cluster_port}"
     epoch = int(client.execute_command("CLUSTER INFO")["cluster_current_epoch"])
     with Wire(own, other) as sentinel, Wire(own, other) as news, Wire(own, other) as events:
         sentinel.ask("PSUBSCRIBE *")
@@ -230,7 +230,7 @@ def test_subscribers_and_cluster_clients_see_a_failover(own: Cluster) -> None:
         client.set("login", 1, px=2000)
         event = events.read()
         assert event == "[message __keyevent@0__:expired login]" or "may have missed messages" in event
-    eventually("the node is listed as failed", lambda: dead in client.execute_command("CLUSTER NODES"))
+    eventually("the node is listed as failed", lambda: not client.execute_command("CLUSTER NODES")[dead]["connected"])
     node = client.execute_command("CLUSTER NODES")[dead]
     assert (node["flags"], node["slots"], node["connected"]) == ("master,fail", [], False)
     assert int(client.execute_command("CLUSTER INFO")["cluster_current_epoch"]) > epoch

@@ -9,9 +9,11 @@ from harness.floods import command as encode
 
 
 class Wire:
-    def __init__(self, cluster: Cluster, node: str = "n1", *, token: bool = True, tls: bool = True) -> None:
+    def __init__(
+        self, cluster: Cluster, node: str = "n1", *, token: bool = True, tls: bool = True, port: int = 0
+    ) -> None:
         host = cluster.nodes[node].host
-        self.socket = socket.create_connection((host, cluster.nodes[node].redis_port), timeout=60)
+        self.socket = socket.create_connection((host, port or cluster.nodes[node].redis_port), timeout=60)
         assert cluster.credentials
         if tls:
             self.socket = cluster.credentials.context().wrap_socket(self.socket, server_hostname=host)

@@ -59,6 +59,10 @@ class Node:
         return int(str(self.options["redis_listen"]).rpartition(":")[2])
 
     @property
+    def redis_cluster_port(self) -> int:
+        return int(self.environment["SHARDKV_REDIS_CLUSTER_LISTEN"].rpartition(":")[2])
+
+    @property
     def data(self) -> Path:
         return self.folder / "data"
 
@@ -179,6 +183,8 @@ class Cluster(Resources):
         elif self._network:
             node.options["insecure"] = True
         node.options |= {f"{port}_listen": f"{host}:{free_port()}" for port in self._ports}
+        if "redis" in self._ports:
+            node.environment["SHARDKV_REDIS_CLUSTER_LISTEN"] = f"{host}:{free_port()}"
         node.options |= self._options
         return node
 
