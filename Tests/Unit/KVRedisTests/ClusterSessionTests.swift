@@ -48,7 +48,7 @@ struct ClusterSessionTests {
         driver.answer(runs[1], "$\(size)", String(repeating: "x", count: size))
         #expect(try driver.takeRuns().isEmpty)
         driver.answer(runs[0], ":1")
-        _ = driver.takeReplies()
+        _ = driver.takeOutput()
         #expect(try driver.takeRuns().map(\.text) == ["GET c"])
     }
 

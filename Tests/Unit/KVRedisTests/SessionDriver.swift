@@ -74,11 +74,15 @@ final class SessionDriver {
 
     func fail(_ run: Run, _ code: StatusCode) { deliver([], code: RPCError(code, "").headerCode, to: run) }
 
-    /// The lines that the client has got since the last call. An error other than MOVED is cut down to its code.
-    func takeReplies() -> [String] {
+    func takeOutput() -> [UInt8] {
         let output = OutputBuffer(capacity: 1024)
         _ = session.write(to: output, limit: .max)
-        return Self.lines(of: Array(output.bytes)).map { $0.hasPrefix("-MOVED") ? $0 : String($0.prefix { $0 != " " }) }
+        return withExtendedLifetime(output) { Array($0.bytes) }
+    }
+
+    /// The lines that the client has got since the last call. An error other than MOVED is cut down to its code.
+    func takeReplies() -> [String] {
+        Self.lines(of: takeOutput()).map { $0.hasPrefix("-MOVED") ? $0 : String($0.prefix { $0 != " " }) }
     }
 
     private func deliver(_ payload: [UInt8], code: UInt16, to run: Run) {
