@@ -34,7 +34,12 @@ final class RedisClients {
     func forget() { for connection in connections { connection.forget() } }
 
     /// Connects to a node, or to any, with either version of the protocol.
-    func connect(database: Int, token: SimulatedToken? = .application, to node: String? = nil) -> RedisConnection {
+    func connect(
+        database: Int,
+        token: SimulatedToken? = .application,
+        to node: String? = nil,
+        isForCluster: Bool = false
+    ) -> RedisConnection {
         var handshake: [[String]] = []
         if let token {
             let hello = ["HELLO", "3", "AUTH", "default", token.rawValue, "SETNAME", "caller"]
@@ -42,18 +47,28 @@ final class RedisClients {
         }
         let node = node ?? scenario.nodes.randomElement(using: &random)!
         connections.append(
-            RedisConnection(self, number: 1 << 61 + UInt64(connections.count), to: node, handshake: handshake)
+            RedisConnection(
+                self,
+                number: 1 << 61 + UInt64(connections.count),
+                to: node,
+                isForCluster: isForCluster,
+                handshake: handshake
+            )
         )
         return connections[connections.count - 1]
     }
 
     /// Returns one caller's pool. That keeps its connection while it is open, and sometimes moves to another node.
-    func makePool(database: Int) -> () -> RedisConnection {
+    /// - Parameter usesBothPorts: whether some connections go to the Cluster port, which no simulated node announces.
+    func makePool(database: Int, usesBothPorts: Bool = false) -> () -> RedisConnection {
         var current: RedisConnection?
+        var count = 0
         return { [unowned self] in
             if !random.chance(0.05), let current, current.isOpen { return current }
             current?.close()
-            let next = cluster.steps.aside { connect(database: database) }
+            count += 1
+            let isForCluster = usesBothPorts && count.isMultiple(of: 2)
+            let next = cluster.steps.aside { connect(database: database, isForCluster: isForCluster) }
             current = next
             return next
         }

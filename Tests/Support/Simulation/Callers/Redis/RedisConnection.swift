@@ -1,6 +1,7 @@
 internal import KVCore
 internal import KVHistory
 internal import KVRedis
+internal import KVRedisPort
 internal import KVSharding
 internal import KVWire
 
@@ -31,6 +32,7 @@ final class RedisConnection: PortPeer {
     let number: UInt64
 
     private unowned let clients: RedisClients
+    private let isForCluster: Bool
     private let outbound: Stream
     private let inbound: Stream
     /// The process's number. The connection must not keep a process that has ended in memory.
@@ -52,9 +54,10 @@ final class RedisConnection: PortPeer {
 
     private var cluster: SimulatedCluster { clients.cluster }
 
-    init(_ clients: RedisClients, number: UInt64, to node: String, handshake: [[String]]) {
+    init(_ clients: RedisClients, number: UInt64, to node: String, isForCluster: Bool, handshake: [[String]]) {
         self.clients = clients
         self.number = number
+        self.isForCluster = isForCluster
         self.handshake = handshake
         outbound = Stream(Link("caller", node), isAnswer: false)
         inbound = Stream(Link(node, "caller"), isAnswer: true)
@@ -66,7 +69,10 @@ final class RedisConnection: PortPeer {
         process = server.number
         loop = clients.random.number(0...server.loops.count - 1)
         registration = server.begin { self.serverCloses() }
-        toServer { [self] server, _ in server.loops[loop].accept(self, as: number, at: server.redisPort) }
+        toServer { [self] server, _ in
+            let port = isForCluster ? server.redisPort.forClusterClients : server.redisPort
+            server.loops[loop].accept(self, as: number, at: port)
+        }
     }
 
     // MARK: The client's end
@@ -139,13 +145,44 @@ final class RedisConnection: PortPeer {
         readCount == outbound.sentCount && inbound.deliveredCount == inbound.sentCount && requests.isEmpty
     }
 
-    /// OOM needs a limit. And no write may overtake a command that has met an outage, if it has arrived by then.
+    /// OOM needs a limit. And no write may overtake a command that has met an outage, if it has arrived by then. The
+    /// Cluster port promises that within each slot.
     private func checkRefusals(among replies: [RedisReply], to commands: [[String]], _ lastPieces: [Int]) {
         for case .error(let text) in replies where text.hasPrefix("OOM") && !clients.mayLackMemory {
             clients.fail("without a limit, a command gets \(text)")
         }
-        guard let failed = replies.firstIndex(where: \.isOutage) else { return }
-        for index in commands.indices.dropFirst(failed + 1) where lastPieces[index] == lastPieces[failed] {
+        guard replies.contains(where: \.isOutage) else { return }
+        for indices in isForCluster ? Self.indicesBySlot(of: commands) : [Array(commands.indices)] {
+            checkOrder(of: indices, among: replies, to: commands, lastPieces)
+        }
+    }
+
+    /// EXEC counts in the slots of its transaction.
+    private static func indicesBySlot(of commands: [[String]]) -> [[Int]] {
+        var indices: [Int: [Int]] = [:]
+        var sinceMulti: Set<Int> = []
+        for (index, command) in commands.enumerated() {
+            var keys: [String] = []
+            switch CommandInfo(of: command)?.keys {
+            case .through: keys += command.dropFirst().prefix(1)
+            case .counted where command.count > 3 && command[2] != "0": keys = [command[3]]
+            default: break
+            }
+            let slots = Set(keys.map { $0.latin1.withUnsafeBytes(HashSlot.of) })
+            sinceMulti = command == ["MULTI"] ? [] : sinceMulti.union(slots)
+            for slot in command == ["EXEC"] ? sinceMulti : slots { indices[slot, default: []].append(index) }
+        }
+        return indices.sorted { $0.key < $1.key }.map(\.value)
+    }
+
+    private func checkOrder(
+        of indices: [Int],
+        among replies: [RedisReply],
+        to commands: [[String]],
+        _ lastPieces: [Int]
+    ) {
+        guard let failed = indices.first(where: { replies[$0].isOutage }) else { return }
+        for index in indices where index > failed && lastPieces[index] == lastPieces[failed] {
             guard commands[index] == ["EXEC"] || CommandInfo(of: commands[index])?.writes == true else { continue }
             switch replies[index] {
             case .error, .lost, .status("QUEUED"): break

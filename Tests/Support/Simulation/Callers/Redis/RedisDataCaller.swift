@@ -28,7 +28,7 @@ final class RedisDataCaller {
 
     init(_ clients: RedisClients) {
         self.clients = clients
-        pool = clients.makePool(database: Self.database)
+        pool = clients.makePool(database: Self.database, usesBothPorts: true)
         steps = RedisSteps(prefix: "0:", seed: clients.random.next())
         scripts = RedisScripts(clients)
         model.isComplete = true
