@@ -3,6 +3,7 @@ import KVCluster
 package import KVSharding
 import KVWire
 package import ShardKV
+import Synchronization
 
 /// An open client of a cluster, with the operator's choices for its calls. `ClusterConnector` opens and closes it.
 ///
@@ -14,14 +15,16 @@ package struct ClusterSession: Sendable {
     package let node: String?
     /// The path of the shard map's file, or an empty string if the map comes from the servers.
     let shardMapPath: String
+    private let mapAge = MapAge()
 
     /// How long to wait for the other nodes after the first one has answered.
     private static let stragglerTime = Duration.milliseconds(300)
 
     /// Returns the servers' current shard map, and makes the client use it. Falls back to the file if no node answers.
+    /// A map that came from the servers is used for a few seconds, because each question waits for a silent node.
     package func shardMap() async throws(CommandFailure) -> ShardMap {
         let known = try await knownMap()
-        guard !shardMapPath.isEmpty,
+        guard !shardMapPath.isEmpty || mapAge.resetIfOld(),
             let inForce = try? await mapInForce(timeout: min(timeouts.plain, .seconds(1)))
         else { return known }
         return follow(inForce) ? inForce.map : known
@@ -85,5 +88,21 @@ package struct ClusterSession: Sendable {
         }
         guard let newest, let map = try? ShardMap(json: newest.json) else { throw failure }
         return (map, newest.epoch)
+    }
+}
+
+/// The time since a session has last asked for the shard map. Calls to a chosen node never bring a newer map, so a
+/// command that runs for long must ask again.
+private final class MapAge: Sendable {
+    private static let longest = Duration.seconds(5)
+    private let askedAt = Mutex(ContinuousClock.now)
+
+    /// Returns whether it is time to ask again.
+    func resetIfOld() -> Bool {
+        askedAt.withLock { askedAt in
+            guard askedAt.duration(to: .now) >= Self.longest else { return false }
+            askedAt = .now
+            return true
+        }
     }
 }

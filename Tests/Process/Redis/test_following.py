@@ -207,6 +207,17 @@ def test_files_that_a_wrong_clock_has_dated_ahead_hide_nothing(tmp_path: Path) -
         assert json.loads(call(site.program, "export", folder))["key"] == "key"
 
 
+def test_the_service_follows_shards_to_a_new_node(site: Cluster, tmp_path: Path) -> None:
+    follower = Follower(site, tmp_path / "backups", "--every", "1000d")
+    site.add_node("n2")
+    site.start("n2")
+    site.run("node", "remove", "n1")
+    connect(site, "n2").set("written after the move", "1")
+    eventually(
+        "it is in the backups", lambda: "after the move" in call(site.program, "export", follower.folder), pause=2
+    )
+
+
 def test_the_service_ends_when_its_folder_is_replaced(site: Cluster, tmp_path: Path) -> None:
     """As when a volume is mounted there. The next process uses the new folder."""
     follower = Follower(site, tmp_path / "backups")
