@@ -10,6 +10,7 @@ final class FuzzSecurity: Sendable {
         var native: Int
         var grpc: Int
         var redis: Int
+        var cluster: Int
         var admin: Int
     }
 
@@ -28,9 +29,9 @@ final class FuzzSecurity: Sendable {
     private var tokenFile: URL { certificates.directory.appendingPathComponent("tokens") }
 
     init() throws {
-        let free = try freePorts(4 * FuzzCluster.nodes.count)
-        ports = stride(from: 0, to: free.count, by: 4).map {
-            Ports(native: free[$0], grpc: free[$0 + 1], redis: free[$0 + 2], admin: free[$0 + 3])
+        let free = try freePorts(5 * FuzzCluster.nodes.count)
+        ports = stride(from: 0, to: free.count, by: 5).map {
+            Ports(native: free[$0], grpc: free[$0 + 1], redis: free[$0 + 2], cluster: free[$0 + 3], admin: free[$0 + 4])
         }
         certificates = try TestCertificates(["listed", "unlisted"])
         foreign = try TestCertificates(["listed", "n1"])
@@ -56,6 +57,7 @@ final class FuzzSecurity: Sendable {
             "--tokens", tokenFile.path, "--threads", "\(node + 1)",
             "--grpc-listen", "127.0.0.1:\(ports[node].grpc)", "--admin-listen", "127.0.0.1:\(ports[node].admin)",
             "--redis-listen", "127.0.0.1:\(ports[node].redis)", "--redis-tiny-pages",
+            "--redis-cluster-listen", "127.0.0.1:\(ports[node].cluster)",
             "--max-connections", "48", "--max-connection-memory", "2MiB", "--max-value-bytes", "256KiB",
         ]
     }

@@ -74,7 +74,7 @@ final class Visitor {
         switch kind.port {
         case .native: (number, language) = (ports.native, NativeLanguage(asker, &fuzzer))
         case .grpc: (number, language) = (ports.grpc, GRPCLanguage(asker))
-        case .redis: (number, language) = (ports.redis, RedisLanguage(asker))
+        case .redis: (number, language) = (fuzzer.pick([ports.redis, ports.cluster]), RedisLanguage(asker))
         case .admin: (number, language) = (ports.admin, HTTPLanguage())
         }
         socket = try FuzzSocket(number, tls: kind.usesTLS ? tls : nil, isNarrow: kind.isDeaf)
