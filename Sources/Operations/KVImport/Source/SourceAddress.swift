@@ -33,6 +33,8 @@ package struct SourceAddress: Sendable, CustomStringConvertible {
     /// They are tried in order, because sentinels may have another password than their servers.
     package var passwords: [[UInt8]] = []
     package var tls: TLS?
+    /// How messages call the Redis.
+    var role = "the source"
 
     /// Parses `redis[s]://[[USER]:PASSWORD@]HOST[:PORT]`, and returns nil for any other text.
     package init?(url: String) {

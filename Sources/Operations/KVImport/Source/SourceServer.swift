@@ -21,7 +21,7 @@ final class SourceServer {
 
     /// Connects, logs in, and reads `info`.
     convenience init(_ address: SourceAddress, timeoutSeconds: Int = 10) throws {
-        let name = "the source \(address)"
+        let name = "\(address.role) \(address)"
         let socket: Socket
         do { socket = try Socket.open(address, timeoutSeconds: timeoutSeconds) } catch {
             throw Interruption("\(name): \(error)")
@@ -64,12 +64,15 @@ final class SourceServer {
         return try require(commands)
     }
 
+    /// Sends a pipeline to the database of the last `read`. The replies may be errors.
+    func ask(all commands: [Command]) throws -> [Reply] { try use { try $0.ask(commands) } }
+
     /// Returns the next message of a subscription.
     func receive() throws -> Reply { try use { try $0.receive() } }
 
     /// Only WRONGTYPE is an expected error. Any other one must not make a key look absent.
     private func require(_ commands: [Command]) throws -> [Reply] {
-        let replies = try use { try $0.ask(commands) }
+        let replies = try ask(all: commands)
         for case (let command, .error(let text)) in zip(commands, replies) where !text.hasPrefix("WRONGTYPE") {
             let message = "\(name): \(String(decoding: command[0], as: UTF8.self)): \(text)"
             if Self.passingErrors.contains(text.prefix { $0 != " " }) { throw Interruption(message) }
