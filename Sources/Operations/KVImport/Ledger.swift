@@ -18,6 +18,11 @@ struct Ledger {
 
     func names(in database: Int) -> [[UInt8]] { entries[database]?.keys.map(\.bytes) ?? [] }
 
+    /// - Parameter time: in milliseconds since 1970.
+    func lasts(_ key: SourceKey, until time: Int) -> Bool {
+        entries[key.database]?[Name(bytes: key.name)].map { $0.deadline < 0 || $0.deadline >= time } ?? false
+    }
+
     func countWithoutTTL(in database: Int) -> Int { entries[database]?.values.count { $0.deadline < 0 } ?? 0 }
 
     /// - Parameter entry: nil if the key is absent.

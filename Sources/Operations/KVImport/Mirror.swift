@@ -19,7 +19,7 @@ final class Mirror {
     private let assessment: Assessment
     private let monitor: ImportMonitor
 
-    private var ledger = Ledger()
+    private(set) var ledger = Ledger()
     /// The keys that the cluster cannot store, with the reasons.
     private(set) var obstacles: [SourceKey: String] = [:]
     /// Grows with each copied change that cannot be an expiry.
@@ -87,7 +87,7 @@ final class Mirror {
             guard count.all - count.expiring != copied else { continue }
             isAllStale = true
             return "the source counts \(count.all - count.expiring) keys without a TTL in database \(database), but "
-                + "has shown \(copied): stop all writers, and check that no node has keys of another's slots"
+                + "has shown \(copied): stop all writers, and ask again"
         }
         return nil
     }

@@ -31,6 +31,7 @@ struct Switchover {
         var comparedCount = Int?.none
         try await source.persist(monitor) {
             try await targets.addSourceNames(source.names)
+            try source.checkMovedSlots(against: mirror.ledger, keys)
             try await catchUp(with: source)
             if comparesFirst, comparedCount == nil { comparedCount = try await compare(with: source) }
             var isAnnounced = false

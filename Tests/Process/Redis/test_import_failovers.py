@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 import redis
-from harness import Cluster, eventually
+from harness import Cluster, call, eventually, redis_program
 from harness.redis_cluster import RedisCluster, RedisSentinel, RedisServer
 from imports import HOUR, Import, dry_run
 from servers import connect
@@ -65,6 +65,32 @@ def test_a_failover_by_sentinel_is_followed(target: Cluster, given: str) -> None
         assert '["mymaster"]' in Import(target, old.sentinel.port, "--sentinel-master", "other").failure()
 
 
+def test_the_other_sentinels_are_asked_while_the_given_one_hangs(target: Cluster) -> None:
+    with RedisSentinel(sentinels=3) as old:
+        store_sessions(old.primary, 0, 100)
+        running = ready(target, old.sentinel.port)
+        wait_until_replicated(old.primary, old.replica)
+        hanging, old.sentinel = old.sentinels[:2]
+        hanging.process.send(signal.SIGSTOP)
+        old.fail_over()
+        store_sessions(old.primary, 100, 200)
+        running.switch()
+        hanging.kill()
+        assert sessions(target) == list(range(200))
+
+
+def test_a_promotion_that_the_sentinels_do_not_know_of_blocks_the_switch(target: Cluster) -> None:
+    with RedisSentinel() as old:
+        running = ready(target, old.sentinel.port)
+        old.replica.ask("REPLICAOF", "NO", "ONE")
+        # Otherwise the sentinel would undo the promotion after some seconds.
+        old.replica.ask("ACL", "SETUSER", "default", "-slaveof", "-replicaof")
+        store_sessions(old.replica, 0, 100)
+        running.ask_to_switch()
+        assert "are primaries" in running.wait_for("switch_refused")
+        running.process.kill()
+
+
 def test_an_import_that_begins_at_a_deposed_primary_finds_the_new_one(target: Cluster) -> None:
     with RedisSentinel() as old:
         old.fail_over()
@@ -119,7 +145,7 @@ def test_the_copy_outlives_the_promotion_of_a_lagging_replica(
 def test_a_cluster_is_followed_through_a_failover_and_a_moved_slot(target: Cluster) -> None:
     with RedisCluster(replicas=1) as old:
         store_sessions(old, 0, 300)
-        client_of(old).mset({"{b}moved": 1, "{b}late": 2})
+        client_of(old).mset({"{b}moved": 1, "{b}late": 2, "{b}ended": 3})
         running = ready(target, old.primaries[0].port)
         wait_until_replicated(old.primaries[0], old.replicas[0])
         running.process.send(signal.SIGSTOP)
@@ -138,14 +164,57 @@ def test_a_cluster_is_followed_through_a_failover_and_a_moved_slot(target: Clust
         assert f"slot {slot} is moving" in running.wait_for("switch_refused")
         assert connect(target).get("{b}moved") == b"1"
         giver.ask("MIGRATE", "127.0.0.1", taker.port, "{b}late", 0, 60_000)
+        giver.ask("MIGRATE", "127.0.0.1", taker.port, "{b}ended", 0, 60_000)
+        running.process.send(signal.SIGSTOP)
         for server in (taker, giver, third):
             server.ask("CLUSTER", "SETSLOT", slot, "NODE", taker.ask("CLUSTER", "MYID"))
         taker.ask("SET", "{b}late", 3)
+        taker.ask("DEL", "{b}ended")
+        running.process.send(signal.SIGCONT)
         eventually("the slot is followed", lambda: connect(target).get("{b}late") == b"3")
         running.switch()
         assert sessions(target) == list(range(50, 400))
-        assert connect(target).get("{b}moved") == b"1"
+        assert connect(target).mget("{b}moved", "{b}ended") == [b"1", None]
         assert not running.messages("missing_command")
+
+
+@pytest.mark.parametrize("is_half_moved", [False, True])
+def test_the_copy_outlives_a_slot_that_moves_without_its_keys(target: Cluster, is_half_moved: bool) -> None:
+    with RedisCluster() as old:
+        giver, taker, _ = old.primaries
+        giver.ask("MSET", "{b}first", 1, "{b}second", 2)
+        running = ready(target, old.port)
+        slot = giver.ask("CLUSTER", "KEYSLOT", "b")
+        taker.ask("CLUSTER", "SETSLOT", slot, "IMPORTING", giver.ask("CLUSTER", "MYID"))
+        if is_half_moved:
+            giver.ask("MIGRATE", "127.0.0.1", taker.port, "{b}first", 0, 60_000)
+        taker.ask("CLUSTER", "SETSLOT", slot, "NODE", taker.ask("CLUSTER", "MYID"))
+        eventually("the old owner drops its keys", lambda: giver.ask("DBSIZE") == "0")
+        running.ask_to_switch()
+        assert f"without {2 - is_half_moved} of their keys" in running.failure()
+        assert connect(target).dbsize() == 2
+        ready(target, old.port).switch()
+        assert connect(target).dbsize() == is_half_moved
+
+
+def test_a_key_that_an_abandoned_move_has_stranded_stops_the_import(target: Cluster) -> None:
+    with RedisCluster() as old:
+        giver, taker, _ = old.primaries
+        giver.ask("SET", "{b}stranded", 1, "EX", HOUR)
+        running = Import(target, old.port, "--compare-first")
+        running.wait_for("ready")
+        running.process.send(signal.SIGSTOP)
+        slot = giver.ask("CLUSTER", "KEYSLOT", "b")
+        taker.ask("CLUSTER", "SETSLOT", slot, "IMPORTING", giver.ask("CLUSTER", "MYID"))
+        giver.ask("MIGRATE", "127.0.0.1", taker.port, "{b}stranded", 0, 60_000)
+        taker.ask("CLUSTER", "SETSLOT", slot, "STABLE")
+        running.process.send(signal.SIGCONT)
+        running.ask_to_switch()
+        assert "in another node's slot" in running.failure()
+        repair = ("--cluster", "fix", f"127.0.0.1:{old.port}", "--cluster-search-multiple-owners")
+        call(redis_program("cli"), *repair)
+        ready(target, old.port).switch()
+        assert connect(target).get("{b}stranded") == b"1"
 
 
 def test_the_copy_outlives_a_node_of_a_cluster_that_restarts_empty(target: Cluster) -> None:

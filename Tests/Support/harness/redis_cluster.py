@@ -87,16 +87,20 @@ class RedisCluster(Resources):
 
 
 class RedisSentinel(Resources):
-    """A primary, a replica, and one sentinel, which calls them `mymaster`."""
+    """A primary, a replica, and `sentinels`, which call them `mymaster`. `sentinel` is the first."""
 
-    def __init__(self) -> None:
+    def __init__(self, sentinels: int = 1) -> None:
         super().__init__()
         with self.starting():
             self.primary = self.enter_context(RedisServer())
             self.replica = self.enter_context(RedisServer("--replicaof", "127.0.0.1", self.primary.port))
             self.replica.wait_for_primary()
             monitor = f"sentinel monitor mymaster 127.0.0.1 {self.primary.port} 1\n"
-            self.sentinel = self.enter_context(RedisServer("--sentinel", configuration=monitor))
+            self.sentinels = [
+                self.enter_context(RedisServer("--sentinel", configuration=monitor)) for _ in range(sentinels)
+            ]
+            self.sentinel = self.sentinels[0]
+            eventually("the sentinels meet", lambda: f"num-other-sentinels\n{sentinels - 1}" in self._ask("MASTER"))
             eventually("the sentinel knows the replica", lambda: "master-link-status\nok" in self._ask("REPLICAS"))
 
     def fail_over(self) -> None:

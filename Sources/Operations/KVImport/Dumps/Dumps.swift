@@ -35,5 +35,7 @@ final class Dumps: KeySource {
         return parts
     }
 
+    func stray(among names: [[UInt8]], at server: Int) -> [UInt8]? { nil }
+
     func verify() throws { for process in processes { try process.checkHealth() } }
 }

@@ -12,8 +12,8 @@ struct ClusterView {
 
     private(set) var nodes: [Node] = []
     private(set) var ownSlots: [ClosedRange<Int>] = []
+    private var move: String?
 
-    /// Throws while a slot moves from or to the server, because its keys are then spread over two nodes.
     init(of server: SourceServer, at address: SourceAddress) throws {
         for line in try server.require(command("CLUSTER", "NODES")).text.split(whereSeparator: \.isNewline) {
             let words = line.split(separator: " ")
@@ -23,11 +23,8 @@ struct ClusterView {
             var node = Node(id: String(words[0]), endpoint: endpoint ?? (isOwn ? address.endpoint : nil))
             for word in words[8...] {
                 if word.hasPrefix("[") {
-                    throw Interruption(
-                        "slot \(word.dropFirst().prefix { $0 != "-" }) is moving at \(server.name): let the resharding "
-                            + "finish, or repair it with redis-cli --cluster fix",
-                        refusesSwitch: true
-                    )
+                    move = "slot \(word.dropFirst().prefix { $0 != "-" }) is moving at \(server.name)"
+                    continue
                 }
                 let ends = word.split(separator: "-").compactMap { Int($0) }
                 guard let first = ends.first, let last = ends.last, first <= last, last < RedisPartition.slotCount
@@ -37,6 +34,15 @@ struct ClusterView {
             if isOwn { ownSlots = node.slots }
             nodes.append(node)
         }
+    }
+
+    /// Throws while a slot moves from or to the server, because its keys are then spread over two nodes.
+    func requireSettled() throws {
+        guard let move else { return }
+        throw Interruption(
+            "\(move): let the resharding finish, or repair it with redis-cli --cluster fix",
+            refusesSwitch: true
+        )
     }
 
     /// The nodes that have slots, in the order of their ids.

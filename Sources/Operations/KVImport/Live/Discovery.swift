@@ -11,6 +11,8 @@ final class Discovery {
     private var sentinels: SentinelGroup?
     /// All servers with data that were ever named, in the order in which to try them.
     private var known: [Endpoint] = []
+    /// All replicas that each primary has had, by its run id.
+    private var replicas: [String: Set<Endpoint>] = [:]
     /// The names by which a later run recognizes the source.
     private(set) var names: [String]
 
@@ -36,7 +38,11 @@ final class Discovery {
         return found
     }
 
-    func remember(replicasOf primary: Primary) { remember(primary.server.info.replicas.map(\.endpoint)) }
+    func remember(replicasOf primary: Primary) {
+        let endpoints = primary.server.info.replicas.map(\.endpoint)
+        replicas[primary.server.info.runID, default: []].formUnion(endpoints)
+        remember(endpoints)
+    }
 
     private func remember(_ endpoints: [Endpoint]) {
         for endpoint in endpoints where !known.contains(endpoint) { known.append(endpoint) }
@@ -60,23 +66,27 @@ final class Discovery {
 
     private func clusterPrimaries(seenBy seed: SourceAddress) throws -> [Primary] {
         let view = try ClusterView(of: SourceServer(seed), at: seed)
+        try view.requireSettled()
         remember(view.nodes.compactMap(\.endpoint))
         let missing = RedisPartition.slotCount - view.owners.flatMap(\.slots).reduce(0) { $0 + $1.count }
         guard missing == 0 else {
-            throw Interruption("\(missing) slots of the source have no primary: see redis-cli --cluster check \(seed)")
+            throw Interruption(
+                "\(missing) slots of \(seed.role) have no primary: see redis-cli --cluster check \(seed)"
+            )
         }
         let primaries = try view.owners.map { node in
             guard let endpoint = node.endpoint else {
-                throw Interruption("the source's node \(node.id) has no address")
+                throw Interruption("\(seed.role)'s node \(node.id) has no address")
             }
             let primary = try Primary(address.at(endpoint), slots: node.slots)
             let own = try ClusterView(of: primary.server, at: primary.address)
+            try own.requireSettled()
             guard own.ownSlots == node.slots, own.agrees(with: view) else {
-                throw Interruption("the source's nodes \(seed) and \(endpoint) disagree about the slots")
+                throw Interruption("\(seed.role)'s nodes \(seed) and \(endpoint) disagree about the slots")
             }
             return primary
         }
-        if primaries.count == 1 { try checkForRival(of: primaries[0]) }
+        if primaries.count == 1 { try checkForRival(of: primaries[0], among: known) }
         names = [names[0]] + view.owners.map(\.id)
         return primaries
     }
@@ -85,16 +95,20 @@ final class Discovery {
         let verdict = try sentinels?.primary()
         let primary = try verdict?.endpoint.map { try Primary(address.at($0)) } ?? firstAnswer(primary(of:))
         remember([primary.address.endpoint])
-        if verdict?.isCertain == true { return primary }
+        if verdict?.isCertain == true {
+            // The sentinels overrule a deposed primary, but know nothing yet of a replica that was promoted by hand.
+            try checkForRival(of: primary, among: Array(replicas[primary.server.info.runID] ?? []))
+            return primary
+        }
         if sentinels == nil, let found = try SentinelGroup(watching: primary.server, at: primary.address) {
             sentinels = found
             return try onlyPrimary()
         }
-        try checkForRival(of: primary)
+        try checkForRival(of: primary, among: known)
         if sentinels != nil, primary.server.info.replicas.isEmpty {
             throw Interruption(
                 "\(primary.server.name) may have been deposed: it has no replica, and too few of its sentinels answer; "
-                    + "import from a sentinel's address, with its password in the URL",
+                    + "give a sentinel's address, with its password in the URL",
                 refusesSwitch: true
             )
         }
@@ -108,16 +122,16 @@ final class Discovery {
     }
 
     /// Throws if a server that no longer follows the primary continues its stream.
-    private func checkForRival(of primary: Primary) throws {
+    private func checkForRival(of primary: Primary, among servers: [Endpoint]) throws {
         let info = primary.server.info
         let following = info.replicas.filter { $0.silence <= 1 }.map(\.endpoint)
-        for endpoint in known where endpoint != primary.address.endpoint && !following.contains(endpoint) {
+        for endpoint in servers where endpoint != primary.address.endpoint && !following.contains(endpoint) {
             guard let other = try? SourceServer(address.at(endpoint), timeoutSeconds: 1).info, other.isPrimary,
                 other.formerStream?.id == info.stream || other.stream == info.formerStream?.id
             else { continue }
             throw Interruption(
                 "both \(primary.address) and \(endpoint) are primaries: make one a replica of the other, or run the "
-                    + "import again from the one that the writers use",
+                    + "command again with the one that the writers use",
                 refusesSwitch: true
             )
         }

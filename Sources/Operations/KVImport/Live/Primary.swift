@@ -1,4 +1,5 @@
 import KVOperations
+import KVRedis
 
 /// The changes that a source has reported.
 struct Changes {
@@ -55,18 +56,33 @@ final class Primary {
 
     /// Adds all changes that the server has acknowledged before the call. Throws if its role or its slots have changed.
     func poll(into changes: inout Changes) throws {
-        let hasChanges = try takeInvalidations(into: &changes)
+        let reported = try takeInvalidations()
         let info = try server.refresh()
         guard info.runID == seen.runID, isContinued(by: info) else {
             throw Interruption("\(server.name) is no longer the primary")
         }
-        let hasSwapped = info.calls(of: "swapdb") != seen.calls(of: "swapdb")
-        if hasSwapped { changes.affectAll = true }
-        if hasChanges || hasSwapped || info.stream != seen.stream { writtenOffset = info.offset }
+        // Tracking does not report SWAPDB. And only a scan finds the keys that an abandoned move has left here.
+        let affectAll =
+            reported.affectAll || ["swapdb", "restore-asking"].contains { info.calls(of: $0) != seen.calls(of: $0) }
+        if affectAll { changes.affectAll = true }
+        if affectAll || !reported.names.isEmpty || info.stream != seen.stream { writtenOffset = info.offset }
         seen = info
-        if !slots.isEmpty, try ClusterView(of: server, at: address).ownSlots != slots {
+        let view = slots.isEmpty ? nil : try ClusterView(of: server, at: address)
+        if let view, view.ownSlots != slots {
+            // A node drops the keys of a slot that is taken from it, and reports that as if a writer had deleted them.
+            let taken = Set(slots.joined()).subtracting(view.ownSlots.joined())
+            changes.names.formUnion(
+                reported.names.filter { !taken.contains($0.bytes.withUnsafeBytes(HashSlot.of(key:))) }
+            )
             throw Interruption("the slots of \(server.name) have changed")
         }
+        changes.names.formUnion(reported.names)
+        try view?.requireSettled()
+    }
+
+    /// The slots of this server that belong to neither it nor its promoted replica, now that there are these primaries.
+    func movedSlots(among successors: [Primary]) -> Set<Int> {
+        Set(slots.joined()).subtracting(successors.filter { isContinued(by: $0.seen) }.flatMap(\.slots).joined())
     }
 
     /// Says why the source may have lost keys of this server, now that it has these primaries.
@@ -95,10 +111,9 @@ final class Primary {
         return former.id == seen.stream && former.offset >= writtenOffset
     }
 
-    /// - Returns: whether there were any.
-    private func takeInvalidations(into changes: inout Changes) throws -> Bool {
-        guard let tracking else { return false }
-        var hasChanges = false
+    private func takeInvalidations() throws -> Changes {
+        var changes = Changes()
+        guard let tracking else { return changes }
         // The reply follows all earlier messages.
         var message = try tracking.require(command("PING"))
         while message.elements.count == 3 {
@@ -107,12 +122,11 @@ final class Primary {
             } else {
                 changes.affectAll = true
             }
-            hasChanges = true
             message = try tracking.receive()
         }
         guard message.elements.first?.text == "pong" else {
             throw Interruption("\(server.name): PING: \(message.error ?? "the subscription has ended")")
         }
-        return hasChanges
+        return changes
     }
 }

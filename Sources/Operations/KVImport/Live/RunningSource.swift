@@ -12,6 +12,10 @@ final class RunningSource: KeySource {
     private var trackedPrefixes: [[UInt8]]?
     /// The changes since the last `takeChanges`.
     private(set) var changes = Changes()
+    /// The result of the last `takeChanges`, whose copying an interruption may have cut short.
+    private var taken = Changes()
+    /// The slots that have got another owner since the last `checkMovedSlots`.
+    private var movedSlots: Set<Int> = []
 
     private init(_ discovery: Discovery) throws {
         self.discovery = discovery
@@ -45,6 +49,10 @@ final class RunningSource: KeySource {
         return parts
     }
 
+    func stray(among names: [[UInt8]], at server: Int) -> [UInt8]? {
+        primaries.count == 1 ? nil : names.first { owners[$0.withUnsafeBytes(HashSlot.of(key:))] != server }
+    }
+
     /// Also collects the changes, which would otherwise pile up in the servers.
     func verify() throws {
         for primary in primaries {
@@ -61,7 +69,27 @@ final class RunningSource: KeySource {
     /// Returns all changes that the source has acknowledged since the last call.
     func takeChanges() throws -> Changes {
         try verify()
-        return exchange(&changes, with: Changes())
+        taken = exchange(&changes, with: Changes())
+        return taken
+    }
+
+    /// Throws if a slot has moved without a key that no writer is known to have deleted.
+    /// - Parameter ledger: the keys that the source had before.
+    func checkMovedSlots(against ledger: Ledger, _ keys: ChosenKeys) throws {
+        if movedSlots.isEmpty { return }
+        for database in ledger.databases {
+            let moved = ledger.names(in: database).filter {
+                movedSlots.contains($0.withUnsafeBytes(HashSlot.of(key:)))
+            }
+            let absent = try keys.absent(of: moved, in: database).map { SourceKey(database: database, name: $0) }
+            let soon = Int(CalendarTime.now.milliseconds) + TargetDatabase.tolerance
+            let lost = absent.filter { !changes.names.contains(Name(bytes: $0.name)) && ledger.lasts($0, until: soon) }
+            guard let example = lost.first else { continue }
+            throw Self.failure(
+                after: "slots of the source have moved without \(lost.count) of their keys, such as \(example)"
+            )
+        }
+        movedSlots = []
     }
 
     /// Throws unless the servers that are being read are still the source's primaries.
@@ -96,14 +124,20 @@ final class RunningSource: KeySource {
     private func reconnect() throws {
         // A deposed primary may have taken more writes, which its successor lacks.
         for primary in primaries { try? primary.poll(into: &changes) }
-        changes = Changes(affectAll: true)
+        changes.affectAll = true
+        changes.names.formUnion(exchange(&taken, with: Changes()).names)
         let present = try interrupting { try discovery.primaries() }
-        if let loss = primaries.compactMap({ $0.loss(among: present) }).first {
-            throw CommandFailure(
-                "\(loss), so check that it has lost no keys; the cluster keeps its copy until the next run"
-            )
-        }
+        if let loss = primaries.compactMap({ $0.loss(among: present) }).first { throw Self.failure(after: loss) }
+        let former = primaries
         try adopt(present)
+        for primary in former { movedSlots.formUnion(primary.movedSlots(among: present)) }
+        if movedSlots.isEmpty { return }
+        // These are the deletions from before the new connections listened.
+        for primary in former { try? primary.poll(into: &changes) }
+    }
+
+    private static func failure(after loss: String) -> CommandFailure {
+        CommandFailure("\(loss), so check that it has lost no keys; the cluster keeps its copy until the next run")
     }
 
     /// A server that has just started may refuse anything, such as a login.

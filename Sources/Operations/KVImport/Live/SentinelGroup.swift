@@ -39,6 +39,7 @@ struct SentinelGroup {
     mutating func primary() throws -> (endpoint: Endpoint?, isCertain: Bool) {
         var answers: [String: [String: String]] = [:]
         var down: Set<Endpoint> = []
+        var answering: [Endpoint] = []
         var waiting = sentinels[...]
         while let endpoint = waiting.popFirst() {
             guard !down.contains(endpoint), let sentinel = try? SourceServer(address.at(endpoint), timeoutSeconds: 2),
@@ -46,6 +47,7 @@ struct SentinelGroup {
                 let peers = try? sentinel.require(command("SENTINEL", "SENTINELS", name))
             else { continue }
             answers[sentinel.info.runID] = answer.pairs
+            answering.append(endpoint)
             for peer in peers.elements.map(\.pairs) {
                 guard let endpoint = Endpoint(peer["ip"], peer["port"]) else { continue }
                 if peer["flags", default: ""].contains("s_down") { down.insert(endpoint) }
@@ -54,6 +56,8 @@ struct SentinelGroup {
                 waiting.append(endpoint)
             }
         }
+        // Next time these say first which of the others are down, so that those cost no timeout.
+        sentinels = answering + sentinels.filter { !answering.contains($0) }
         if answers.values.contains(where: { $0["flags", default: ""].contains("failover_in_progress") }) {
             throw Interruption("Sentinel is replacing the primary of \(name)")
         }

@@ -34,6 +34,9 @@ protocol KeySource: AnyObject {
     /// Returns the names that each of `servers` must be asked for.
     func divide(_ names: [[UInt8]], in database: Int) throws -> [[[UInt8]]]
 
+    /// Returns a name that one of `servers` has listed, although `divide` would look for it at another.
+    func stray(among names: [[UInt8]], at server: Int) -> [UInt8]?
+
     /// Throws unless all that was read so far came from the right servers.
     func verify() throws
 }
@@ -73,6 +76,7 @@ struct ChosenKeys {
             var names: [[UInt8]] = []
             while names.count < 16384, cursor.server < source.servers.count {
                 let page = try KeyReader(source.servers[cursor.server], cursor.database).names(at: cursor.position)
+                try refuseStrays(among: page.names, at: cursor)
                 names += page.names
                 cursor.position = page.next
                 if page.next == "0" { cursor.server += 1 }
@@ -83,6 +87,16 @@ struct ChosenKeys {
             if !chosen.isEmpty { try await body(cursor.database, chosen.map(\.bytes)) }
             monitor.advance(by: names.count)
         }
+    }
+
+    private func refuseStrays(among names: [[UInt8]], at cursor: Cursor) throws {
+        guard let name = source.stray(among: names.filter(choice.includes(name:)), at: cursor.server) else { return }
+        try source.verify()
+        throw CommandFailure(
+            "\(source.servers[cursor.server].name) has \(SourceKey(database: cursor.database, name: name)) in another "
+                + "node's slot, where nobody can read it: run redis-cli --cluster fix with "
+                + "--cluster-search-multiple-owners"
+        )
     }
 
     /// Returns the names that have no value, or are not chosen.
