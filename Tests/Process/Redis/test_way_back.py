@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import redis
 from harness import Cluster, HarnessError, call, eventually, free_port, make_certificates, real_redis, server_program
-from harness.redis_cluster import RedisCluster
+from harness.redis_cluster import RedisCluster, RedisSentinel
 from imports import HOUR, contents
 from servers import connect
 from way_back import go_back
@@ -68,8 +68,21 @@ def test_a_cluster_gets_each_key_at_its_master(site: Cluster) -> None:
         export(site, target.replicas[0].port, "--database", 3, "--into", 0)
         assert contents(theirs) == contents(connect(site, db=3))
         target.primaries[-1].ask("CLUSTER", "DELSLOTS", 16383)
-        with pytest.raises(HarnessError, match="some slots of the Cluster have no master"):
+        with pytest.raises(HarnessError, match="slots of the target have no primary"):
             export(site, target.port, "--database", 0)
+
+
+def test_a_primary_that_sentinel_has_deposed_is_refused(site: Cluster) -> None:
+    with RedisSentinel() as target:
+        # So it keeps calling itself master, which it otherwise does for about ten seconds.
+        target.primary.ask("ACL", "SETUSER", "default", "-slaveof", "-replicaof")
+        target.fail_over()
+        eventually("the failover ends", lambda: "in_progress" not in target.sentinel.ask("SENTINEL", "MASTERS"))
+        eventually("the sentinel is back", lambda: target.replica.ask("PUBSUB", "CHANNELS"))
+        with pytest.raises(HarnessError, match=r"nothing was written.* not the primary"):
+            export(site, target.replica.port)
+        export(site, target.sentinel.port)
+        assert contents(redis.Redis(port=target.primary.port)) == contents(connect(site))
 
 
 @pytest.mark.parametrize(

@@ -10,8 +10,9 @@ final class ExportServer {
     init(_ address: SourceAddress) throws {
         self.address = address
         connection = try Self.naming(address) { RedisConnection(try Socket.open(address, timeoutSeconds: 30)) }
-        if let password = address.passwords.first {
-            try ask(command("AUTH") + [address.user, password].compactMap(\.self))
+        // One of the passwords may be that of the sentinels. If none fits, the next command fails.
+        for password in address.passwords {
+            if (try? ask(command("AUTH") + [address.user, password].compactMap(\.self))) != nil { break }
         }
     }
 
@@ -76,8 +77,7 @@ final class ExportServer {
 
     private static func naming<Result>(_ address: SourceAddress, _ body: () throws -> Result) throws -> Result {
         do { return try body() } catch {
-            let advice = "\(error)".contains("NOAUTH") ? " Set REDISCLI_AUTH to its password." : ""
-            throw CommandFailure("\(address): \(error)\(advice)")
+            throw CommandFailure("\(address): \(error)")
         }
     }
 }

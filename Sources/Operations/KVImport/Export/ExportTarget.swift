@@ -4,39 +4,39 @@ import KVWire
 
 /// The primaries that an export writes to: that of one Redis, or all of a Redis Cluster.
 struct ExportTarget {
-    private(set) var servers: [ExportServer] = []
-    /// The owner of each hash slot. It is empty without Cluster mode.
-    private var owners: [ExportServer] = []
+    let servers: [ExportServer]
+    /// The index of each hash slot's server.
+    private var owners = [Int](repeating: 0, count: RedisPartition.slotCount)
+    private let discovery: Discovery
 
-    /// - Parameter address: the primary, or any node of a Cluster.
+    /// - Parameter address: the primary, a sentinel, or any node of a Cluster.
     init(_ address: SourceAddress) throws {
-        let seed = try ExportServer(address)
-        guard try seed.info().isClusterNode else {
-            servers = [seed]
-            return
+        var address = address
+        address.role = "the target"
+        let seed = try SourceServer(address).info
+        guard seed.number("sentinel_masters") <= 1 else {
+            throw CommandFailure("the sentinel \(address) watches several groups: name the primary of one")
         }
-        var found = [ExportServer?](repeating: nil, count: RedisPartition.slotCount)
-        for range in try seed.ask(command("CLUSTER", "SLOTS")).elements.map(\.elements) {
-            guard range.count >= 3, let first = range[0].integer, let last = range[1].integer,
-                0 <= first, first <= last, last < found.count, let owner = Self.address(of: range[2], seed: address)
-            else { throw CommandFailure("\(address): its reply to CLUSTER SLOTS is malformed") }
-            let known = servers.first { $0.address.endpoint == owner.endpoint }
-            let server = try known ?? ExportServer(owner)
-            if known == nil { servers.append(server) }
-            for slot in first...last { found[slot] = server }
-        }
-        owners = found.compactMap(\.self)
-        guard owners.count == found.count else {
-            throw CommandFailure("some slots of the Cluster have no master: see redis-cli --cluster check \(address)")
+        let mustBePrimary = !seed.isClusterNode && !seed.isSentinel
+        let refusal = CommandFailure("\(address) is not the primary: name the present one")
+        if mustBePrimary, !seed.isPrimary { throw refusal }
+        discovery = try Discovery(address, sentinelMaster: nil)
+        let primaries = try discovery.primaries()
+        if mustBePrimary, primaries[0].server.info.runID != seed.runID { throw refusal }
+        servers = try primaries.map { try ExportServer($0.address) }
+        for (index, primary) in primaries.enumerated() {
+            for slot in primary.slots.joined() { owners[slot] = index }
         }
     }
 
-    func server(of key: Bytes) -> ExportServer { owners.isEmpty ? servers[0] : owners[HashSlot.of(key: key)] }
+    func server(of key: Bytes) -> ExportServer { servers[owners[HashSlot.of(key: key)]] }
 
-    /// - Parameter node: a node in the reply to CLUSTER SLOTS. An empty host means that of the seed.
-    private static func address(of node: Reply, seed: SourceAddress) -> SourceAddress? {
-        guard node.elements.count >= 2, let port = node.elements[1].integer else { return nil }
-        let host = node.elements[0].text.isEmpty ? seed.endpoint.host : node.elements[0].text
-        return seed.at(Endpoint(host: host, port: port))
+    /// Throws unless the servers have all that was sent, and are still the primaries of the same slots.
+    func confirm() throws {
+        for server in servers { try server.confirm() }
+        let present = try discovery.primaries()
+        guard try present.map(\.server.info.runID) == servers.map({ try $0.info().runID }),
+            present.indices.allSatisfy({ index in present[index].slots.joined().allSatisfy { owners[$0] == index } })
+        else { throw CommandFailure("the target has failed over, or has moved a slot") }
     }
 }

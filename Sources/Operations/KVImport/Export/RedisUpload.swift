@@ -38,7 +38,7 @@ package struct RedisUpload {
         } catch { throw CommandFailure("nothing was written: \(error)") }
         do {
             let counts = try await export.run { batch in try batch.withUnsafeBytes { try send($0, to: target) } }
-            for server in target.servers { try server.confirm() }
+            try target.confirm()
             return counts
         } catch {
             throw CommandFailure("the target has only a part of the keys, so delete them, and export again: \(error)")
