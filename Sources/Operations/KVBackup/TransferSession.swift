@@ -117,11 +117,11 @@ extension ClusterSession: TransferSession {
 
 extension TransactRequest.Operation {
     /// - Parameter ttlMilliseconds: 0 if the value never expires.
-    static func set(_ key: [UInt8], to value: [UInt8], ttlMilliseconds: Int64 = 0) -> Self {
+    package static func set(_ key: [UInt8], to value: [UInt8], ttlMilliseconds: Int64 = 0) -> Self {
         Self(request: .set(SetRequest(key: key, value: value, ttlMilliseconds: ttlMilliseconds)))
     }
 
-    static func delete(_ key: [UInt8]) -> Self { Self(request: .delete(DeleteRequest(key: key))) }
+    package static func delete(_ key: [UInt8]) -> Self { Self(request: .delete(DeleteRequest(key: key))) }
 
     static func get(_ key: [UInt8], metadataOnly: Bool = false) -> Self {
         Self(request: .get(GetRequest(key: key, metadataOnly: metadataOnly)))

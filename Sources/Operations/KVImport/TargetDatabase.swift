@@ -2,6 +2,7 @@ import KVBackup
 import KVCore
 import KVOperations
 import KVRedis
+import KVSharding
 import KVWire
 import ShardKV
 
@@ -16,6 +17,16 @@ struct TargetDatabase: Sendable {
         var group = 0
     }
 
+    /// A string that is stored as it is, or a deletion.
+    private struct Record: BatchStep {
+        let name: [UInt8]
+        let key: [UInt8]
+        let value: Value?
+        let group: Int
+
+        var bytes: Int { key.count + (value?.bytes ?? 0) }
+    }
+
     private typealias Outcome = Result<[Reply], CommandFailure>
 
     /// How far two expiry times may differ, in milliseconds. Each replica in the cluster keeps them by its own clock.
@@ -23,6 +34,7 @@ struct TargetDatabase: Sendable {
 
     let number: Int
     let isSharded: Bool
+    let routing: KeyRouting
     let session: ClusterSession
     let transfer: Transfer
     /// How far the cluster's clock is ahead of this host's, in milliseconds.
@@ -69,6 +81,7 @@ struct TargetDatabase: Sendable {
     /// Replaces or deletes keys whose values are not large.
     /// - Returns: the keys that the cluster has refused, with the reasons.
     func write(_ values: [(name: [UInt8], value: Value?)]) async throws -> [[UInt8]: String] {
+        let values = isSharded ? try await writeRecords(values) : values
         let steps = values.map { name, value in
             guard let value else { return Step(name: name, commands: [RedisKey.command("DEL", name)]) }
             let time = value.deadline.map { "\(clusterTime($0))" }
@@ -89,6 +102,45 @@ struct TargetDatabase: Sendable {
             }
         }
         return refusals
+    }
+
+    /// Writes strings and deletions by native transactions. One of these reaches a whole shard, and a Run only a slot.
+    /// - Returns: the keys that are left for Runs.
+    private func writeRecords(_ values: [(name: [UInt8], value: Value?)]) async throws
+        -> [(name: [UInt8], value: Value?)]
+    {
+        var rest: [(name: [UInt8], value: Value?)] = []
+        var records: [Record] = []
+        for (name, value) in values {
+            // A string that begins with FF may need a header.
+            if let value, value.type != .string || value.words[0].first == 0xFF {
+                rest.append((name, value))
+                continue
+            }
+            let key = key(name).record
+            records.append(Record(name: name, key: key, value: value, group: key.withUnsafeBytes(routing.shard(of:))))
+        }
+        let results = try await BatchWriter(.paced, clock: session.clock).perform(records) { try await transact($0) }
+        for (record, isDone) in results where (try? isDone.get()) != true { rest.append((record.name, record.value)) }
+        return rest
+    }
+
+    /// - Returns: whether each record has the right expiry time. A native TTL counts from the write's execution, so a
+    ///   delay prolongs it.
+    private func transact(_ records: [Record]) async throws -> [Bool] {
+        let began = ContinuousClock.now
+        let now = clusterTime(Int(CalendarTime.now.milliseconds))
+        var request = TransactRequest()
+        request.then = records.map { record in
+            guard let value = record.value else { return .delete(record.key) }
+            guard let deadline = value.deadline else { return .set(record.key, to: value.words[0]) }
+            let ttl = Int64(clusterTime(deadline) - now)
+            return ttl > 0 ? .set(record.key, to: value.words[0], ttlMilliseconds: ttl) : .delete(record.key)
+        }
+        _ = try await transfer.retry { try await session.client.write(request, session.timeouts.read) }
+        transfer.advance()
+        let wasPrompt = began.duration(to: .now) < .milliseconds(Self.tolerance / 2)
+        return records.map { wasPrompt || $0.value?.deadline == nil }
     }
 
     /// Makes a key equal to a large collection, by writing only what differs. The key is left without an expiry time,

@@ -1,5 +1,6 @@
 import KVBackup
 import KVOperations
+import KVSharding
 import KVWire
 import ShardKV
 
@@ -59,6 +60,7 @@ final class Targets {
         let target = TargetDatabase(
             number: number,
             isSharded: isSharded,
+            routing: try await transfer.retry { try await session.shardMap() }.routing,
             session: session,
             transfer: transfer,
             clockOffset: clockOffset

@@ -73,7 +73,6 @@ def count_wrong_sessions(old: RedisCluster, new: redis.Redis) -> tuple[int, int]
 
 @pytest.mark.parametrize("layout", ["ordinary", "sharded"])
 def test_cluster_move(layout: str) -> None:
-    """Only the keys of one slot share a request to a sharded database, so there each session needs its own."""
     policy = {"shards": os.environ.get("SHARDKV_TEST_SHARDS", "256")}
     with Cluster(redis=True, policy=policy) as cluster, RedisCluster(replicas=1) as old, ThreadPoolExecutor() as pool:
         if layout == "sharded":
