@@ -10,6 +10,7 @@
 #   shardkv-VERSION-py3-none-any.whl         the Python client
 #   SHA256SUMS
 #
+# The image needs micromamba on the PATH.
 # --deb builds only the Debian package, and does not try it.
 # SHARDKV_BINARY=PROGRAM packages that program instead of building one.
 set -euo pipefail
@@ -21,6 +22,7 @@ if [ "${1:-}" = --deb ]; then
     only_deb=true
     shift
 fi
+$only_deb || command -v micromamba >/dev/null || fail "micromamba is missing; the image takes Valkey from conda-forge"
 output=$(realpath -m "${1:-$repository/.build/package}")
 program=${SHARDKV_BINARY:+$(realpath "$SHARDKV_BINARY")}
 cd "$repository"
@@ -122,7 +124,6 @@ mv "$root/usr" "$folder/shardkv-$version"
 tar --owner=0 --group=0 -C "$folder" -czf "$output/$name.tar.gz" "shardkv-$version"
 
 step "image"
-install_missing redis-check-rdb:redis-tools
 # shellcheck source=/dev/null
 (source scripts/lib/make-image.sh "$output/$name.tar.gz" "$output/$name.image.tar")
 

@@ -22,6 +22,7 @@ jobs:
       - name: Read the revision
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE" && git rev-parse --verify HEAD
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv
+      - uses: mamba-org/setup-micromamba@v2
       - run: scripts/package.sh release
       - name: Check that the program names its commit
         run: .build/release/shardkv --version | grep "+$(git rev-parse --short=8 HEAD)$"

@@ -19,22 +19,26 @@ version=${version%%+*}
 for library in $(ldd "$program" | grep -o '/[^ ]*' | grep -vF "$root"); do install -D "$library" "$root$library"; done
 install -D -m 644 /usr/share/doc/libc6/copyright "$root/opt/shardkv/share/doc/shardkv/libraries/libc6.copyright"
 
-# add_program FILE PATH copies a program of Debian into the image, with its libraries and their licenses.
-add_program() {
-    local file owner
+licenses=$root/opt/shardkv/share/doc/shardkv/libraries
+
+# add_file FILE PATH copies a file of Debian into the image, with its license.
+add_file() {
+    local owner
     install -D "$1" "$root$2"
-    for file in "$1" $(ldd "$1" | grep -o '/[^ ]*'); do
-        [ "$file" = "$1" ] || install -D "$file" "$root$file"
-        owner=$(dpkg -S "$file" 2>/dev/null || dpkg -S "/usr$file" 2>/dev/null || dpkg -S "${file#/usr}")
-        owner=$(tail -n 1 <<<"$owner" | cut -d: -f1)
-        install -m 644 "/usr/share/doc/$owner/copyright" \
-            "$root/opt/shardkv/share/doc/shardkv/libraries/$owner.copyright"
-    done
+    owner=$(dpkg -S "$1" 2>/dev/null || dpkg -S "/usr$1" 2>/dev/null || dpkg -S "${1#/usr}")
+    owner=$(tail -n 1 <<<"$owner" | cut -d: -f1)
+    install -m 644 "/usr/share/doc/$owner/copyright" "$licenses/$owner.copyright"
 }
-add_program /bin/dash /bin/sh
-add_program /bin/rm /opt/shardkv/bin/rm
-# Redis' programs are one file, which acts by its name.
-add_program /usr/bin/redis-check-rdb /opt/shardkv/bin/redis-server
+add_file /bin/dash /bin/sh
+add_file /bin/rm /opt/shardkv/bin/rm
+# Debian's servers are too old for the dumps of a current Valkey. This one also runs with Debian's libraries.
+CONDA_PKGS_DIRS=$folder/packages micromamba create --quiet --yes --no-deps --prefix "$folder/valkey" \
+    --channel conda-forge valkey-server=9.1
+install "$folder/valkey/bin/valkey-server" "$root/opt/shardkv/bin"
+install -m 644 "$(find "$folder/packages" -path '*/valkey-server-*/licenses/COPYING')" "$licenses/valkey.copyright"
+for helper in "$root"/{bin/sh,opt/shardkv/bin/{rm,valkey-server}}; do
+    for library in $(ldd "$helper" | grep -o '/[^ ]*'); do add_file "$library" "$library"; done
+done
 install -d -m 1777 "$root/tmp"
 
 echo "shardkv:x:$user:$user::/data:/sbin/nologin" >"$root/etc/passwd"

@@ -79,8 +79,8 @@ mkdir "$folder/layout"
 tar -C "$folder/layout" -xf "$(part .image.tar)"
 as_root umoci unpack --image "$folder/layout:$(umoci list --layout "$folder/layout")" "$folder/bundle"
 root=$folder/bundle/rootfs
-# A dump with the key k, and without a checksum.
-printf 'REDIS0009\0\1k\1v\377\0\0\0\0\0\0\0\0' | as_root tee "$root/tmp/dump.rdb" >/dev/null
+# A dump of Valkey 9 with the key k, and without a checksum.
+printf 'VALKEY080\0\1k\1v\377\0\0\0\0\0\0\0\0' | as_root tee "$root/tmp/dump.rdb" >/dev/null
 try /opt/shardkv/bin/shardkv /bin/sh -c 'PATH=/opt/shardkv/bin shardkv redis import /tmp/dump.rdb --database 0:1'
 
 step "the Debian package"

@@ -94,10 +94,13 @@ final class TemporaryServer {
     }
 
     private func configure() throws {
-        let lines = [
+        var lines = [
             "port 0", "unixsocket \(Self.quoted("\(directory)/socket".utf8))", "dir \(Self.quoted(directory.utf8))",
             "save \"\"", "databases 256",
         ]
+        // Then Valkey also loads a dump of Redis 7.4 or later, unless that has a type which it does not know.
+        let isValkey9 = "case $(\(program.quotedForShell) --version) in Valkey*\\ v=9.*) ;; *) exit 1 ;; esac"
+        if Shell.exitCode(of: isValkey9) == 0 { lines.append("rdb-version-check relaxed") }
         guard symlink(dump.path, "\(directory)/dump.rdb") == 0 else { throw Socket.systemFailure() }
         guard let file = fopen("\(directory)/config", "we") else { throw Socket.systemFailure() }
         let text = lines.joined(separator: "\n") + "\n"
