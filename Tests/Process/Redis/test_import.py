@@ -92,6 +92,22 @@ def test_live_keys_survive_a_lag_beyond_their_ttl(target: Cluster, port: int) ->
     assert len(contents(new)) == 2 and contents(new) == contents(old)
 
 
+def test_a_stalled_cluster_does_not_prolong_a_ttl_in_a_sharded_database(target: Cluster, port: int) -> None:
+    old, new = redis.Redis(port=port, db=1), connect(target, db=1)
+    old.rpush("replaced", *range(5000))
+    old.set("eternal", 1, pxat=2**62)
+    running = Import(target, port)
+    running.wait_for("ready")
+    old.eval("for i = 1, 1000 do redis.call('SET', i, ('v'):rep(1000), 'EX', 3600) end", 0)
+    eventually("the copy begins", lambda: new.dbsize() > 2, pause=0)
+    target.send(signal.SIGSTOP, "n1")
+    time.sleep(2.5)
+    target.send(signal.SIGCONT, "n1")
+    old.set("replaced", "a string")
+    running.switch()
+    assert new.dbsize() == 1002 and new.get("replaced") == b"a string"
+
+
 def test_changes_without_events_arrive_too(target: Cluster, port: int) -> None:
     old, new = redis.Redis(port=port), connect(target)
     old.set("flushed", 1)
@@ -106,6 +122,18 @@ def test_changes_without_events_arrive_too(target: Cluster, port: int) -> None:
     running.switch()
     assert running.messages("resumed")
     assert contents(new) == contents(old) and connect(target, db=2).dbsize() == 0
+
+
+def test_the_count_of_keys_reveals_a_change_that_nothing_has_reported(target: Cluster, port: int) -> None:
+    old = redis.Redis(port=port)
+    redis.Redis(port=port, db=2).set("hidden", 1)
+    running = Import(target, port, "--compare-first", "--database", 0)
+    running.wait_for("ready")
+    old.pipeline().swapdb(0, 2).config_resetstat().execute()
+    running.ask_to_switch()
+    assert "counts 1 keys without a TTL" in running.wait_for("switch_refused")
+    running.switch()
+    assert contents(connect(target)) == contents(old)
 
 
 def test_nothing_is_written_if_a_key_cannot_be_stored_or_the_target_has_keys(target: Cluster, port: int) -> None:
@@ -259,6 +287,24 @@ def test_a_dry_run_needs_no_cluster_and_changes_nothing(port: int) -> None:
     assert old.info()["total_forks"] == 0
 
 
+@pytest.mark.parametrize("shape", ["strings", "hashes", "one list", "one hash"])
+def test_large_values_are_read_without_filling_the_memory_of_the_source(port: int, shape: str) -> None:
+    old, value = redis.Redis(port=port), "v" * 200_000
+    for name in map(str, range(200)):
+        commands = {
+            "strings": ("SET", name),
+            "hashes": ("HSET", name, "field"),
+            "one list": ("RPUSH", "list"),
+            "one hash": ("HSET", "hash", name),
+        }
+        old.execute_command(*commands[shape], value)
+    count = old.dbsize()
+    old.config_set("maxmemory-policy", "allkeys-lru")
+    old.config_set("maxmemory", old.info()["used_memory"] + (8 << 20))
+    assert f"{count} keys need" in dry_run(f"redis://127.0.0.1:{port}", exit_code=1)
+    assert old.dbsize() == count
+
+
 def test_collections_are_read_in_pages(target: Cluster, port: int) -> None:
     old = redis.Redis(port=port)
     items = {f"item{number}": number for number in range(2000)}
@@ -383,3 +429,17 @@ def test_input_that_would_be_read_in_part_is_refused(tmp_path: Path, checksum: s
     assert "append-only" in dry_run(*tmp_path.glob("appendonlydir/*.rdb"), exit_code=2)
     assert "not a file" in dry_run(tmp_path / "appendonlydir", exit_code=2)
     assert "is both in" in dry_run(dump, dump, exit_code=2)
+
+
+def test_a_killed_import_leaves_no_temporary_server(target: Cluster, port: int, tmp_path: Path) -> None:
+    redis.Redis(port=port).save()
+    # This server never ends loading.
+    program, pid = tmp_path / "server", tmp_path / "pid"
+    program.write_text(f'#!/bin/sh\n[ -f "$1" ] || exit\necho $$ >{pid}\nexec sleep 300\n')
+    program.chmod(0o755)
+    running = Import(target, tmp_path / "dump.rdb", "--server-program", program)
+    eventually("the server runs", lambda: pid.exists() and pid.read_text())
+    executable, temporary = Path(f"/proc/{int(pid.read_text())}/exe"), Path(target.environment["TMPDIR"])
+    assert executable.exists() and list(temporary.iterdir())
+    running.process.kill()
+    eventually("nothing is left", lambda: not executable.exists() and not list(temporary.iterdir()))
