@@ -178,6 +178,22 @@ def test_a_cluster_is_followed_through_a_failover_and_a_moved_slot(target: Clust
         assert not running.messages("missing_command")
 
 
+def test_a_deletion_just_before_a_resharding_is_no_loss(target: Cluster) -> None:
+    with RedisCluster() as old:
+        giver, taker, _ = old.primaries
+        # These keys are in slot 0.
+        giver.ask("MSET", "{3560}kept", 1, "{3560}ended", 2)
+        running = ready(target, old.port)
+        running.process.send(signal.SIGSTOP)
+        giver.ask("DEL", "{3560}ended")
+        ends = ("--cluster-from", giver.ask("CLUSTER", "MYID"), "--cluster-to", taker.ask("CLUSTER", "MYID"))
+        giver.ask("--cluster", "reshard", f"127.0.0.1:{old.port}", *ends, "--cluster-slots", 3, "--cluster-yes")
+        assert taker.ask("DBSIZE") == "1"
+        running.process.send(signal.SIGCONT)
+        running.switch()
+        assert connect(target).keys() == [b"{3560}kept"]
+
+
 @pytest.mark.parametrize("is_half_moved", [False, True])
 def test_the_copy_outlives_a_slot_that_moves_without_its_keys(target: Cluster, is_half_moved: bool) -> None:
     with RedisCluster() as old:

@@ -16,6 +16,7 @@ final class Primary {
     /// Empty without Cluster mode.
     let slots: [ClosedRange<Int>]
     private var tracking: SourceServer?
+    private let initial: ServerInfo
     /// The last `info` of the server as a primary.
     private var seen: ServerInfo
     /// A position in the replication stream after all writes that the import has read or heard of. The stream's end
@@ -26,6 +27,7 @@ final class Primary {
         self.address = address
         self.slots = slots
         server = try SourceServer(address)
+        initial = server.info
         seen = server.info
         writtenOffset = seen.offset
         guard seen.isPrimary else { throw Interruption("\(server.name) is not a primary") }
@@ -70,7 +72,8 @@ final class Primary {
         let view = slots.isEmpty ? nil : try ClusterView(of: server, at: address)
         if let view, view.ownSlots != slots {
             // A node drops the keys of a slot that is taken from it, and reports that as if a writer had deleted them.
-            let taken = Set(slots.joined()).subtracting(view.ownSlots.joined())
+            let gone = Set(slots.joined()).subtracting(view.ownSlots.joined())
+            let taken = try wasResharded(slotCount: gone.count) ? [] : gone
             changes.names.formUnion(
                 reported.names.filter { !taken.contains($0.bytes.withUnsafeBytes(HashSlot.of(key:))) }
             )
@@ -100,6 +103,16 @@ final class Primary {
             return nil
         }
         return "the source has restarted or was replaced at \(address)"
+    }
+
+    /// Whether the statistics show that a tool has emptied so many slots before it gave them away. It lists a slot's
+    /// keys before each MIGRATE, and once more to see that none is left. It sends SETSLOT before and after that.
+    private func wasResharded(slotCount: Int) throws -> Bool {
+        let info = try server.refresh()
+        func calls(_ command: String) -> Int { info.calls(of: command) - initial.calls(of: command) }
+        // For one slot, the commands of an operator could look the same.
+        return slotCount > 1 && calls("migrate") > 0 && calls("cluster|getkeysinslot") >= calls("migrate") + slotCount
+            && calls("cluster|setslot") >= 2 * slotCount - 1
     }
 
     /// Whether a server is a primary with all writes that the import knows of this one.
