@@ -1,4 +1,5 @@
 import KVOperations
+import KVRedis
 
 /// The changes that a source has reported.
 struct Changes {
@@ -15,6 +16,7 @@ final class Primary {
     /// Empty without Cluster mode.
     let slots: [ClosedRange<Int>]
     private var tracking: SourceServer?
+    private let initial: ServerInfo
     /// The last `info` of the server as a primary.
     private var seen: ServerInfo
     /// A position in the replication stream after all writes that the import has read or heard of. The stream's end
@@ -25,6 +27,7 @@ final class Primary {
         self.address = address
         self.slots = slots
         server = try SourceServer(address)
+        initial = server.info
         seen = server.info
         writtenOffset = seen.offset
         guard seen.isPrimary else { throw Interruption("\(server.name) is not a primary") }
@@ -55,18 +58,34 @@ final class Primary {
 
     /// Adds all changes that the server has acknowledged before the call. Throws if its role or its slots have changed.
     func poll(into changes: inout Changes) throws {
-        let hasChanges = try takeInvalidations(into: &changes)
+        let reported = try takeInvalidations()
         let info = try server.refresh()
         guard info.runID == seen.runID, isContinued(by: info) else {
             throw Interruption("\(server.name) is no longer the primary")
         }
-        let hasSwapped = info.calls(of: "swapdb") != seen.calls(of: "swapdb")
-        if hasSwapped { changes.affectAll = true }
-        if hasChanges || hasSwapped || info.stream != seen.stream { writtenOffset = info.offset }
+        // Tracking does not report SWAPDB. And only a scan finds the keys that an abandoned move has left here.
+        let affectAll =
+            reported.affectAll || ["swapdb", "restore-asking"].contains { info.calls(of: $0) != seen.calls(of: $0) }
+        if affectAll { changes.affectAll = true }
+        if affectAll || !reported.names.isEmpty || info.stream != seen.stream { writtenOffset = info.offset }
         seen = info
-        if !slots.isEmpty, try ClusterView(of: server, at: address).ownSlots != slots {
+        let view = slots.isEmpty ? nil : try ClusterView(of: server, at: address)
+        if let view, view.ownSlots != slots {
+            // A node drops the keys of a slot that is taken from it, and reports that as if a writer had deleted them.
+            let gone = Set(slots.joined()).subtracting(view.ownSlots.joined())
+            let taken = try wasResharded(slotCount: gone.count) ? [] : gone
+            changes.names.formUnion(
+                reported.names.filter { !taken.contains($0.bytes.withUnsafeBytes(HashSlot.of(key:))) }
+            )
             throw Interruption("the slots of \(server.name) have changed")
         }
+        changes.names.formUnion(reported.names)
+        try view?.requireSettled()
+    }
+
+    /// The slots of this server that belong to neither it nor its promoted replica, now that there are these primaries.
+    func movedSlots(among successors: [Primary]) -> Set<Int> {
+        Set(slots.joined()).subtracting(successors.filter { isContinued(by: $0.seen) }.flatMap(\.slots).joined())
     }
 
     /// Says why the source may have lost keys of this server, now that it has these primaries.
@@ -86,6 +105,16 @@ final class Primary {
         return "the source has restarted or was replaced at \(address)"
     }
 
+    /// Whether the statistics show that a tool has emptied so many slots before it gave them away. It lists a slot's
+    /// keys before each MIGRATE, and once more to see that none is left. It sends SETSLOT before and after that.
+    private func wasResharded(slotCount: Int) throws -> Bool {
+        let info = try server.refresh()
+        func calls(_ command: String) -> Int { info.calls(of: command) - initial.calls(of: command) }
+        // For one slot, the commands of an operator could look the same.
+        return slotCount > 1 && calls("migrate") > 0 && calls("cluster|getkeysinslot") >= calls("migrate") + slotCount
+            && calls("cluster|setslot") >= 2 * slotCount - 1
+    }
+
     /// Whether a server is a primary with all writes that the import knows of this one.
     private func isContinued(by info: ServerInfo) -> Bool {
         guard info.isPrimary else { return false }
@@ -95,10 +124,9 @@ final class Primary {
         return former.id == seen.stream && former.offset >= writtenOffset
     }
 
-    /// - Returns: whether there were any.
-    private func takeInvalidations(into changes: inout Changes) throws -> Bool {
-        guard let tracking else { return false }
-        var hasChanges = false
+    private func takeInvalidations() throws -> Changes {
+        var changes = Changes()
+        guard let tracking else { return changes }
         // The reply follows all earlier messages.
         var message = try tracking.require(command("PING"))
         while message.elements.count == 3 {
@@ -107,12 +135,11 @@ final class Primary {
             } else {
                 changes.affectAll = true
             }
-            hasChanges = true
             message = try tracking.receive()
         }
         guard message.elements.first?.text == "pong" else {
             throw Interruption("\(server.name): PING: \(message.error ?? "the subscription has ended")")
         }
-        return hasChanges
+        return changes
     }
 }
