@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import redis
-from harness import Cluster, eventually, server_program
+from harness import Cluster, Network, eventually, server_program
 from servers import connect
 from wire import Wire
 
@@ -109,3 +109,24 @@ def test_an_older_primary_gets_no_part_of_a_transaction() -> None:
             assert wire.ask("INCR work", "DELIFEQ lock ann", "SET ifeq ifeq") == [":1", "-ERR", "+OK"]
         upgrade("n1")
         assert client.execute_command("DELIFEQ", "lock", "ann") == 1
+
+
+@pytest.mark.skipif("SHARDKV_OLDER_BINARY" not in os.environ, reason="SHARDKV_OLDER_BINARY must name release 0.3.0")
+@pytest.mark.skipif(not Network.is_available(), reason="needs network namespaces")
+def test_a_deposed_primary_passes_no_such_transaction_to_an_older_one() -> None:
+    members = ["n1", "n2", "n3"]
+    with Network() as network, Cluster(shard_map=[members], redis=True, network=network, start=False) as mixed:
+        for name in members[1:]:
+            mixed.nodes[name].program = [Path(os.environ["SHARDKV_OLDER_BINARY"])]
+        mixed.start()
+        mixed.wait_ready()
+        with Wire(mixed, "n1") as deposed, Wire(mixed, "n2") as other:
+            eventually("n1 is the primary", lambda: deposed.ask("SET lock ann", "DELIFEQ lock bob") == ["+OK", ":0"])
+            network.cut("n1", [mixed.nodes[name].host for name in members[1:]])
+            deposed.send("MULTI", "INCR work", "DELIFEQ lock ann", "EXEC")
+            eventually("the others go on", lambda: other.ask("SET other 1") == ["+OK"])
+            network.mend("n1")
+            for _ in range(4):
+                deposed.read()
+            mixed.wait_ready()
+            assert other.ask("MGET work lock")[0] in ("[$-1 ann]", "[1 $-1]")

@@ -1,5 +1,6 @@
 import KVCore
 import KVMembership
+import KVRedis
 import KVServing
 import KVShard
 import KVWire
@@ -352,7 +353,7 @@ final class CommitGate {
         guard let writeType = method.writeRequest else { return address.send(cause) }
         if answer.assignedID.isNone { return address.send(.inDoubt(cause.message, mayRepeat: true, view: cause.view)) }
         // S5: the caller cannot safely retry a write that had no id, so this node does.
-        let origin = Forwarder.Origin(
+        var origin = Forwarder.Origin(
             caller: answer.caller,
             shard: shard,
             address: address,
@@ -361,6 +362,11 @@ final class CommitGate {
             bytes: request.count
         )
         if let write = try? writeType.init(decoding: request) {
+            if let run = write as? RunRequest {
+                origin.recentCommand = run.commands.withUnsafeBytes {
+                    CommandTable.firstRecent(in: $0, parser: CommandParser())
+                }
+            }
             node.forwarder.write(write, repeating: answer.assignedID, for: origin)
         } else {
             address.send(.inDoubt(cause.message, mayRepeat: false, view: cause.view))
