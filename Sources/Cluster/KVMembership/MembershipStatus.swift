@@ -94,7 +94,11 @@ package struct MembershipStatus: Sendable {
             return .init(name: name, clusterAddress: cluster, ordinaryAddress: ordinary, isServing: isServing)
         }
         let nodes = names.compactMap(describe)
-        var masters = RedisMasters(own: describe(known.node), nodes: nodes, isComplete: nodes.count == names.count)
+        // MOVED to an address that several ports share, such as a load balancer's, could lead back to its sender.
+        let serving = nodes.filter(\.isServing)
+        let ownAddresses = Set(serving.map(\.clusterAddress)).subtracting(serving.map(\.ordinaryAddress))
+        let isComplete = nodes.count == names.count && ownAddresses.count == serving.count
+        var masters = RedisMasters(own: describe(known.node), nodes: nodes, isComplete: isComplete)
         masters.isCutOff = isAlone
         return masters
     }
