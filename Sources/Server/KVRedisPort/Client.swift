@@ -17,8 +17,8 @@ final class Client {
     let queue = CommandQueue()
     /// Nil unless this is a connection of the Cluster port.
     let redirector: Redirector?
-    /// The slots that the connection's unfinished SCAN lists.
-    var scannedSlots: SlotSet?
+    /// Where the connection's unfinished SCAN goes on, and the slots that it lists.
+    var lastScan: (cursor: UInt64, slots: SlotSet)?
     let replies = OutputBuffer(capacity: OutputBuffer.sessionBytes)
     @exclusivity(unchecked) var database = 0
     @exclusivity(unchecked) var resp3 = false

@@ -42,7 +42,7 @@ struct Scans {
         var pagesLeft = Self.maxPagesPerScan
         readKeys(matching: pattern, from: cursor, pageBytes: 64 * count) { page, readOn in
             found += slots.select(page.keys)
-            client.scannedSlots = page.cursor == 0 ? nil : slots
+            client.lastScan = page.cursor == 0 ? nil : (page.cursor, slots)
             pagesLeft -= 1
             if page.cursor != 0, found.count < count, pagesLeft > 0 { return readOn() }
             filter(found, byType: type) {
@@ -53,11 +53,12 @@ struct Scans {
         }
     }
 
-    /// A scan may repeat keys, but should miss none if slots move meanwhile. So it keeps the slots with which it began.
-    /// And a node that has just lost all its slots lists every key, because their new masters may have been scanned.
+    /// A scan may repeat keys, but should miss none if slots move meanwhile. So it also keeps the slots with which it
+    /// began. A node that has just lost all its slots lists every key, because their new masters may have been scanned.
     private func slotsToScan(from cursor: UInt64) -> SlotSet {
-        if cursor != 0, let slots = client.scannedSlots { return slots }
         let slots = client.port.listedSlots
+        // In a pool, the connection's last SCAN may have been a part of another scan.
+        if let last = client.lastScan, last.cursor == cursor { return last.slots.union(slots) }
         return slots.ranges.isEmpty ? .all : slots
     }
 

@@ -19,6 +19,10 @@ struct SlotMap {
         return known.masters[home(index).indexOfPart(with: slot, of: known.masters.count)]
     }
 
+    func homeNode(of slot: Int) -> RedisMasters.Node {
+        known.nodes[Self.slots.indexOfPart(with: slot, of: known.nodes.count)]
+    }
+
     func slots(of master: RedisMasters.Node) -> SlotSet {
         guard let rank = known.masters.firstIndex(of: master) else { return SlotSet(ranges: []) }
         let ranges = known.nodes.enumerated().compactMap { index, node -> Range<Int>? in
@@ -38,6 +42,9 @@ struct SlotSet: Equatable {
     static let all = SlotSet(ranges: [0..<RedisPartition.slotCount])
 
     let ranges: [Range<Int>]
+
+    /// The result's ranges may overlap, so it is only for `select`.
+    func union(_ other: SlotSet) -> SlotSet { SlotSet(ranges: ranges + other.ranges.filter { !ranges.contains($0) }) }
 
     /// Returns the keys that are in these slots.
     func select(_ keys: [[UInt8]]) -> [[UInt8]] {
