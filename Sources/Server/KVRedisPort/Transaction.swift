@@ -144,7 +144,10 @@ final class Transaction {
         let watches = watches
         client.collectedBytes = heldBytes
         reset()
-        if queue.hasRejectedCommand { throw ErrorReply("EXECABORT Transaction discarded because of previous errors.") }
+        if queue.hasRejectedCommand {
+            client.redirector?.noteDiscarded(queue.commands)
+            throw ErrorReply("EXECABORT Transaction discarded because of previous errors.")
+        }
         guard watches.database ?? queue.database == queue.database else { throw Self.twoDatabases }
         let database = try Database(client, number: queue.database)
         guard watches.unconfirmedCount == 0 else { return client.reply.nullArray() }

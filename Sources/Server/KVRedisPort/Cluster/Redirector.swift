@@ -6,7 +6,7 @@ internal import KVWire
 /// Decides which commands of one connection of the Cluster port get MOVED.
 ///
 /// Any node can execute any command, so MOVED only keeps the client's slots up to date. While the masters disagree, the
-/// node executes the command instead, and so never sends a client in circles.
+/// node executes the command instead, and so never sends a client in circles. `standingTarget` is the exception.
 final class Redirector {
     /// What a command is a part of.
     enum Scope {
@@ -31,10 +31,14 @@ final class Redirector {
     private var isNoted = false
     /// The slots that have ever got MOVED on this connection.
     private var movedSlots: Set<UInt16> = []
+    /// The nodes among which the slots were divided at the last MOVED on which the masters agreed.
+    private var agreedNodes: [RedisMasters.Node] = []
     /// The redirections that queued commands must follow, by slot, even if the slots change again. They would otherwise
     /// overtake the command that the client sends again.
     private var pending: [Int: Redirection] = [:]
     private var pendingUntil = 0
+    /// The last redirection of a command in a transaction.
+    private var transactionRedirection: Redirection?
 
     init(_ port: RedisPort, queue: CommandQueue) {
         self.port = port
@@ -63,9 +67,22 @@ final class Redirector {
         if queue.isFirstRefused { return }
         guard let redirection = redirection(of: info, arguments, slot: slot, in: scope) else { return }
         movedSlots.insert(UInt16(redirection.slot))
+        if known.isAgreed { agreedNodes = known.nodes }
         pendingUntil = max(pendingUntil, redirection.until)
         info.forEachKey(in: arguments) { pending[HashSlot.of(key: $0)] = redirection }
+        if scope != .single { transactionRedirection = redirection }
         throw .moved(redirection.slot, to: redirection.address)
+    }
+
+    /// Call it when EXEC discards these commands. If MOVED is the cause, the client sends all of them again, so queued
+    /// commands of their slots must follow.
+    func noteDiscarded(_ commands: [Command]) {
+        guard let redirection = transactionRedirection.take(), queue.removedBytes < redirection.until else { return }
+        for command in commands {
+            command.withArguments { arguments in
+                command.info.forEachKey(in: arguments) { pending[HashSlot.of(key: $0)] = redirection }
+            }
+        }
     }
 
     /// Nil if the command has no key. As in Redis, any node takes a PUBLISH.
@@ -88,7 +105,8 @@ final class Redirector {
     }
 
     private func target(of info: CommandInfo, _ arguments: Arguments, slot: Int, in scope: Scope) -> NodeAddress? {
-        guard known.isAgreed, scope != .watchedTransaction else { return nil }
+        guard scope != .watchedTransaction else { return nil }
+        guard known.isAgreed else { return scope == .restOfTransaction ? nil : standingTarget(of: slot) }
         // As during a rollback, when the Cluster ports are about to close.
         guard known.isAnnounced else { return port.discovery.master(of: 0) }
         let master = SlotMap(known).master(of: slot)
@@ -99,5 +117,15 @@ final class Redirector {
         let isSimple = scope == .single && Slots(of: info, arguments) != .several
         let mayOvertake = scope != .restOfTransaction && movedSlots.contains(UInt16(slot))
         return isSimple || mayOvertake ? master.clusterAddress : nil
+    }
+
+    /// A slot that has got MOVED keeps going to its home while the masters disagree about other nodes, so that the rest
+    /// of a pipeline does not overtake. That makes no circle: without agreement, no node redirects its own home.
+    private func standingTarget(of slot: Int) -> NodeAddress? {
+        guard known.isAnnounced, movedSlots.contains(UInt16(slot)),
+            known.nodes.elementsEqual(agreedNodes, by: { $0.name == $1.name })
+        else { return nil }
+        let home = SlotMap(known).homeNode(of: slot)
+        return home.isServing && home.name != known.own?.name ? home.clusterAddress : nil
     }
 }
