@@ -141,6 +141,12 @@ def test_an_ordinary_database_works_across_slots(first: Wire) -> None:
     assert first.ask("WATCH a", "GET c", "MULTI", "INCR a", "EXEC") == ["+OK", "2", "+OK", "+QUEUED", "[:1]"]
 
 
+def test_no_write_overtakes_a_discarded_transaction(first: Wire) -> None:
+    replies = first.ask("SET a 1", "MULTI", "SET b 1", "SET a 2", "EXEC", "SET b 2")
+    assert replies[-2:] == ["-EXECABORT", "-MOVED"]
+    assert first.ask("GET b") == ["$-1"]
+
+
 def test_any_master_takes_a_message(cluster: Cluster, first: Wire) -> None:
     with master(cluster, "n2") as subscriber:
         subscriber.ask("SUBSCRIBE a")
@@ -234,6 +240,33 @@ def test_a_client_outlives_its_master(own: Cluster) -> None:
 
 
 @pytest.mark.long
+def test_an_abandoned_scan_hides_no_keys_from_the_next(own: Cluster) -> None:
+    def scan(wire: Wire, cursor: str) -> list[str]:
+        return re.findall(r"\w+", wire.ask(f"SCAN {cursor}")[0])
+
+    wait_for_masters(own, *own.nodes)
+    with master(own, "n2") as used, master(own, "n2") as fresh:
+        used.ask("MSET " + " ".join(f"key{number} 1" for number in range(300)))
+        assert scan(used, "0")[0] != "0"
+        own.kill("n1")
+        wait_for_masters(own, "n2", "n3")
+        cursor, *found = scan(fresh, "0")
+        while cursor != "0":
+            cursor, *keys = scan(used, cursor)
+            found += keys
+        assert sorted(found) == sorted(re.findall(r"\w+", fresh.ask("KEYS *")[0]))
+
+
+@pytest.mark.long
+def test_a_shared_address_is_not_announced() -> None:
+    options = {"redis_cluster_address": "balancer:6380"}
+    with Cluster(2, redis=True, etcd_members=0, shard_map=[["n1", "n2"]], options=options) as cluster:
+        ordinary = {node.redis_port for node in cluster.nodes.values()}
+        with master(cluster, "n1") as wire:
+            eventually("the master is an ordinary port", lambda: set(read_slots(wire).values()) < ordinary)
+
+
+@pytest.mark.long
 def test_a_node_that_hangs_loses_its_slots_until_it_wakes(own: Cluster) -> None:
     own.send(signal.SIGSTOP, "n1")
     wait_for_masters(own, "n2", "n3")
@@ -249,8 +282,12 @@ def test_nodes_that_disagree_redirect_nobody() -> None:
         wires = [cluster.enter_context(master(cluster, name)) for name in cluster.nodes]
         network.cut("n1", [cluster.nodes["n2"].host])
         eventually("each node has its own slots", lambda: len({str(read_slots(wire)) for wire in wires}) == 3)
-        reads = [f"GET {key}" for key in KEYS]
-        eventually("no node redirects", lambda: all("-MOVED" not in wire.ask(*reads) for wire in wires))
+
+        def redirects(name: str) -> bool:
+            with master(cluster, name) as wire:
+                return "-MOVED" in wire.ask(*(f"GET {key}" for key in KEYS))
+
+        eventually("no node redirects", lambda: not any(map(redirects, cluster.nodes)))
 
         network.cut("n1", [cluster.nodes["n3"].host])
         eventually("n1 knows that it is cut off", lambda: wires[0].ask("GET b") == ["-CLUSTERDOWN"])

@@ -41,6 +41,14 @@ struct ClusterSessionTests {
         #expect(driver.takeReplies() == [":1", "-INDETERMINATE", "-TRYAGAIN", "-TRYAGAIN", "-TRYAGAIN"])
     }
 
+    @Test func fewReadsRunTogether() throws {
+        driver.receive("GET a", "GET b", "GET c", "GET d", "GET e", "INCR f")
+        let runs = try driver.takeRuns()
+        try #require(runs.map(\.text) == ["GET a", "GET b", "GET c", "GET d", "INCR f"])
+        driver.answer(runs[1], ":1")
+        #expect(try driver.takeRuns().map(\.text) == ["GET e"])
+    }
+
     @Test func largeRepliesThatWaitHoldFurtherSlotsBack() throws {
         driver.receive("INCR a", "GET b", "GET c")
         let runs = try driver.takeRuns(atMost: 2)
@@ -63,11 +71,25 @@ struct ClusterSessionTests {
         driver.setMasters(RedisMasters(count: 3))
         driver.receive("INCR a", "INCR b", "DEL a")
         let runs = try driver.takeRuns()
-        driver.setMasters(RedisMasters(isAgreed: false))
+        driver.setMasters(RedisMasters(away: [3], isAgreed: false))
         driver.receive("GET a")
         driver.answer(runs[0], ":1")
         #expect(try driver.takeRuns().map(\.text) == ["GET a"])
         #expect(driver.takeReplies() == ["-MOVED 15495 n3:2", ":1", "-MOVED 15495 n3:2"])
+    }
+
+    @Test func aRedirectionOutlastsADisagreementOnAnotherNode() throws {
+        driver.setMasters(RedisMasters(count: 3))
+        driver.receive("INCR a")
+        #expect(try driver.takeRuns().isEmpty)
+        driver.setMasters(RedisMasters(away: [2], isAgreed: false))
+        driver.receive("DEL a")
+        #expect(try driver.takeRuns().isEmpty)
+        #expect(driver.takeReplies() == ["-MOVED 15495 n3:2", "-MOVED 15495 n3:2"])
+        // With a fourth node, the others may not know the slot's new home yet.
+        driver.setMasters(RedisMasters(count: 4, isAgreed: false))
+        driver.receive("GET a")
+        #expect(try driver.takeRuns().map(\.text) == ["GET a"])
     }
 
     @Test func aTransactionFollowsTheRedirectionOfItsSlot() throws {
@@ -83,7 +105,7 @@ struct ClusterSessionTests {
         driver.setMasters(RedisMasters(away: [1]))
         driver.receive("WATCH a")
         #expect(try driver.takeRuns().isEmpty)
-        driver.setMasters(RedisMasters(away: [1], isAgreed: false))
+        driver.setMasters(RedisMasters(away: [1, 3], isAgreed: false))
         driver.receive("MULTI", "DEL a", "EXEC")
         #expect(try driver.takeRuns().isEmpty)
         #expect(driver.takeReplies() == ["-MOVED 15495 n3:2", "+OK", "+QUEUED", "*-1"])
