@@ -41,14 +41,6 @@ struct ClusterSessionTests {
         #expect(driver.takeReplies() == [":1", "-INDETERMINATE", "-TRYAGAIN", "-TRYAGAIN", "-TRYAGAIN"])
     }
 
-    @Test func fewReadsRunTogether() throws {
-        driver.receive("GET a", "GET b", "GET c", "GET d", "GET e", "INCR f")
-        let runs = try driver.takeRuns()
-        try #require(runs.map(\.text) == ["GET a", "GET b", "GET c", "GET d", "INCR f"])
-        driver.answer(runs[1], ":1")
-        #expect(try driver.takeRuns().map(\.text) == ["GET e"])
-    }
-
     @Test func largeRepliesThatWaitHoldFurtherSlotsBack() throws {
         driver.receive("INCR a", "GET b", "GET c")
         let runs = try driver.takeRuns(atMost: 2)

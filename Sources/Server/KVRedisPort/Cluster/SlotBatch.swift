@@ -32,15 +32,12 @@ final class SlotBatch {
 
     /// Other nodes may send the replies of all slots at once, so this bounds their memory.
     private static var maxSlots: Int { 64 }
-    /// The most Runs under way that only read. They have no flush to share, and their replies are the large ones.
-    private static var maxReads: Int { 4 }
 
     private let client: Client
     private var steps: [Step] = []
     /// The slots that have waiting steps, and no Run under way.
     private var ready: [Slot] = []
     private var answeredCount = 0
-    private var readCount = 0
     /// Whether a Run has met an outage. No further one is then sent: it may be too old as well, or overtake that one.
     private var hasMetOutage = false
 
@@ -71,11 +68,7 @@ final class SlotBatch {
     func sendNext() {
         // With many replies held back, only the step that they wait for goes on.
         let isFull = client.collectedBytes > client.limit.bytes
-        let index = ready.firstIndex { slot in
-            if isFull { return slot.waiting.first == answeredCount }
-            return readCount < Self.maxReads || slot.waiting.contains { steps[$0].batch.writes }
-        }
-        guard let index else { return }
+        guard let index = ready.firstIndex(where: { !isFull || $0.waiting.first == answeredCount }) else { return }
         let slot = ready.remove(at: index)
         let sent = slot.waiting.prefix(isFull || slot.isIsolated ? 1 : .max).map { steps[$0] }
         var request = RunRequest(database: client.database, commands: sent.flatMap(\.batch.commands))
@@ -84,12 +77,7 @@ final class SlotBatch {
         request.atomic = true
         request.readOnly = !sent.contains { $0.batch.writes }
         request.transactionSizes = sent.count == 1 ? [] : sent.map { .init($0.commandCount) }
-        let isRead = request.readOnly
-        if isRead { readCount += 1 }
-        client.calls.send(request) { [self] result in
-            if isRead { readCount -= 1 }
-            complete(sent, of: slot, with: result)
-        }
+        client.calls.send(request) { [self] in complete(sent, of: slot, with: $0) }
         if !ready.isEmpty { client.calls.continueInTurn(sendNext) }
     }
 
