@@ -30,9 +30,9 @@ final class RedisConnection: PortPeer {
     var onMessage: ((_ channel: String, _ message: String) -> Void)?
     private(set) var isOpen: Bool
     let number: UInt64
+    let isForCluster: Bool
 
     private unowned let clients: RedisClients
-    private let isForCluster: Bool
     private let outbound: Stream
     private let inbound: Stream
     /// The process's number. The connection must not keep a process that has ended in memory.

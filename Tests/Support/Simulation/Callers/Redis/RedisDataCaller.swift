@@ -100,8 +100,10 @@ final class RedisDataCaller {
     }
 
     private func run(_ parts: [Part], _ done: @escaping () -> Void) {
-        pool().send(parts.flatMap(\.commands)) { [self] replies in
+        let connection = pool()
+        connection.send(parts.flatMap(\.commands)) { [self, isForCluster = connection.isForCluster] replies in
             defer { done() }
+            model.isAtClusterPort = isForCluster
             if replies[0] == .unsent { return }
             for case .error(let text) in replies + replies.flatMap(\.elements)
             where text.firstRange(of: "damaged collection") != nil {

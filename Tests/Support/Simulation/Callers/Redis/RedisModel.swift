@@ -23,6 +23,8 @@ struct RedisModel {
     var isComplete = false
     /// The milliseconds since 1970, or nil if a node's clock has been wrong.
     var now: Int?
+    /// The replies come from the Cluster port.
+    var isAtClusterPort = false
 
     /// An empty collection is no value, and loses its deadline.
     subscript(key: String) -> Value {

@@ -281,8 +281,9 @@ struct RedisSteps {
             ("COMMAND GETKEYS eval run 1 a b", "a"), ("COMMAND GETKEYS ping", "-ERR"), ("CONFIG REWRITE", "-ERR"),
             ("CONFIG SET notify-keyspace-events En", "-ERR"),
         ]
-        let (line, part) = pick(commands)
-        return RedisStep(line.asCommand) { _, reply in
+        let (line, ordinaryPart) = pick(commands)
+        return RedisStep(line.asCommand) { model, reply in
+            let part = line == "HELLO" && model.isAtClusterPort ? "mode cluster" : ordinaryPart
             // A node that has not read the registry yet knows no address.
             let isStarting = reply == ["-LOADING"] && (line.hasPrefix("CLUSTER") || line.hasPrefix("SENTINEL"))
             return isStarting || reply.joined(separator: " ").firstRange(of: part) != nil ? reply : [part]
