@@ -32,7 +32,7 @@ from report import Report
 from servers import result
 from wire import DELETE, INCREMENT, LOCK, SET, TOUCH, Connection, GRPCConnection
 
-OPTIONS = {"requests": (int, 20_000, 5_000, "of each kind; over gRPC a quarter")}
+OPTIONS = {"requests": (int, 20_000, 5_000, "of each kind with three replicas; over gRPC a quarter, and alone more")}
 RECORDED = RESULTS / "instructions.json"
 KEYS, DEPTH, GET_PERCENT = 1000, 16, {"GET": 100, "SET": 0}
 Load = Callable[[int], object]
@@ -111,8 +111,8 @@ def alone(options: Namespace) -> Counts:
         for operation in GET_PERCENT:
             for depth in (1, 16, 64):
                 load = partial(counter.native, operation, depth)
-                # A Get is so cheap that one round of a rare timer would add 5 % to a short run.
-                requests = options.requests * (4 if operation == "GET" else 1)
+                # One round of a rare timer would add 5 % to a short run, above all of Gets.
+                requests = options.requests * (4 if operation == "GET" else 2)
                 yield f"{operation} P={depth}", counter.steadily(load, requests)[0]
 
 
@@ -166,7 +166,7 @@ def calls(options: Namespace) -> Counts:
     with counted_cluster(["n1"], shards=8) as counter:
         for name, (prefix, steps) in CALLS.items():
             load = partial(as_clients, prefix, steps, counter.cluster)
-            yield f"{name}, as clients send it", counter.steadily(load, options.requests // 2)[0]
+            yield f"{name}, as clients send it", counter.steadily(load, options.requests * 2)[0]
 
 
 def over_grpc(operation: str, cluster: BareCluster, node: str) -> Load:
