@@ -59,7 +59,7 @@ def test_the_first_session_the_examples_and_the_python_program(tmp_path: Path) -
         expected = without_measurements("\n".join(line for line in session if not line.startswith("$ ")))
         output = without_measurements(printed("bash", "-e", "session"))
         # Only on a terminal does a line end after a value.
-        assert re.fullmatch(re.escape(expected.replace("\n", "")).replace("…", ".*"), output.replace("\n", ""))
+        assert re.fullmatch(re.escape(expected.replace("\n", "")).replace("…", ".*"), output.replace("\n", "")), output
         assert f"export SHARDKV_SHARDMAP={MAP}" in PAGE
         play("".join(blocks("console", PAGE)), {"SHARDKV_SHARDMAP": str(tmp_path / here(MAP))}, tmp_path)
         (restart,) = re.findall(r"`(shardkv server --shardmap [^`]*)`", here(README))
