@@ -91,8 +91,8 @@ package struct ClusterSession: Sendable {
     }
 }
 
-/// The time since a session has last asked for the shard map. Calls to a chosen node never bring a newer map, so a
-/// command that runs for long must ask again.
+/// The time since a session has last asked for the shard map. The client learns of a newer map only from a refusal,
+/// which a node that is gone cannot send. So a command that runs for long must ask again.
 private final class MapAge: Sendable {
     private static let longest = Duration.seconds(5)
     private let askedAt = Mutex(ContinuousClock.now)

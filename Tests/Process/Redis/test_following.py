@@ -49,7 +49,8 @@ class Follower:
         eventually("a full backup", self.full_backups)
 
     def _start(self) -> Process:
-        return self.cluster.launch("backup", self.folder, "--follow", *self.options)
+        words = ["backup", self.folder, "--follow", "--url", self.cluster.url, *self.options]
+        return self.cluster.enter_context(Process(self.cluster.program, *words, environment=self.cluster.environment))
 
     def full_backups(self) -> list[Path]:
         return sorted(self.folder.glob("2*Z"))
@@ -207,15 +208,22 @@ def test_files_that_a_wrong_clock_has_dated_ahead_hide_nothing(tmp_path: Path) -
         assert json.loads(call(site.program, "export", folder))["key"] == "key"
 
 
-def test_the_service_follows_shards_to_a_new_node(site: Cluster, tmp_path: Path) -> None:
-    follower = Follower(site, tmp_path / "backups", "--every", "1000d")
-    site.add_node("n2")
-    site.start("n2")
-    site.run("node", "remove", "n1")
-    connect(site, "n2").set("written after the move", "1")
-    eventually(
-        "it is in the backups", lambda: "after the move" in call(site.program, "export", follower.folder), pause=2
-    )
+def test_the_service_follows_shards_to_a_new_node(tmp_path: Path) -> None:
+    """The old node refuses no request before it is gone, so nothing tells the service of a newer map."""
+    with Cluster(1, shard_map=[["n1"]], etcd_members=0) as site:
+        follower = Follower(site, tmp_path / "backups", "--every", "1000d")
+        site.add_node("n2")
+        site.write_map([["n1"]])
+        site.start("n2")
+        count = len(follower.rounds())
+        eventually("two more rounds", lambda: len(follower.rounds()) > count + 1)
+        follower.process.send(signal.SIGSTOP)
+        site.write_map([["n2"]])
+        eventually("the shard has moved", lambda: site.status()["shards"][0]["members"] == ["n2"], pause=0.5)
+        site.stop("n1")
+        site.run("set", "later", "1")
+        follower.process.send(signal.SIGCONT)
+        eventually("it is saved", lambda: "later" in call(site.program, "export", follower.folder), 60, pause=2)
 
 
 def test_the_service_ends_when_its_folder_is_replaced(site: Cluster, tmp_path: Path) -> None:
