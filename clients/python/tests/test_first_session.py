@@ -21,6 +21,7 @@ MIGRATED_MAP = "shardmaps/migrated-5-node.json"
 
 def without_measurements(output: str) -> str:
     """Drops the counts, rates and times that vary between runs, but not a rate of success of 100 %."""
+    output = re.sub(r"Held back by --max-pending: \d+\n", "", output)  # only on a slow machine
     return re.sub(r'(?:(?<=[=/"])|(?<=[=:"] ))(?!100\.0+%)\d[\d.]*', "", output)
 
 
