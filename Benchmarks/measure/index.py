@@ -30,6 +30,7 @@ These have [commands of their own](../testing.md).
 ## Other pages
 - [The pauses of ShardKV, etcd and Valkey side by side](pauses.md), for the loss of a leader and of a follower.
 - [Redis compatibility](redis.md): the tested libraries, random commands and third-party suites.
+- [Continuous backups, sharding in place, and moving from a Redis Cluster and back](moves.md).
 - [A node returns to a nearly full cluster](turnover.md), after its sessions have been replaced.
 - [The bytes that a host writes to its disk](capacity.md#disk-writes), at three rates of calls.
 - [Instructions per request](instructions.md), which CI checks.
