@@ -25,7 +25,8 @@ struct ClusterDescription {
         let topology = port.discovery.topology(of: 0)
         let known = port.host.masters
         epoch = topology.view
-        myself = port.isForCluster ? known.own.map(Self.clusterPort) : topology.server(topology.node)
+        // A node that is not among the known ones still names itself, by its ordinary port.
+        myself = (port.isForCluster ? known.own.map(Self.clusterPort) : nil) ?? topology.server(topology.node)
         guard known.isAnnounced else {
             // The replicas of database 0 serve all slots, at their ordinary ports.
             let servers = try port.discovery.servers(in: topology)
