@@ -719,7 +719,7 @@ extension Problem {
             about: .nodes,
             nodes: [node],
             "Redis commands have recently failed at a limit that Redis lacks (\(limits.joined(separator: ", ")))",
-            remedy: "see the application's errors, and docs/redis.md"
+            remedy: "see the application's errors, and docs/redis-reference.md"
         )
     }
 

@@ -80,8 +80,8 @@ struct ErrorReply: Error {
     static func unknownSubcommand(_ arguments: Arguments) -> Self {
         let name = arguments[1].word
         return Self(
-            "ERR unknown subcommand '\(name)' or wrong number of arguments: docs/redis.md lists what ShardKV supports "
-                + "of \(arguments[0].text.uppercased())"
+            "ERR unknown subcommand '\(name)' or wrong number of arguments: docs/redis-reference.md lists what "
+                + "ShardKV supports of \(arguments[0].text.uppercased())"
         )
     }
 }

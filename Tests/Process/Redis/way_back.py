@@ -1,4 +1,4 @@
-"""Runs the recipe "Go back to Redis" of docs/redis.md."""
+"""Runs the recipe "Go back to Redis" of docs/redis-migration.md."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from harness import ROOT, Cluster, call
 def go_back(cluster: Cluster, port: int, folder: Path) -> None:
     """The nodes follow the operator's own tokens file here, so `setup install` has nothing to copy."""
     assert cluster.credentials
-    recipe = re.findall(r"(?s)## Go back to Redis.*?```sh\n(.*?)```", (ROOT / "docs/redis.md").read_text())[0]
+    page = (ROOT / "docs/redis-migration.md").read_text()
+    recipe = re.findall(r"(?s)## Go back to Redis.*?```sh\n(.*?)```", page)[0]
     for documented, actual in {
         "shardkv setup install cluster": "true",
         "shardkv ": f"{cluster.program} ",
