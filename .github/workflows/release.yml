@@ -1,8 +1,7 @@
 name: Release
 
+# Started by hand, on the branch that is to be released.
 on:
-  push:
-    tags: ["v*"]
   workflow_dispatch:
 
 permissions:
@@ -26,16 +25,12 @@ jobs:
       - run: scripts/package.sh release
       - name: Check that the program names its commit
         run: .build/release/shardkv --version | grep "+$(git rev-parse --short=8 HEAD)$"
-      - name: Check that the tag names the program's version
-        if: github.ref_type == 'tag'
-        run: grep "shardkv_${GITHUB_REF_NAME#v}_" release/SHA256SUMS
       - uses: actions/upload-artifact@v4
         with:
           name: release
           path: release
 
   draft:
-    if: github.ref_type == 'tag'
     needs: package
     runs-on: ubuntu-24.04
     permissions:
@@ -45,6 +40,10 @@ jobs:
         with:
           name: release
           path: release
-      - run: gh release create "$GITHUB_REF_NAME" release/* --draft --repo "$GITHUB_REPOSITORY" --notes "See CHANGELOG.md."
+      - name: Draft the release of this commit
+        run: |
+          version=$(dpkg-deb --field release/shardkv_*.deb Version)
+          gh release create "v$version" release/* --draft --target "$GITHUB_SHA" \
+            --repo "$GITHUB_REPOSITORY" --notes "See CHANGELOG.md."
         env:
           GH_TOKEN: ${{ github.token }}
