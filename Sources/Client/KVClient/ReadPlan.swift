@@ -163,10 +163,11 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
 
     /// Adds the cluster's other nodes as candidates if no replica is reachable. Returns whether it did.
     private mutating func addOthers() -> Bool {
-        guard !hasOthers, failures.allSatisfy({ $0.error.isSilence }), let others = route?.others, !others.isEmpty
-        else {
-            return false
+        // A new route has removed the other nodes, whose earlier answers say nothing about its replicas.
+        let hasAnswer = failures.contains { failure in
+            !failure.error.isSilence && candidates.contains { $0.node == failure.node }
         }
+        guard !hasOthers, !hasAnswer, let others = route?.others, !others.isEmpty else { return false }
         hasOthers = true
         add(others)
         return true

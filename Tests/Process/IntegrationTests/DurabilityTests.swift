@@ -208,7 +208,8 @@ extension ProcessTests {
             #expect(preview.text.hasPrefix(#"{"shards":[{"applied":false,"#), "\(preview)")
             let done = try await cluster.run("recover", "--without", "n1", "--yes")
             #expect(done.text.hasSuffix("\nshards 1, 2 go on without n1\n"), "\(done)")
-            #expect(try await cluster.get("k", "--timeout", "20s").text == "v")
+            let read = try await cluster.get("k", "--timeout", "20s")
+            #expect(read.text == "v", "\(read)")
         }
     }
 }

@@ -189,7 +189,10 @@ class RunningRead(RunningCall[AnyMessage]):
     def _add_others(self) -> bool:
         """No member can be reached. Returns whether there are other nodes to ask."""
         others = self._cluster.others(self._route)
-        if self._has_others or not others or not all(error.is_silence for error in self._failures.values()):
+        # A new route has removed the other nodes, whose earlier answers say nothing about its members.
+        nodes = {candidate.node for candidate in self._candidates}
+        errors = [error for (node, _, _), error in self._failures.items() if node in nodes]
+        if self._has_others or not others or not all(error.is_silence for error in errors):
             return False
         self._has_others = True
         self._add(others)
