@@ -336,11 +336,15 @@ package struct MembershipStatus: Sendable {
         let changedAt = replicas.reduce(known.drain?.lowerBound ?? .zero) { max($0, $1.learnedAt) }
         return replicas.contains { replica in
             guard replica.member != nil, let view = replica.view else { return false }
+            if view.members.contains(where: { mayStay($0.node) }) { return true }
             let wanted = known.now < changedAt + 2 * known.times.lease ? roster.owners(of: replica.shard) : []
             return (view.replicas.map(\.node) + wanted).contains { known.isStaying($0) || links.hasNewProcess($0) }
                 || ViewRules(replica, known).awaitsSuccessor(in: view)
         }
     }
+
+    /// Unlike `isStaying`, this holds through a brief silence, which may be this node's own stall.
+    private func mayStay(_ name: String) -> Bool { name != known.node && !links.isLost(name) && !links.isAway(name) }
 
     /// The shards that will have no reachable in-sync replica once this process exits.
     package var lastHeldShards: [Int] {

@@ -70,6 +70,18 @@ import Testing
         #expect(cluster.run(atMost: 1000) { !nodes.contains(where: \.isHandoverPending) })
     }
 
+    @Test func aBriefSilenceDoesNotEndAHandover() throws {
+        let (cluster, _) = try makeCluster([["n1", "n2"]], ["n1", "n2"])
+        let node = cluster.processes["n1"]!.node
+        cluster.run(milliseconds: 3000)
+        cluster.registry.cutOff = ["n1", "n2"]
+        cluster.network.holds = { $0.method == .heartbeat }
+        try #require(cluster.run(atMost: 3000) { node.lastHeldShards == [1] })
+        node.beginDraining()
+        #expect(node.isHandoverPending)
+        #expect(cluster.run(atMost: 3000) { !node.isHandoverPending }, "nobody waits for a lost node")
+    }
+
     /// n2 is in sync before it has answered its first heartbeat.
     @Test func aNodeThatEndsHandsOverToOneThatHasJustStarted() throws {
         let (cluster, _) = try makeCluster([["n1"]], ["n1", "n2"]) {

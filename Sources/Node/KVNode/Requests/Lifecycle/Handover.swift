@@ -25,9 +25,10 @@ package struct Handover {
         node.beginDraining(milliseconds: UInt64(timeout / .milliseconds(1)))
         didBegin()
         let deadline = clock.now + timeout
-        while node.isHandoverPending, clock.now < deadline {
-            do { try await clock.sleep(for: Self.pollInterval) } catch { break }
+        while node.isHandoverPending {
+            guard clock.now < deadline else { return false }
+            do { try await clock.sleep(for: Self.pollInterval) } catch { return false }
         }
-        return !node.isHandoverPending
+        return true
     }
 }
