@@ -112,6 +112,20 @@ import Testing
         #expect(replicas.n1.record(key)?.version == version, "it is not executed again")
     }
 
+    @Test func aCallKeepsItsResultIfItsClientsClockWasSetBack() {
+        let replicas = Replicas(shardCount: 2)
+        let (key, other) = (replicas.n1.key(shard: 1), replicas.n1.key(shard: 2))
+        replicas.store(key, session)
+        var (read, earlier) = (touch(key, in: replicas), replicas.set(other, [1]))
+        (read.call.lane, earlier.call.lane, earlier.call.client, earlier.call.began) = (77, 77, 8, read.call.began + 1)
+        _ = replicas.n1.submit(earlier)
+        replicas.settle()
+        _ = replicas.n1.submit(read)
+        replicas.store(key, [2])
+        for server in replicas.all { server.maintain(milliseconds: 2 * Housekeeping.period) }
+        #expect(replicas.n1.submit(read).error == nil)
+    }
+
     @Test(arguments: [false, true]) func aDiskGetsOnlyTheDeadline(hasCheckpoint: Bool) throws {
         let replicas = Replicas(hasDisks: true)
         let value = Array(session.prefix(1000))

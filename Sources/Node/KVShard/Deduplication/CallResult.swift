@@ -198,9 +198,10 @@ final class Lanes: @unchecked Sendable {
 
     deinit { words.deallocate() }
 
+    /// The call that is noted last counts, even if its time is lower: a client corrects its clock for each shard.
     @inline(__always)
     func note(_ call: CallID) {
-        guard call.lane != 0, !isOver(lane: call.lane, began: call.began) else { return }
+        guard call.lane != 0 else { return }
         let word = call.lane & ~Self.timeMask | call.began & Self.timeMask
         words[Int(call.lane % UInt64(Self.count))].store(word, ordering: .relaxed)
     }
