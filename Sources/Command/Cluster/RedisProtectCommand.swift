@@ -45,16 +45,17 @@ struct RedisProtectCommand: AsyncParsableCommand {
         var change = SettingsChange()
         if let database { if off { change.unprotect = [database] } else { change.protect = [database] } }
         let protected = try await options.withAdmin { admin in
-            if !change.protect.isEmpty { try Self.requireSupport(await admin.nodes.status(of: nil)) }
+            if database != nil { try requireSupport(await admin.nodes.status(of: nil)) }
             return try await admin.change(change).protectedDatabases
         }
         let list = protected.isEmpty ? "none" : protected.map(String.init).joined(separator: ", ")
         try json.print(Document(protected: protected), or: "protected databases: \(list)\n")
     }
 
-    /// The Redis port of release 0.3.0 would still flush.
-    private static func requireSupport(_ status: ClusterStatus) throws(CommandFailure) {
-        let others = status.nodes.filter { $0.status?.servesChanges != true }.map(\.name)
+    /// The Redis port of release 0.3.0 would still flush, and such a node ignores the change. A silent node does not
+    /// prevent the end of a protection.
+    private func requireSupport(_ status: ClusterStatus) throws(CommandFailure) {
+        let others = status.nodes.filter { !($0.status?.servesChanges ?? off) }.map(\.name)
         if others.isEmpty { return }
         let cause = status.faults.first ?? "upgrade or start \(others.listed)"
         throw CommandFailure("nothing was changed: all nodes must answer, with a release after 0.3.0: \(cause)")

@@ -23,6 +23,8 @@ package struct BackupSchedule: Codable, Equatable {
     package var copy: String?
     /// The node whose host takes the backups. If it is nil or has left the cluster, the first host does.
     package var node: String?
+    /// It is nil if release 0.3.0 has made the schedule. Its volume and its copy command may not suit rounds.
+    package var isContinuous: Bool?
 
     package init() {}
 

@@ -258,7 +258,16 @@ package final class ClusterFolder {
         try folder.write("etcd-member.conf", etcdSettings(of: host, name, number))
     }
 
-    private func nodeSettings(of host: Inventory.Host) -> String {
+    /// The Cluster port stays closed if the operator has moved or narrowed the Redis port, or uses its number.
+    private func redisClusterListener(of host: Inventory.Host) throws -> String {
+        let signs = ["SHARDKV_SERVER_REDIS_LISTEN", "--redis-listen", ":\(Inventory.Port.redisCluster)"]
+        let isLeftToOperator = try own.read("server.env").split(separator: "\n").contains { line in
+            line.drop(while: \.isWhitespace).first != "#" && signs.contains { line.firstRange(of: $0) != nil }
+        }
+        return isLeftToOperator ? "" : "\(host.address.listener(Inventory.Port.redisCluster))"
+    }
+
+    private func nodeSettings(of host: Inventory.Host) throws -> String {
         """
         # shardkv setup writes this file, and overwrites changes.
         SHARDKV_SERVER_ADDRESS=\(host.address.at(Inventory.Port.native))
@@ -266,7 +275,7 @@ package final class ClusterFolder {
         SHARDKV_SERVER_TLS_LISTEN=\(host.address.listener(Inventory.Port.native))
         SHARDKV_SERVER_GRPC_LISTEN=\(host.address.listener(Inventory.Port.grpc))
         SHARDKV_SERVER_REDIS_LISTEN=\(host.address.listener(Inventory.Port.redis))
-        SHARDKV_REDIS_CLUSTER_LISTEN=\(host.address.listener(Inventory.Port.redisCluster))
+        SHARDKV_REDIS_CLUSTER_LISTEN=\(try redisClusterListener(of: host))
         SHARDKV_SERVER_ADMIN_LISTEN=\(host.address.listener(Inventory.Port.admin))
         SHARDKV_SERVER_ZONE=\(host.zone ?? "")
         SHARDKV_SERVER_DATA_DIR=/var/lib/shardkv/\(host.node)

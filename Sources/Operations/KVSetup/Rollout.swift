@@ -55,6 +55,13 @@ package struct Rollout {
 
     /// - Parameter onVerdict: is told before each restart whether the node may stop.
     package func run(onVerdict: (StopVerdict) throws -> Void) async throws -> Ending {
+        if let schedule = inventory.backups, schedule.isContinuous == nil {
+            throw CommandFailure(
+                "nothing was changed: the scheduled backups are about to become continuous. They then need more room, "
+                    + "and their copy command gets a single file every 10 s. Check both by docs/backups.md, "
+                    + "and confirm with: shardkv setup backups FOLDER"
+            )
+        }
         try folder.update()
         let hosts = inventory.hosts.filter { !inventory.joiners.contains($0) }
         // Ask all hosts before any is changed, because one that was down may not know of the newest folder.

@@ -77,6 +77,25 @@ extension ProcessTests {
             #expect(try await shell("find hosts -name 'backup*'; cat operator/tokens").text == tokens)
         }
 
+        @Test func anOlderScheduleBecomesContinuousOnlyWithConsent() async throws {
+            try await setup("create", hosts)
+            try await setup("backups", "--keep 3")
+            _ = try await shell("sed -i s/isContinuous/unknown/ $(find . -name inventory.json)")
+            #expect(try await setup("install", "--ssh false").errors.contains("confirm with: shardkv setup backups"))
+            #expect(try await setup("backups").text.contains("keeps 3"))
+            #expect(try await setup("install", "--ssh false").errors.contains("n1 (10.0.0.1)"))
+        }
+
+        @Test(arguments: ["REDIS_LISTEN=127.0.0.1:9102", "ADMIN_LISTEN=127.0.0.1:9103"])
+        func theClusterPortYieldsToTheOperatorsOwnListeners(line: String) async throws {
+            let listener = "sed -n s/^SHARDKV_REDIS_CLUSTER_LISTEN=//p hosts/n1/n1.env"
+            try await setup("create", hosts)
+            #expect(try await shell(listener).text == "10.0.0.1:9103\n")
+            _ = try await shell("echo SHARDKV_SERVER_\(line) >>operator/server.env")
+            try await setup("renew")
+            #expect(try await shell(listener).text == "\n")
+        }
+
         @Test func wrongInputChangesNothing() async throws {
             #expect(try await setup("renew").errors.contains("name the folder of shardkv setup create"))
             try await setup("create", hosts)
