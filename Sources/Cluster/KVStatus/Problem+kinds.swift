@@ -606,7 +606,7 @@ extension Problem {
                 ? "start \(nodes.listed); only if the data of \(nodes[0]) is gone for good, continue without it: "
                     + "shardkv recover --without \(nodes[0])"
                 : "a silent node may still run, so check its machine and the network; for a machine that is gone "
-                    + "for good, see \"When a node dies\" in docs/repair.md"
+                    + "for good, see \"When a shard waits\" in docs/repair.md"
         )
     }
 

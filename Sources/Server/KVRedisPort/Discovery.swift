@@ -10,6 +10,8 @@ package struct RedisTopology: Sendable {
     let members: [String]
     let addresses: [String: NodeAddress]
     let lost: Set<String>
+    /// Whether this node has lost most others, and cannot serve.
+    var isCutOff = false
 
     /// - Parameters:
     ///   - node: the name of this node.
@@ -28,8 +30,8 @@ package struct RedisTopology: Sendable {
     func server(_ name: String) -> Discovery.Server? { addresses[name].map { .init(name: name, address: $0) } }
 }
 
-/// Answers SENTINEL, by which clients find their server. An outdated answer is harmless: any node accepts any command,
-/// and forwards it if necessary.
+/// Answers SENTINEL, by which clients find their server. An outdated answer is harmless, because any node forwards
+/// commands. Only a node that is cut off cannot, so it names another one.
 final class Discovery: Sendable {
     struct Server {
         let name: String
@@ -63,7 +65,9 @@ final class Discovery: Sendable {
 
     /// The shard's nodes that have a Redis port, the master first. If there are none, it returns this node instead.
     func servers(in topology: RedisTopology) throws(ErrorReply) -> [Server] {
-        for names in [topology.members, [topology.node]] {
+        var members = topology.members
+        if topology.isCutOff, members.first == topology.node { members.append(members.removeFirst()) }
+        for names in [members, [topology.node]] {
             let servers = names.compactMap(topology.server)
             if !servers.isEmpty { return servers }
         }

@@ -47,7 +47,11 @@ package struct RedisPort: Port {
     package init(host: any RedisHost) {
         self.host = host
         statistics = PortStatistics(startedAt: host.now)
-        discovery = Discovery { host.topology(of: $0) }
+        discovery = Discovery { key in
+            var topology = host.topology(of: key)
+            topology.isCutOff = host.masters.isCutOff
+            return topology
+        }
     }
 
     /// The node's Cluster port, which shares this port's caches and statistics.

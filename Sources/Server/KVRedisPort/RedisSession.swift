@@ -1,3 +1,4 @@
+internal import KVCluster
 internal import KVCore
 internal import KVEventLoop
 internal import KVRedis
@@ -168,6 +169,7 @@ final class RedisSession: PortSession {
                 client.calls.complete(header.requestID, with: result)
                 endCommandIfAnswered()
             }
+            if header.code != 0 { endInputIfCutOff() }
         }
         hasMoved = true
     }
@@ -244,6 +246,10 @@ final class RedisSession: PortSession {
     }
 
     private func endInputOutsideTransaction() { if !dispatcher.isInTransaction { hasInputEnded = true } }
+
+    /// Most clients look for another node only when they connect, so errors alone would keep them here.
+    @inline(never)
+    private func endInputIfCutOff() { if client.port.host.masters.isCutOff { endInputOutsideTransaction() } }
 
     func finishAfterEndOfInput() -> Bool {
         hasInputEnded = true
