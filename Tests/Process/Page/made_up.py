@@ -51,7 +51,7 @@ def healthy(names: list[str], shard_count: int) -> dict[str, Any]:
             port: share_of(load, share) for port, share in (("native", 0.2), ("grpc", 0.1), ("redis", 0.7))
         }
         node = {"node": name, "address": f"10.0.0.{index + 1}:9000", "zone": f"eu-west-1{'abc'[index % 3]}"}
-        node |= {"server_version": "0.3.0", "cluster": "5f0c2a9e", "registry": "etcd://10.0.1.1:2379", "load": load}
+        node |= {"server_version": "0.4.0", "cluster": "5f0c2a9e", "registry": "etcd://10.0.1.1:2379", "load": load}
         node |= {"uptime_ms": 86_400_000, "memory_bytes": memory, "memory_limit_bytes": 8192 * MIB}
         node |= {
             "connections": {"count": chance.randint(900, 1400), "limit": 10_000, "reserved": 100},
