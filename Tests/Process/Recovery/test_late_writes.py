@@ -57,10 +57,12 @@ class Orders:
 
         return [key for key in self._callers if not is_paid(key)]
 
-    def go_on(self) -> None:
-        """The old connections must become usable again."""
+    def go_on(self, was_cut_off: bool = False) -> None:
+        """The old connections must become usable again. Only a node that is cut off sends its Redis clients away."""
         for port in CALLERS:
             caller = self._callers[f"{port} stays"]
+            if was_cut_off and isinstance(caller, RedisCaller):
+                continue
             eventually(f"{port} writes again", lambda caller=caller: caller.set("next", "1", 2).code == "OK")
 
 
@@ -116,7 +118,28 @@ def test_a_node_that_was_cut_off_executes_no_old_packet(network: Network, place:
         settled_members(cluster)
         assert orders.undone(other) == []
         assert "OK" not in codes.values()
-        orders.go_on()
+        orders.go_on(was_cut_off=True)
+
+
+@pytest.mark.waits
+def test_a_node_that_is_cut_off_sends_sentinel_clients_to_another(network: Network) -> None:
+    with three_ports(network=network) as cluster:
+        asked = settled_members(cluster)[0]
+
+        def master(sentinel: str) -> str:
+            with RedisCaller(cluster, sentinel) as caller:
+                host, _ = caller.ask("SENTINEL", "get-master-addr-by-name", "db0").content
+            return next(name for name, node in cluster.nodes.items() if node.host == host.decode())
+
+        absent = master(asked)
+        with RedisCaller(cluster, absent) as caller:
+            network.cut(absent, network.addresses.values())
+            eventually("it names another master", lambda: master(absent) != absent)
+            assert caller.set("k", "v").code in ("TRYAGAIN", "INDETERMINATE")
+            with pytest.raises(ConnectionError):
+                caller.answer()
+        with RedisCaller(cluster, master(absent)) as caller:
+            eventually("that one writes", lambda: caller.set("k", "v").code == "OK")
 
 
 @pytest.mark.waits
@@ -137,7 +160,7 @@ def test_a_write_that_was_forwarded_into_a_cut_does_not_land_later(network: Netw
         wait_for_retransmissions(network, absent)
         settled_members(cluster)
         assert orders.undone(other) == []
-        orders.go_on()
+        orders.go_on(was_cut_off=True)
 
 
 @pytest.mark.waits
