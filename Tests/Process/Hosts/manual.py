@@ -160,6 +160,7 @@ def scheduled_backups(site):
     host.run("install -d -o shardkv /srv/copies; systemctl is-active shardkv-backup")
     eventually("status has the backups", lambda: re.search("restorable up to: .* ago", site.run("shardkv status")), 200)
     assert "THROUGH" in host.run("shardkv log check /srv/copies")
+    assert "thread priority" not in host.run("journalctl --unit shardkv-backup")
     site.run(f"shardkv setup backups cluster --host 10.0.0.3 --copy ''; {INSTALL}")
     failure(host.run, "systemctl is-active shardkv-backup")
     site.hosts[3].run("systemctl is-active shardkv-backup")
