@@ -17,7 +17,7 @@
 # simulate      random histories of a simulated cluster                     any       release build
 # chaos         random faults of real servers, under load                   2 a run   release build; root for all faults
 # drill         every disaster in turn, with 2 GiB of data                  3 to 50   release build, 10 GiB of memory
-# upgrade       from the last release and back, under load and faults       20        two release builds, git
+# upgrade       from the last release and back, under load and faults       15        two release builds, git
 # fuzz          malformed requests and connections                          any       release build
 # sanitizers    memory errors and data races, under load and failovers      30        two builds of its own
 # grpc-faults   generated stubs in Python, Go and C, under faults           5         release build, root

@@ -105,7 +105,8 @@ LONG_RUNS = {
     "upgrade": [
         Target("Upgrade and rollback: lost writes", "^lost writes", "result", 0),
         Target("Upgrade and rollback: stale reads", "^stale reads", "result", 0),
-        Target("Upgrade and rollback: failed calls", "^failed calls", "result", 0),
+        Target("Upgrade and rollback: failed calls of our clients", "^failed calls of our", "result", 0),
+        Target("Upgrade and rollback: failed calls of Redis clients", "^failed calls of Redis", "result", 0),
     ],
     "simulation": [Target("Simulation: violations in the latest recorded run", "", "violations", 0)],
     "chaos": [Target("Chaos: violations in the latest recorded run", "", "violations", 0)],

@@ -57,7 +57,10 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--result", type=Path)
     parser.add_argument("--upgrade-to", type=Path)
     parser.add_argument("--older-client", type=Path)
-    parser.set_defaults(threads=4, **(SMALL if parser.parse_args().small else FULL))
+    given = parser.parse_args()
+    if given.upgrade_to and given.rate:
+        parser.error("an upgrade runs at half of the capacity that it measures, so leave out --rate")
+    parser.set_defaults(threads=4, **(SMALL if given.small else FULL))
     options = parser.parse_args()
     if options.result and not options.result.parent.is_dir():
         parser.error(f"--result: there is no directory {options.result.parent}")
@@ -93,7 +96,7 @@ def run(drill: Drill) -> None:
         with_disks = steps.SMALL if drill.options.small else steps.UNDER_LOAD
         actions = steps.WITHOUT_DISKS if drill.options.without_disks else with_disks
         if drill.options.upgrade_to:
-            actions = upgrade.steps(drill)
+            actions = upgrade.STEPS
         if drill.options.turnover:
             actions = turnover.STEPS
         if drill.options.followed:

@@ -53,6 +53,7 @@ class Drill:
         self.batch_count = 0
         """How many batches of sessions the turnover's database has."""
         self.data_bytes = 0
+        self.calls_per_second: float = options.rate
         self.violations: dict[tuple[Kind, bytes], Violation] = {}
         """The first one of each kind for each key."""
         self.reported_problems: list[str] = []
@@ -95,7 +96,7 @@ class Drill:
         """Starts new clients, which are paused, and end with the cluster. Each library gets an equal share of them."""
         first = next(self._loads) * self.options.clients
         numbers = range(first, first + self.options.clients)
-        load = Load(Access.to(self.cluster), numbers, self.options.rate, libraries, bool(self.options.upgrade_to))
+        load = Load(Access.to(self.cluster), numbers, self.calls_per_second, libraries, bool(self.options.upgrade_to))
         self.load = self.cluster.enter_context(load)
 
     def run_load(self) -> None:

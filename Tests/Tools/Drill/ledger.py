@@ -94,6 +94,10 @@ class Failure(NamedTuple):
     """The node of a Redis connection. A native client may use any node."""
     has_older_client: bool = False
 
+    @property
+    def kind(self) -> Kind:
+        return Kind.FAILED_REDIS_CALL if self.node else Kind.FAILED_CALL
+
     def cause_among(self, outages: Iterable[Outage]) -> Outage | None:
         return next((outage for outage in outages if outage.explains(self)), None)
 
@@ -130,7 +134,8 @@ class Kind(enum.Enum):
     PHANTOM = "increments that counted twice"
     STALE_READ = "stale reads"
     """A read began after a write was acknowledged, and returned something older."""
-    FAILED_CALL = "failed calls outside the injected faults"
+    FAILED_CALL = "failed calls of our clients outside the injected faults"
+    FAILED_REDIS_CALL = "failed calls of Redis clients that never retry, outside the injected faults"
 
 
 class Violation(NamedTuple):
@@ -231,7 +236,7 @@ class Ledger:
     def check_failures(self, outages: Sequence[Outage]) -> list[Violation]:
         """Each failed call that no outage explains is a violation. The time of its start stands for a key."""
         return [
-            Violation(Kind.FAILED_CALL, b"%.9f" % failure.began_at, failure.describe())
+            Violation(failure.kind, b"%.9f" % failure.began_at, failure.describe())
             for failure in self.failures
             if not failure.cause_among(outages)
         ]

@@ -69,7 +69,6 @@ class _Share(NamedTuple):
 
     numbers: range
     """Those of its clients. A number decides what a client does, and which sessions are its own."""
-    mean_pause: float
     library: Path
     has_older_client: bool
     has_readers: bool
@@ -92,13 +91,15 @@ class Load(contextlib.ExitStack):
     ) -> None:
         """Starts a client for each number, and a worker for each library: a folder with the package `shardkv`."""
         super().__init__()
+        self.calls_per_second = calls_per_second
+        """Of all clients together, at most. A change takes effect when the load resumes."""
+        self._client_count = len(numbers)
         context = multiprocessing.get_context("spawn")
         self._workers: dict[int, Connection] = {}
         for first, library in enumerate(libraries):
             own, theirs = context.Pipe()
             share = _Share(
                 numbers=numbers[first :: len(libraries)],
-                mean_pause=len(numbers) / calls_per_second,
                 library=library,
                 has_older_client=library != OWN_LIBRARY,
                 has_readers=has_readers,
@@ -120,7 +121,7 @@ class Load(contextlib.ExitStack):
         self.resume_at([Ports.of(node) for node in cluster.nodes.values()])
 
     def resume_at(self, nodes: list[Ports]) -> None:
-        self._send(nodes)
+        self._send((nodes, self._client_count / self.calls_per_second))
 
     def continue_at(self, nodes: list[Ports]) -> list[Event]:
         """Leads the new connections of the running load to these nodes. Returns the events so far."""
@@ -155,7 +156,7 @@ class Load(contextlib.ExitStack):
 
 
 def _work(connection: Connection, access: Access, share: _Share) -> None:
-    """A worker. A list of nodes makes it resume or continue, and None makes it pause."""
+    """A worker. Nodes and a mean pause make it resume, nodes alone make it continue, and None makes it pause."""
 
     def signed(event: Event) -> Event:
         is_native_failure = isinstance(event, Failure) and event.node is None
@@ -182,15 +183,15 @@ def _work(connection: Connection, access: Access, share: _Share) -> None:
                 users.append(User(number, client, share.session_ttl, events))
             while True:
                 report()
-                nodes = await asyncio.to_thread(connection.recv)
+                nodes, mean_pause = await asyncio.to_thread(connection.recv)
                 is_paused = asyncio.Event()
                 async with asyncio.TaskGroup() as tasks:
                     for user in users:
-                        tasks.create_task(user.run(is_paused, share.mean_pause))
+                        tasks.create_task(user.run(is_paused, mean_pause))
                     for redis_user in redis_users:
-                        tasks.create_task(redis_user.run(is_paused, share.mean_pause, nodes))
+                        tasks.create_task(redis_user.run(is_paused, mean_pause, nodes))
                     if share.has_readers:
-                        tasks.create_task(readers.run(client, access, nodes, events, is_paused, share.mean_pause))
+                        tasks.create_task(readers.run(client, access, nodes, events, is_paused, mean_pause))
                     if share.extras:
                         tasks.create_task(share.extras(access, nodes, events, is_paused))
                     while others := await asyncio.to_thread(connection.recv):

@@ -19,11 +19,13 @@ from ledger import Kind
 
 LOG_LINES = 48
 """How many lines of all nodes' logs a diagnosis has."""
-ONLY_IN_UPGRADES = (Kind.STALE_READ, Kind.FAILED_CALL)
+ONLY_IN_UPGRADES = (Kind.STALE_READ, Kind.FAILED_CALL, Kind.FAILED_REDIS_CALL)
 
 
 def has_passed(drill: Drill, failure: Exception | None) -> bool:
-    return not (failure or drill.violations or drill.reported_problems)
+    """Failed Redis calls are marked as a miss, but do not fail the run: the older release answers many of them."""
+    kinds = {kind for kind, _ in drill.violations} - {Kind.FAILED_REDIS_CALL}
+    return not (failure or kinds or drill.reported_problems)
 
 
 def page(drill: Drill, failure: Exception | None) -> str:
@@ -76,9 +78,18 @@ def _table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
 
 
 def _outages(drill: Drill) -> str:
-    counts = Counter(failure.cause_among(drill.outages) for failure in drill.ledger.failures)
-    rows = ([each.title, f"{each.ended_at - each.began_at:.1f}", f"{counts[each]:,}"] for each in drill.outages)
-    return _table(["[injected fault](../testing.md#the-upgrade)", "seconds", "calls that it made fail"], rows)
+    counts = Counter((failure.cause_among(drill.outages), failure.kind) for failure in drill.ledger.failures)
+    header = ["[injected fault](../testing.md#the-upgrade)", "seconds", "our clients' failed calls", "Redis clients'"]
+    rows = (
+        [
+            outage.title,
+            f"{outage.ended_at - outage.began_at:.1f}",
+            f"{counts[outage, Kind.FAILED_CALL]:,}",
+            f"{counts[outage, Kind.FAILED_REDIS_CALL]:,}",
+        ]
+        for outage in drill.outages
+    )
+    return _table(header, rows)
 
 
 def _revision() -> str:

@@ -121,7 +121,8 @@ def test_a_call_may_fail_only_while_all_its_nodes_are_down(
     ledger = Ledger()
     ledger.record([Failure("a timeout", began_at, ended_at, node)])
     violations = ledger.check_failures([Outage("a kill", 10, 20, "n1"), Outage("a power cut", 30, 40)])
-    assert [violation.kind for violation in violations] == ([] if is_explained else [Kind.FAILED_CALL])
+    kind = Kind.FAILED_CALL if node is None else Kind.FAILED_REDIS_CALL
+    assert [violation.kind for violation in violations] == ([] if is_explained else [kind])
 
 
 def test_balances_add_up() -> None:

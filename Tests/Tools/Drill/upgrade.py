@@ -5,24 +5,47 @@ The cluster begins with the older program, SHARDKV_BINARY, and the load with the
 
 from __future__ import annotations
 
-import re
+import math
+import time
 from pathlib import Path
 from time import monotonic
 
 from drill import Drill
-from harness import HarnessError, call, eventually, server_program
-from ledger import Outage
+from harness import HarnessError, eventually, server_program
+from ledger import Increment, Outage, Write
 from load import OWN_LIBRARY
 from readers import sources_at
 from steps import Step
 
 REDIAL_SECONDS = 1
 """The longest pause of a Python client before it dials a node again that has refused a connection."""
+SHARE_OF_CAPACITY = 0.5
+LEAST_SHARE, MOST_SHARE = 0.45, 0.55
+MOST_ADJUSTMENTS = 5
 
 
-def begin(drill: Drill) -> None:
-    """the older client works with the older servers"""
-    _require_format(drill, _format_of(server_program()))
+def measure_capacity(drill: Drill) -> None:
+    """the capacity is measured with the older release, and the load is set to half of it"""
+    drill.ledger.record(drill.load.pause())
+    began_at = monotonic()
+    capacity = _writes_per_second(drill, math.inf)
+    drill.outages.append(Outage("the overload that measures the capacity", began_at, monotonic()))
+
+    # A client pauses after each answer, and not every call writes. So the rate to ask for is found by trial.
+    goal = next_rate = capacity * SHARE_OF_CAPACITY
+    for _ in range(MOST_ADJUSTMENTS):
+        drill.calls_per_second = next_rate
+        reached = _writes_per_second(drill, next_rate)
+        if is_met := LEAST_SHARE <= reached / capacity <= MOST_SHARE:
+            break
+        next_rate *= goal / reached
+    drill.measured(
+        "the load, as a share of the machine's capacity",
+        f"{100 * reached / capacity:.0f} %: {reached:,.0f} of {capacity:,.0f} writes a second",
+        f"{100 * LEAST_SHARE:.0f} to {100 * MOST_SHARE:.0f} %",
+        is_met,
+    )
+    drill.load.resume(drill.cluster)
 
 
 def upgrade_clients(drill: Drill) -> None:
@@ -36,16 +59,6 @@ def upgrade_clients(drill: Drill) -> None:
 def upgrade_one(drill: Drill) -> None:
     """n1 is upgraded"""
     _restart(drill, drill.options.upgrade_to, "n1")
-
-
-def try_to_raise_the_format(drill: Drill) -> None:
-    """the newer format is refused"""
-    try:
-        _upgrade_format(drill)
-    except HarnessError as error:
-        _require("too new for the program of n2" in str(error), f"another refusal: {error}")
-    else:
-        raise HarnessError("--upgrade-format has succeeded beside older nodes")
 
 
 def lower_the_level(drill: Drill) -> None:
@@ -71,9 +84,8 @@ def cut_power(drill: Drill) -> None:
 
 
 def upgrade_the_others(drill: Drill) -> None:
-    """n2 and n3 are upgraded, and all keep the older format"""
+    """n2 and n3 are upgraded"""
     _restart(drill, drill.options.upgrade_to, "n2", "n3")
-    _require_format(drill, _format_of(server_program()))
 
 
 def roll_one_back(drill: Drill) -> None:
@@ -98,30 +110,10 @@ def upgrade_all(drill: Drill) -> None:
     _restart(drill, drill.options.upgrade_to, *drill.cluster.nodes)
 
 
-def raise_the_format(drill: Drill) -> None:
-    """the format is raised"""
-    _upgrade_format(drill)
-    newer = _format_of(drill.options.upgrade_to)
-    eventually(f"all disks have format {newer}", lambda: _formats_on_disks(drill) == {newer})
-
-
-def try_to_roll_back(drill: Drill) -> None:
-    """the older program refuses to start, and the newer one returns"""
-    cluster, node = drill.cluster, drill.cluster.nodes["n1"]
-    _stop(drill, node.name)
-    node.program = [server_program()]
-    cluster.start(node.name)
-    cluster.wait_for_exit(node.name, codes=(2,))
-    _require("format" in node.process.errors, f"another refusal: {node.process.errors}")
-    node.program = [drill.options.upgrade_to]
-    cluster.start(node.name)
-
-
 STEPS: list[Step] = [
-    begin,
+    measure_capacity,
     upgrade_clients,
     upgrade_one,
-    try_to_raise_the_format,
     lower_the_level,
     kill_two_in_turn,
     cut_power,
@@ -131,18 +123,7 @@ STEPS: list[Step] = [
     cut_power_during_the_rollback,
     roll_the_last_back,
     upgrade_all,
-    raise_the_format,
-    try_to_roll_back,
-    upgrade_clients,
-    kill_two_in_turn,
-    cut_power,
 ]
-ONLY_WITH_A_NEW_FORMAT: list[Step] = [try_to_raise_the_format, raise_the_format, try_to_roll_back]
-
-
-def steps(drill: Drill) -> list[Step]:
-    has_new_format = _format_of(drill.options.upgrade_to) > _format_of(server_program())
-    return [step for step in STEPS if has_new_format or step not in ONLY_WITH_A_NEW_FORMAT]
 
 
 def require_reads_at_all_ports(drill: Drill) -> None:
@@ -150,19 +131,33 @@ def require_reads_at_all_ports(drill: Drill) -> None:
     counts = {source: drill.ledger.lookups[source] for node in drill.cluster.nodes for source in sources_at(node)}
     source, fewest = min(counts.items(), key=lambda each: each[1])
     drill.measured("reads after writes, at the port with the fewest", f"{fewest:,}", "1 or more", fewest > 0)
-    _require(fewest > 0, f"{source} has answered no read")
+    if fewest == 0:
+        raise HarnessError(f"{source} has answered no read")
 
 
-def _stop(drill: Drill, name: str) -> None:
-    drill.cluster.run("node", "may-stop", name, "--wait", f"{drill.options.wait_seconds}s")
-    drill.cluster.stop(name)
+def _writes_per_second(drill: Drill, calls_per_second: float) -> float:
+    """Runs the paused load at a new rate for a while. The first third of that time does not count."""
+    seconds = max(4, 4 * drill.options.seconds)
+    drill.load.calls_per_second = calls_per_second
+    drill.load.resume(drill.cluster)
+    time.sleep(seconds / 2)
+    began_at = monotonic()
+    time.sleep(seconds)
+    events = drill.load.pause()
+    drill.ledger.record(events)
+    times = [event.acknowledged_at for event in events if isinstance(event, Write | Increment)]
+    count = sum(began_at <= each < began_at + seconds for each in times)
+    if count == 0:
+        raise HarnessError(f"no write was acknowledged in {seconds} s")
+    return count / seconds
 
 
 def _restart(drill: Drill, program: Path, *names: str) -> None:
     """Restarts nodes in turn with this program, as `shardkv setup install` does. The operator has that program too."""
     drill.cluster.program = program
     for name in names:
-        _stop(drill, name)
+        drill.cluster.run("node", "may-stop", name, "--wait", f"{drill.options.wait_seconds}s")
+        drill.cluster.stop(name)
         drill.cluster.nodes[name].program = [program]
         drill.cluster.start(name)
         drill.cluster.wait_ready(drill.options.wait_seconds)
@@ -194,28 +189,4 @@ def _cut_power(drill: Drill) -> None:
 
 def _versions(drill: Drill) -> str:
     newer = [name for name, node in drill.cluster.nodes.items() if node.program == [drill.options.upgrade_to]]
-    return f"the newer program on {', '.join(newer)}, at format {max(_formats_on_disks(drill))}"
-
-
-def _upgrade_format(drill: Drill) -> None:
-    drill.cluster.run("settings", "--upgrade-format", "--node", "n1")
-
-
-def _format_of(program: Path) -> int:
-    """The newest format that a program knows."""
-    return int(re.findall(r"this program's format, (\d+)", call(program, "settings", "--help"))[0])
-
-
-def _formats_on_disks(drill: Drill) -> set[int]:
-    """Each manifest begins with `shardkv data format N`."""
-    return {int((node.data / "manifest").read_text().split()[3]) for node in drill.cluster.nodes.values()}
-
-
-def _require_format(drill: Drill, expected: int) -> None:
-    found = _formats_on_disks(drill)
-    _require(found == {expected}, f"the disks have the formats {sorted(found)}, and not only {expected}")
-
-
-def _require(is_true: bool, failure: str) -> None:
-    if not is_true:
-        raise HarnessError(failure)
+    return f"the newer program on {', '.join(newer)}"

@@ -1,12 +1,13 @@
-# Rolls the reference cluster from the last release to the present program, back, and forward again, and then raises its
-# format. The drill's load uses the Python clients of both. Nodes are killed and lose their power while their versions
-# are mixed. It fails if a write is lost, a read is stale, or a call fails outside those faults (docs/testing.md).
+# Rolls the reference cluster from the last release to the present program, back, and forward again. The drill's load
+# uses the Python clients of both, at half of the capacity that the run measures first. Nodes are killed and lose their
+# power while their versions are mixed. It fails if a write is lost, a read is stale, or a call of those clients fails
+# outside the faults (docs/testing.md).
 #
 #   scripts/test.sh upgrade [REVISION] [--programs OLD NEW] [OPTION…]
 #
 # REVISION is the last release by default. Its program is built in .build/upgrade, and its client is taken from there.
 # --programs takes programs that are built already; OLD must be that of REVISION.
-# The options are --small, --size, --clients, --rate, --shards, --threads and --result of the drill.
+# The options are --small, --size, --clients, --shards, --threads and --result of the drill.
 
 # The commit of 0.3.0.
 last_release=45a7e6abc0f08c40c527c66e06d0b20a21c1c834
