@@ -36,7 +36,7 @@ from shardkv import (
     StepRefusedError,
     kv_pb2,
 )
-from shardkv.call_ids import CallSeries, ClockOffset
+from shardkv.call_ids import CallSeries, ClockOffset, Lane
 from shardkv.frames import Method
 
 NO_BUDGET = patient(retry_ratio=0, retry_floor=0)
@@ -191,6 +191,18 @@ def test_the_first_call_to_a_shard_has_the_clock_of_an_earlier_refusal() -> None
     CallSeries(1, lambda: 1000, latest_offset=offset).adjust(server_time_ms=9_000_000, floor_ms=9_005_000)
     CallSeries(2, lambda: 1001, latest_offset=offset).begin(call)
     assert call.began_ms == 9_001_000
+
+
+@pytest.mark.parametrize(("server_time_ms", "is_reused"), [(999_999, False), (1_000_000, True), (1_000_001, True)])
+def test_the_times_in_a_lane_never_fall(server_time_ms: int, is_reused: bool) -> None:
+    lanes: list[Lane] = []
+    one_shard, other_shard = (CallSeries(client, lambda: 1000, lanes) for client in (1, 2))
+    other_shard.adjust(server_time_ms, floor_ms=0)
+    first, second = kv_pb2.CallId(), kv_pb2.CallId()
+    one_shard.begin(first)
+    one_shard.end(first)
+    other_shard.begin(second)
+    assert (second.lane == first.lane) == is_reused
 
 
 @pytest.mark.parametrize("refusal", [TOO_OLD, Refusal(StatusCode.RESOURCE_EXHAUSTED, Reason.MEMORY_FULL)])

@@ -10,6 +10,9 @@ from dataclasses import dataclass
 
 from . import kv_pb2
 
+Lane = tuple[int, int]
+"""The number of a lane, and the `began_ms` of its latest call."""
+
 
 def new_client_number() -> int:
     """Random, and not 0."""
@@ -30,7 +33,7 @@ class CallSeries:
         self,
         client: int,
         wall: Callable[[], float] = time.time,
-        lanes: list[int] | None = None,
+        lanes: list[Lane] | None = None,
         latest_offset: ClockOffset | None = None,
     ) -> None:
         """lanes: those that no open call has. The series of all shards share that list, and `latest_offset`."""
@@ -38,7 +41,7 @@ class CallSeries:
         self._lanes = [] if lanes is None else lanes
         self._wall = wall
         self._number = 0
-        self._open: OrderedDict[int, int] = OrderedDict()
+        self._open: OrderedDict[int, Lane] = OrderedDict()
         """The lane of each open call."""
         self._latest_offset = latest_offset or ClockOffset()
         self._offset_ms = self._latest_offset.milliseconds
@@ -48,9 +51,14 @@ class CallSeries:
     def begin(self, call: kv_pb2.CallId) -> None:
         """Opens a call, and fills in its id. `end` must follow, whatever becomes of it."""
         self._number += 1
-        call.lane = self._open[self._number] = self._lanes.pop() if self._lanes else new_client_number()
+        began_ms = max(self._now_ms() + self._offset_ms, self._floor_ms + 1) % 2**64
+        lane, previous_ms = self._lanes.pop() if self._lanes else (new_client_number(), 0)
+        if began_ms < previous_ms:
+            # The shards' offsets differ. In that lane, a server would take this call for over, and free its result.
+            lane = new_client_number()
+        self._open[self._number] = (lane, began_ms)
         call.client, call.number, call.first_open = self._client, self._number, next(iter(self._open))
-        call.began_ms = max(self._now_ms() + self._offset_ms, self._floor_ms + 1) % 2**64
+        call.lane, call.began_ms = lane, began_ms
 
     def end(self, call: kv_pb2.CallId) -> None:
         """The client will not send this call again."""

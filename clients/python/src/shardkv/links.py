@@ -14,7 +14,7 @@ from time import monotonic
 from types import TracebackType
 
 from . import forks, kv_pb2
-from .call_ids import CallSeries, new_client_number
+from .call_ids import CallSeries, Lane, new_client_number
 from .cluster import Cluster
 from .connection import Answer, Waiter
 from .connections import NodeConnections
@@ -36,7 +36,7 @@ class Link(ABC):
         self.loop = loop
         self.cluster = cluster
         self.connections = NodeConnections(loop, cluster, self.notice_changes)
-        lanes: list[int] = []
+        lanes: list[Lane] = []
         self.series: defaultdict[int, CallSeries] = defaultdict(
             lambda: CallSeries(new_client_number(), lanes=lanes, latest_offset=cluster.clock_offset)
         )
