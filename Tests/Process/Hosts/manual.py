@@ -160,9 +160,20 @@ def scheduled_backups(site):
     host.run("install -d -o shardkv /srv/copies; systemctl is-active shardkv-backup")
     eventually("status has the backups", lambda: re.search("restorable up to: .* ago", site.run("shardkv status")), 200)
     assert "THROUGH" in host.run("shardkv log check /srv/copies")
+    assert "thread priority" not in host.run("journalctl --unit shardkv-backup")
     site.run(f"shardkv setup backups cluster --host 10.0.0.3 --copy ''; {INSTALL}")
     failure(host.run, "systemctl is-active shardkv-backup")
     site.hosts[3].run("systemctl is-active shardkv-backup")
+
+
+def backups_end_with_a_downgrade(site, host):
+    """dpkg calls the installed package's script with the version that replaces it."""
+    host.run("/var/lib/dpkg/info/shardkv.prerm upgrade 99.0.0; systemctl is-active shardkv-backup")
+    assert "setup install" in host.run("/var/lib/dpkg/info/shardkv.prerm upgrade 0.3.0")
+    failure(host.run, "systemctl is-active shardkv-backup")
+    failure(host.run, "systemctl is-enabled shardkv-backup")
+    site.run(INSTALL)
+    host.run("systemctl is-active shardkv-backup; systemctl is-enabled shardkv-backup")
 
 
 def changes_with_restarts(site):
@@ -230,6 +241,7 @@ def main():
             first_write(site)
             changes_without_restarts(site)
             scheduled_backups(site)
+            backups_end_with_a_downgrade(site, site.hosts[3])
             changes_with_restarts(site)
             changes_of_hosts(site)
         except (AssertionError, HarnessError):
