@@ -123,6 +123,8 @@ STEPS: list[Step] = [
     cut_power_during_the_rollback,
     roll_the_last_back,
     upgrade_all,
+    kill_two_in_turn,
+    cut_power,
 ]
 
 
