@@ -32,12 +32,14 @@ from report import Report
 from servers import result
 from wire import DELETE, INCREMENT, LOCK, SET, TOUCH, Connection, GRPCConnection
 
-OPTIONS = {"requests": (int, 20_000, 5_000, "of each kind with three replicas; over gRPC a quarter, and alone more")}
+OPTIONS = {"requests": (int, 20_000, 5_000, "a base: more of cheap requests, and a quarter over gRPC")}
 RECORDED = RESULTS / "instructions.json"
 KEYS, DEPTH, GET_PERCENT = 1000, 16, {"GET": 100, "SET": 0}
 Load = Callable[[int], object]
 """Sends so many requests."""
 Counts = Iterator[tuple[str, int]]
+Run = tuple[dict[str, int], float]
+"""The instructions of each node, and the seconds."""
 
 
 class Counter:
@@ -52,23 +54,36 @@ class Counter:
             self.cluster.server(node).wait()
         return {node: counted(self._folder / node) for node in self.cluster.nodes}
 
-    def _during(self, action: Callable[[], object]) -> tuple[dict[str, int], float]:
+    def _during(self, action: Callable[[], object]) -> Run:
         before, began = self._totals(), time.monotonic()
         action()
         return {node: total - before[node] for node, total in self._totals().items()}, time.monotonic() - began
 
     def per_request(self, load: Load, requests: int) -> dict[str, int]:
-        """Counts each node's instructions. Subtracting two runs removes one-time costs and idle work."""
+        """Counts each node's instructions, without the cost of connecting and without idle work.
+
+        One round of a rare timer costs as much as 2,000 Gets. So each figure is the least of several short runs.
+        """
+        few, many = 128, requests // 4
         load(requests // 10)
-        idle, idle_seconds = self._during(partial(time.sleep, 0.6))
-        few, few_seconds = self._during(partial(load, requests // 4))
-        many, many_seconds = self._during(partial(load, requests))
-        idle = {node: count * (many_seconds - few_seconds) / idle_seconds for node, count in idle.items()}
-        if max(many.values()) == 0:
+        pauses = [self._during(partial(time.sleep, 0.3)) for _ in range(2)]
+        short_runs = [self._during(partial(load, few)) for _ in range(2)]
+        long_runs = [self._during(partial(load, many)) for _ in range(4)]
+        if not any(long_runs[0][0].values()):
             raise MeasureError("nothing was counted: the server accepts connections without linux_accept4")
-        if max(idle.values()) > max(many.values()) / 4:
+
+        def least(node: str, runs: list[Run]) -> tuple[int, float]:
+            return min((counts[node], seconds) for counts, seconds in runs)
+
+        totals, idle = {}, {}
+        for node in self.cluster.nodes:
+            paused, paused_seconds = least(node, pauses)
+            short, short_seconds = least(node, short_runs)
+            long, long_seconds = least(node, long_runs)
+            totals[node], idle[node] = long - short, paused * (long_seconds - short_seconds) / paused_seconds
+        if max(idle.values()) > max(totals.values()) / 4:
             raise MeasureError("the machine is too busy")
-        return {node: round((many[node] - few[node] - idle[node]) / (requests - requests // 4)) for node in many}
+        return {node: round((totals[node] - idle[node]) / (many - few)) for node in totals}
 
     def steadily(self, load: Callable[[str], Load], requests: int, at: int = 0) -> list[int]:
         """Counts at each node, primary first. The node at this index gets the load. A disturbed run is repeated."""
@@ -111,7 +126,6 @@ def alone(options: Namespace) -> Counts:
         for operation in GET_PERCENT:
             for depth in (1, 16, 64):
                 load = partial(counter.native, operation, depth)
-                # One round of a rare timer would add 5 % to a short run, above all of Gets.
                 requests = options.requests * (4 if operation == "GET" else 2)
                 yield f"{operation} P={depth}", counter.steadily(load, requests)[0]
 
@@ -186,9 +200,9 @@ def over_grpc(operation: str, cluster: BareCluster, node: str) -> Load:
 def replicated(options: Namespace) -> Counts:
     with counted_cluster(["n1", "n2", "n3"], shards=1, grpc=True) as counter:
         for place, role in enumerate(("the primary", "a replica")):
-            counts = counter.steadily(partial(counter.native, "GET", DEPTH), options.requests, at=place)
+            counts = counter.steadily(partial(counter.native, "GET", DEPTH), options.requests * 3, at=place)
             yield f"GET P={DEPTH}, three replicas, at {role}", counts[place]
-        counts = counter.steadily(partial(counter.native, "SET", DEPTH), options.requests)
+        counts = counter.steadily(partial(counter.native, "SET", DEPTH), options.requests * 2)
         yield f"SET P={DEPTH}, three replicas, at the primary", counts[0]
         yield f"SET P={DEPTH}, three replicas, at a replica", sum(counts[1:]) // 2
         for operation in GET_PERCENT:
