@@ -21,7 +21,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from harness import ROOT, Cluster, Network, Process, call, eventually
-from pages import save_page
 
 NODES = ["n1", "n2", "n3"]
 FAULTS = ["is killed", "hangs", "is cut off from all", "is cut off from the other nodes and etcd"]
@@ -161,9 +160,7 @@ def check_locks(loads):
 
 def main():
     parser = argparse.ArgumentParser()
-    parser.add_argument("--save", action="store_true")
     parser.add_argument("--short", action="store_true")
-    parser.add_argument("--note", default="")
     arguments = parser.parse_args()
     rows = []
 
@@ -192,25 +189,8 @@ def main():
         turns = check_locks(loads)
         for load in loads:
             load.take()
-        acknowledged, unknown = sum(load.acknowledged for load in loads), sum(load.unknown for load in loads)
+        acknowledged = sum(load.acknowledged for load in loads)
     print(f"no increment of {acknowledged} was lost or doubled, and no lock had two owners in {turns} turns")
-    if arguments.save:
-        text = f"""The reference cluster: three nodes with disks, TLS and tokens, and etcd, each in a network namespace.
-            Python uses [the gRPC recipe](../grpc.md), Go [its module](../../clients/go/README.md), and C
-            [its client](../../clients/c/README.md). All retry
-            a call for 15 s. The fault of one node lasts {FAULT_SECONDS} s. {arguments.note}
-
-            Each language increments six counters. Of {acknowledged:,} acknowledged increments none was lost or counted
-            twice. Another {unknown} ended with "outcome unknown", all after a restart of all nodes, and each of them
-            counted at most once.
-
-            The languages took {turns} turns at a renewed lock with a TTL of 3 s. It never had two owners, and its
-            fencing tokens grew. A contended lock with a TTL of 90 s stayed with its first owner through all faults.
-
-            The table has the longest time in which a counter did not move, in seconds; for the fault of one node the
-            limit is {MAX_GAP_SECONDS}. `scripts/test.sh grpc-faults --save{' --short' * arguments.short}` wrote
-            this page."""
-        save_page("grpc-faults", "Generated stubs through faults", text, ["fault", *commands], rows)
     if longest > MAX_GAP_SECONDS:
         sys.exit(f"a gap is longer than {MAX_GAP_SECONDS} s")
 

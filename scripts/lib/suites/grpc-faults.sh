@@ -2,10 +2,9 @@
 # and all nodes restart. No increment may be lost or doubled, no lock may have two owners, and the fault of one node may
 # cause no gap longer than 5 s. It first runs the examples, and the Ruby of docs/grpc.md. Needs root, and five minutes.
 #
-#   scripts/test.sh grpc-faults [--short] [--save] [--note TEXT]
+#   scripts/test.sh grpc-faults [--short]
 #
 # --short has one kill and one hang before the restarts.
-# --save writes docs/results/tests.md#grpc-faults, and --note adds a sentence on the build or the machine to it.
 
 install_missing /usr/sbin/nft:nftables ip:iproute2 make:make cc:gcc
 provide_go
