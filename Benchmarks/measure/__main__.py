@@ -21,11 +21,12 @@ from pathlib import Path
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[2] / "Tests/Support"))
 
+import application_clients
 import index
 import measure_tests
 from harness import HarnessError, etcd_program, install
 from harness.results import RESULTS, read_section, save_section
-from programs import VERSIONS, MeasureError, c_program, note, redis_py_folder, shardkv, valkey_server
+from programs import VERSIONS, MeasureError, c_program, note, shardkv, valkey_server
 from report import Report
 from targets import MEASURED
 
@@ -95,8 +96,7 @@ def measure(options: argparse.Namespace) -> None:
         raise MeasureError(f"--only {options.only.pattern} matches no part; --help lists them")
     is_published = options.save and options.save.resolve() == RESULTS
     if is_published:
-        if getattr(figure, "MEASURES_SHARDKV", True):
-            refuse_debug_build()
+        refuse_debug_build()
         if options.quick or (options.only.pattern and options.command in MEASURED):
             raise MeasureError("docs/results takes only whole measurements; name another folder after --save")
     if options.save:
@@ -131,9 +131,9 @@ def run_step(*arguments: object) -> bool:
 def measure_all(options: argparse.Namespace) -> None:
     """Everything is built and fetched first, so that a missing program is noticed at once."""
     if os.geteuid() != 0:
-        raise MeasureError("run this as root: `failovers`, `pauses` and `faults` create network namespaces")
+        raise MeasureError("run this as root: `applications`, `pauses` and `faults` create network namespaces")
     install("ip:iproute2", "nft:nftables", "strace:strace")
-    for provide in (etcd_program, valkey_server, redis_py_folder, shardkv):
+    for provide in (etcd_program, valkey_server, application_clients.commands, shardkv):
         provide()
     c_program("load-generator")
     if not options.quick:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 import harness
@@ -21,10 +22,18 @@ class ReferenceCluster(harness.Cluster):
     """The harness's default cluster. Each planned primary leads its shard when this returns."""
 
     def __init__(
-        self, shards: int, nodes: int = 3, *, is_pinned: bool = False, wrapper: Sequence[object] = (), **departures: Any
+        self,
+        shards: int,
+        nodes: int = 3,
+        *,
+        is_pinned: bool = False,
+        wrapper: Sequence[object] = (),
+        data_folders: Sequence[Path] = (),
+        **departures: Any,
     ) -> None:
         """is_pinned: all nodes share one core, and the load generator has another.
         wrapper: a command under which n1 runs.
+        data_folders: of n1, n2, …
         departures: the harness's other arguments.
         """
         cores, self._load_cores = (server_core(), load_core()) if is_pinned else ([], [])
@@ -34,6 +43,8 @@ class ReferenceCluster(harness.Cluster):
             for member in self.etcd.processes.values():
                 prefer(member.id)
             self.nodes["n1"].program = [*wrapper, *self.nodes["n1"].program]
+            for node, folder in zip(self.nodes.values(), data_folders):
+                node.options["data_dir"] = folder
             self.start()
             self.settle()
 

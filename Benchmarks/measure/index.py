@@ -1,11 +1,11 @@
-"""Writes docs/results/README.md, the README's chart and the summary of the pauses, from the detail pages."""
+"""Writes docs/results/README.md and the README's chart, from the detail pages."""
 
 from __future__ import annotations
 
 import re
 
-import pause_summary
 from chart import Bar, panels
+from figures.applications import FAULTS
 from figures.workloads import DEFAULT, EQUAL, OURS, SLOW_MILLISECONDS, WITHOUT_SLACK
 from harness.results import RESULTS, link, read_section
 from report import markdown
@@ -28,13 +28,12 @@ These have [commands of their own](../testing.md).
 {long_runs}
 
 ## Other pages
-- [The pauses of ShardKV, etcd and Valkey side by side](pauses.md), for the loss of a leader and of a follower.
 - [Redis compatibility](redis.md): the tested libraries, random commands and third-party suites.
 - [Continuous backups, sharding in place, and moving from a Redis Cluster and back](moves.md).
 - [A node returns to a nearly full cluster](turnover.md), after its sessions have been replaced.
 - [The bytes that a host writes to its disk](capacity.md#disk-writes), at three rates of calls.
 - [Instructions per request](instructions.md), which CI checks.
-- [Generated stubs through faults, containers and the dashboard](tests.md).
+- [Containers and the dashboard](tests.md).
 - [Ten failures, predicted from the documents](tests.md#predictions), and then run.
 - [Older figures](2026-12.md), with their misses. They are no longer measured.
 """
@@ -66,15 +65,18 @@ def table(targets: dict[str, list[Target]]) -> str:
     return "\n".join(map(markdown, [COLUMNS, ["---"] * len(COLUMNS), *lines]))
 
 
-def loss_bars() -> list[Bar]:
-    """Each store's lost writes, and the kinds of fault in which it lost them."""
-    found, bars = rows(read_section("failovers")), []
-    for total in (row for row in found if row["fault"] == "all"):
-        own = [row for row in found if row["servers"] == total["servers"] and row is not total]
-        kinds = " and ".join(f"{row['fault']}s" for row in own if number(row["lost writes"]))
-        caption = f"{total['lost writes']} of {total['acknowledged writes']}" + (f", all in {kinds}" if kinds else "")
-        label = "Valkey, default replication" if total["servers"] == "Valkey" else total["servers"]
-        bars.append(Bar(label, number(caption), caption))
+def loss_bars(text: str) -> list[Bar]:
+    """The lost writes of each store that has met all faults, and the faults in which it lost them."""
+    found, bars = rows(text), []
+    for total in (row for row in found if "lost or undone" in row):
+        own = [row for row in found if row["servers"] == total["servers"] and "client" in row]
+        if any("–" in row.values() for row in own):
+            continue
+        faults = [fault for fault in FAULTS if any(number(row[fault].split("/")[2]) for row in own)]
+        caption = f"{total['lost or undone']} of {total['acknowledged writes']}"
+        if faults:
+            caption += f": {', '.join(faults)}" if len(faults) <= 2 else f", in {len(faults)} of these"
+        bars.append(Bar(total["servers"], number(caption), caption))
     return bars
 
 
@@ -92,9 +94,9 @@ def workload_bars(load: str, columns: list[str], unit: str = "ms") -> list[Bar]:
 
 
 def chart() -> str:
-    faults, median = rows(read_section("failovers"), "^all ")[0]["faults"], ["p50, µs"]
+    losses, median = loss_bars(read_section("applications")), ["p50, µs"]
     groups = {
-        f"Acknowledged writes lost in {faults} kills, hangs and partitions of the primary": loss_bars(),
+        "Acknowledged writes lost in a restart, a kill, a hang, a partition and a power cut": losses,
         "Median latency of 2,000 calls a second for sessions, counters and locks": workload_bars(
             "the application, 2,000", median
         ),
@@ -116,6 +118,5 @@ def chart() -> str:
 
 
 def write() -> None:
-    pause_summary.write()
     (RESULTS / "README.md").write_text(PAGE.format(measured=table(MEASURED), long_runs=table(LONG_RUNS)))
     (RESULTS / "comparison.svg").write_text(chart())

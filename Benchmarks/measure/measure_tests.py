@@ -9,19 +9,17 @@ import unittest
 from pathlib import Path
 
 import pause_meter
-import pause_summary
 from cluster import BareCluster
-from figures.failovers import Period, summary
+from figures.applications import Cell, Recovery, count_worse_recoveries, judge
 from figures.strain import count_drops
 from harness import ROOT
 from harness.results import RESULTS, read_section, save_section
+from history import History, count_second_owners
 from index import evaluate
 from processes import Process
 from programs import c_program, shardkv
-from report import markdown
 from samples import in_turns, ratios, spread
 from servers import Server, listed
-from tables import rows
 from targets import MEASURED, Target
 
 
@@ -116,6 +114,44 @@ class FigureTests(unittest.TestCase):
                 self.assertEqual(len(values) - values.count("–"), figures, text)
 
 
+class HistoryTests(unittest.TestCase):
+    def test_lost_and_undone_writes_are_found(self) -> None:
+        output = "1 set {db0}:a 1\n2 get {db0}:a 1\n3 failed timeout\n4 set {db0}:a 3\n"
+        for case, more, stored, lost in (
+            ("all is kept", "5 get a 3\n", 3, []),
+            ("a write in doubt has happened", "5 failed timeout\n", 4, []),
+            ("the key is gone", "", 0, [1, 3]),
+            ("the failed write came late", "", 2, [3]),
+            ("a read was stale", "5 get a 1\n", 3, [3]),
+            ("a read found nothing", "5 get a \n", 3, [1, 3]),
+        ):
+            with self.subTest(case):
+                history = History(output + more)
+                history.compare({"a": stored})
+                self.assertEqual(sorted(write.value for write in history.lost), lost)
+
+    def test_a_cell_shows_when_its_client_has_recovered(self) -> None:
+        """The server is away from second 10 to 30."""
+        for paused, lost, expected in (
+            (range(11, 13), [], "3.0 / 1 / 0"),
+            (range(11, 32), [], "22.0 / 1 / 0 †"),
+            ([], range(11, 31), "1.0 / 1 / **20** †"),
+            (range(11, 41), [], "30.0 / 1 / 0 ‡"),
+        ):
+            with self.subTest(expected):
+                seconds = [second for second in range(41) if second not in paused]
+                history = History("11000 failed timeout\n" + "".join(f"{at}000 set {at} 1\n" for at in seconds))
+                history.compare({str(second): int(second not in lost) for second in seconds})
+                self.assertEqual(str(judge(history, began=10, returned=30, ended=40)), expected)
+
+    def test_only_the_same_trouble_on_valkey_excuses_a_client(self) -> None:
+        well, late, never = ({("a", "kill"): Cell(0, 0, 0, 0, recovery)} for recovery in Recovery)
+        self.assertEqual([count_worse_recoveries(late, theirs) for theirs in ({}, well, late, never)], [1, 1, 0, 0])
+
+    def test_second_owners_are_counted(self) -> None:
+        self.assertEqual(count_second_owners([(4, 6), (1, 5), (2, 3), (6, 7)]), 2)
+
+
 class ResultTests(unittest.TestCase):
     def test_a_section_replaces_only_itself(self) -> None:
         with tempfile.TemporaryDirectory() as name:
@@ -138,11 +174,6 @@ class ResultTests(unittest.TestCase):
         self.assertEqual(evaluate(Target("", "^a", "ms", 5, is_minimum=True), text)[:3], ["3", "≥ 5", "**missed**"])
         self.assertEqual(evaluate(Target("", "^c", "ms", 5), text)[2], "not yet measured")
 
-    def test_a_failover_is_summarized(self) -> None:
-        observed = {"acknowledged": [[1, 2, 9, 11]], "lost": [2, 11], "tenures": [[1, 5], [2, 3], [4, 6], [6, 7]]}
-        cells = summary(observed, [Period("kill", 0, 10)])
-        self.assertEqual(list(cells.values()), [1, "3", "1", "4", "2", "7.0", "7.0"])
-
     def test_pauses_are_summarized(self) -> None:
         def calls(set_seconds: float) -> pause_meter.Calls:
             times = [("Set", 0.001), ("Set", set_seconds), ("resting Get", 0.002), ("hot Get", 0.003)]
@@ -150,9 +181,6 @@ class ResultTests(unittest.TestCase):
 
         cells = pause_meter.summary([calls(1.2), calls(0.04), calls(3)])
         self.assertEqual(list(cells.values()), [3, "1,200 [40–3,000]", "2 [2–2]", "3 [3–3]", "16.7", 0, "0"])
-        lines = [["event", "client", "Set"], ["---"] * 3, ["a", "x", cells["Set"]], ["b", "y", 5]]
-        table = pause_summary.table(rows("\n".join(map(markdown, lines)) + "\n"), "Set")
-        self.assertEqual(table.splitlines()[2:], ["| a | 1,200 | – |", "| b | – | 5 |"])
 
     def test_a_drop_from_many_shards_counts_once(self) -> None:
         both, one = {"n1", "n2"}, {"n1"}

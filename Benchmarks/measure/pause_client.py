@@ -1,6 +1,6 @@
 """A client that makes calls on a fixed schedule, and times each from when it was due. It needs Python 3.11.
 
-Its argument is JSON: {"client": "native", "etcd" or "redis", and the arguments of that function}. After SIGTERM it
+Its argument is JSON: {"client": "native" or "redis", and the arguments of that function}. After SIGTERM it
 waits for its open calls, and prints all as JSON. Times are seconds of the system's monotonic clock.
 """
 
@@ -17,7 +17,6 @@ import time
 from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from pathlib import Path
 
 CALLS_PER_SECOND, TIMEOUT_SECONDS, RESTING_KEYS, VALUE = 150, 10, 300, b"v" * 200
 KINDS = ("resting Get", "Set", "hot Get")
@@ -31,25 +30,6 @@ def native(url: str, authority: str, token: str) -> Call:
 
     client = shardkv.AsyncClient(url, options=shardkv.Options(tls=authority, token=token))
     return lambda kind, key: client.set(key, VALUE, ttl=1800) if kind == "Set" else client.get(key)
-
-
-def etcd(address: str, authority: str) -> Call:
-    import grpc
-
-    credentials = grpc.ssl_channel_credentials(Path(authority).read_bytes())
-    channel = grpc.aio.secure_channel(address, credentials, [("grpc.enable_http_proxy", 0)])
-    put, get = (channel.unary_unary(f"/etcdserverpb.KV/{name}") for name in ("Put", "Range"))
-
-    async def call(kind: str, key: bytes) -> None:
-        # In protobuf, field 1 is the key, and field 2 the value of 200 bytes.
-        request = bytes([10, len(key)]) + key + (b"\x12\xc8\x01" + VALUE if kind == "Set" else b"")
-        for attempt in itertools.count():
-            with suppress(grpc.RpcError):
-                await (put if kind == "Set" else get)(request, timeout=0.25 if attempt < 9 else 2)
-                return
-            await asyncio.sleep(0.01)
-
-    return call
 
 
 async def read_reply(reader: asyncio.StreamReader) -> bytes:
@@ -104,10 +84,10 @@ class Pipeline:
             writer.transport.abort()
 
 
-def redis(sentinel: tuple[str, int], authority: str, database: int = 0, token: str = "") -> Call:
+def redis(sentinel: tuple[str, int], authority: str, database: int, token: str) -> Call:
     """Each kind of call has its own connection, so that no Get waits behind a Set."""
     context = ssl.create_default_context(cafile=authority)
-    greeting = [f"AUTH {token}\r\n".encode()] if token else []
+    greeting = [f"AUTH {token}\r\n".encode()]
     lookups = Pipeline(context, greeting)
     pipelines = {kind: Pipeline(context, [*greeting, b"SELECT %d\r\n" % database]) for kind in KINDS}
 
@@ -131,7 +111,7 @@ def redis(sentinel: tuple[str, int], authority: str, database: int = 0, token: s
 
 
 async def main(client: str, **settings: object) -> None:
-    call = {"native": native, "etcd": etcd, "redis": redis}[client](**settings)
+    call = {"native": native, "redis": redis}[client](**settings)
     calls, stopping = [], asyncio.Event()
 
     async def timed(kind: str, key: bytes, due: float) -> None:

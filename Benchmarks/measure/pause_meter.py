@@ -1,4 +1,4 @@
-"""Times the calls of clients while one host of three suffers a fault. pause_summary.py describes the method."""
+"""Times the calls of clients while one host of three suffers a fault. figures/pauses.py describes the method."""
 
 from __future__ import annotations
 
@@ -6,11 +6,8 @@ import itertools
 import json
 import os
 import signal
-import socket
-import ssl
 import sys
 import time
-from abc import ABC, abstractmethod
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
@@ -18,94 +15,22 @@ from pathlib import Path
 from statistics import median, mode
 from typing import Any, NamedTuple
 
-from harness import ROOT, Network, Process, call, eventually, install
-from harness.processes import Resources
+from harness import ROOT, Process, eventually
+from hosts import ShardKVHosts
 from pause_client import KINDS
 from processes import prefer
-from programs import MeasureError, note
+from programs import note
 from report import Report
 from servers import result
 
 ROUNDS = (int, 3, 1, "of each fault")
 FAULT_SECONDS, SLOW_SECONDS, RETURN = 4, 0.05, "the server returns"
-HOSTS = range(3)
 
 Clients = dict[str, dict[str, object]]
 """The argument of pause_client.py, by the client's name."""
 Calls = Sequence[Mapping[str, Any]]
 Begin = Callable[[str], None]
 """Notes that an event begins."""
-
-
-class Store(Resources, ABC):
-    """Servers on three hosts, which have the numbers 0 to 2."""
-
-    network: Network
-
-    @abstractmethod
-    def processes(self, host: int) -> list[Process]:
-        """The server comes first. A member of its registry, or its Sentinel, may follow."""
-
-    @abstractmethod
-    def namespaces(self, host: int) -> list[str]:
-        """The names that the network has for the host."""
-
-    @abstractmethod
-    def revive(self, host: int) -> None:
-        """Starts the processes that have exited."""
-
-    @abstractmethod
-    def leader(self) -> int: ...
-
-    @abstractmethod
-    def clients(self, victim: int) -> Clients: ...
-
-    @abstractmethod
-    def is_settled(self) -> bool: ...
-
-    def settle(self) -> None:
-        """Asks rarely, because the question costs the servers time too."""
-        time.sleep(0.5)
-        eventually("the servers have settled", self.is_settled, pause=0.7)
-
-    def send(self, number: int, host: int) -> None:
-        for process in self.processes(host):
-            process.send(number)
-
-    def connect(self, host: int, is_connected: bool) -> None:
-        for name in self.namespaces(host):
-            self.network.connect(name, is_connected)
-
-
-def role(is_leader: bool) -> str:
-    return "leader" if is_leader else "follower"
-
-
-def neighbour(victim: int) -> int:
-    """A healthy host."""
-    return (victim - 1) % len(HOSTS)
-
-
-def self_signed(folder: Path, addresses: Sequence[str]) -> tuple[Path, Path]:
-    """A certificate for all hosts of a peer, which is its own CA, and its key."""
-    certificate, key = folder / "hosts.pem", folder / "hosts.key"
-    names = "subjectAltName=" + ",".join(f"IP:{address}" for address in addresses)
-    options = ["-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-subj", "/CN=hosts"]
-    call("openssl", "req", *options, "-addext", names, "-out", certificate, "-keyout", key)
-    return certificate, key
-
-
-def ask(address: tuple[str, int], authority: Path, *commands: str) -> str:
-    """All that a Redis port with TLS answers to these commands."""
-    context = ssl.create_default_context(cafile=authority)
-    with context.wrap_socket(socket.create_connection(address, 5), server_hostname=address[0]) as connection:
-        connection.sendall("".join(f"{command}\r\n" for command in (*commands, "PING")).encode())
-        return b"".join(itertools.takewhile(lambda line: line != b"+PONG\r\n", connection.makefile("rb"))).decode()
-
-
-def master_of(database: int, sentinel: tuple[str, int], authority: Path, *greeting: str) -> tuple[str, int]:
-    *_, host, _, port = ask(sentinel, authority, *greeting, f"SENTINEL GET-MASTER-ADDR-BY-NAME db{database}").split()
-    return host, int(port)
 
 
 # Faults
@@ -115,26 +40,9 @@ def calm(*_: object) -> None:
     time.sleep(FAULT_SECONDS)
 
 
-def kill(store: Store, host: int, begin: Begin) -> None:
-    store.processes(host)[0].kill()
-    time.sleep(FAULT_SECONDS)
-    begin(RETURN)
-    store.revive(host)
-    store.settle()
-
-
-def hang(store: Store, host: int, begin: Begin) -> None:
-    store.send(signal.SIGSTOP, host)
-    time.sleep(FAULT_SECONDS)
-    begin(RETURN)
-    store.send(signal.SIGCONT, host)
-    store.settle()
-
-
-def vanish(store: Store, host: int, begin: Begin) -> None:
+def vanish(store: ShardKVHosts, host: int, begin: Begin) -> None:
     store.connect(host, False)
-    for process in store.processes(host):
-        process.kill()
+    store.kill(host)
     time.sleep(FAULT_SECONDS)
     begin(RETURN)
     store.connect(host, True)
@@ -142,44 +50,26 @@ def vanish(store: Store, host: int, begin: Begin) -> None:
     store.settle()
 
 
-def stall(store: Store, host: int, _: Begin) -> None:
+def stall(store: ShardKVHosts, host: int, _: Begin) -> None:
     for number, seconds in [(signal.SIGSTOP, 0.2), (signal.SIGCONT, 1.8)] * 3:
         store.send(number, host)
         time.sleep(seconds)
 
 
-def restart(store: Store, host: int, _: Begin) -> None:
-    server = store.processes(host)[0]
-    server.terminate()
-    server.finish(60)
-    store.revive(host)
-    store.settle()
-
-
 class Fault(NamedTuple):
-    inject: Callable[[Store, int, Begin], None]
-    at_leader: Sequence[bool] = (False, True)
-    """For each of its forms, whether it hits the host of `Store.leader`."""
+    inject: Callable[[ShardKVHosts, int, Begin], None]
+    leads_etcd: bool = False
 
 
 FAULTS = {
-    "nothing happens": Fault(calm, [False]),
-    "a process is killed": Fault(kill),
-    "a host hangs": Fault(hang),
+    "nothing happens": Fault(calm),
     "a host vanishes": Fault(vanish),
     "a host stalls for 200 ms": Fault(stall),
-    "a clean restart": Fault(restart),
+    "the host of etcd's leader vanishes": Fault(vanish, leads_etcd=True),
 }
 
 
 # Calls
-
-
-def prepare() -> None:
-    """Nothing can be downloaded from inside the private network."""
-    if sys.hexversion < 0x030B0000:
-        raise MeasureError("the clients of this step need Python 3.11 or later")
-    install("ip:iproute2", "openssl:openssl")
 
 
 def summary(rounds: Sequence[Calls]) -> dict[str, object]:
@@ -203,14 +93,6 @@ class Meter:
         """packages: the folders from which the clients import."""
         self._environment = {"PYTHONPATH": os.pathsep.join(map(str, packages))}
         self._rounds: dict[str, dict[str, list[Calls]]] = defaultdict(lambda: defaultdict(list))
-
-    def suffer(self, store: Store, faults: Mapping[str, Fault], rounds: int) -> None:
-        for event, fault in faults.items():
-            for at_leader in sorted([*fault.at_leader] * rounds):
-                victim = (store.leader() + (not at_leader)) % len(HOSTS)
-                with self.calling(store.clients(victim)) as begin:
-                    begin(event)
-                    fault.inject(store, victim, begin)
 
     @contextmanager
     def calling(self, clients: Clients) -> Iterator[Begin]:

@@ -9,6 +9,9 @@ from pathlib import Path
 
 import harness
 
+niceness = -19
+"""Of the measured processes. A step that keeps all cores busy sets 0, or its own commands would starve."""
+
 
 class Process(harness.Process):
     """A process with priority."""
@@ -21,7 +24,7 @@ class Process(harness.Process):
 def prefer(process: int) -> None:
     """The kernel shares the CPU between sessions first; only root may ask for more than the others."""
     with contextlib.suppress(OSError):
-        Path(f"/proc/{process}/autogroup").write_text("-19")
+        Path(f"/proc/{process}/autogroup").write_text(str(niceness))
 
 
 def server_core() -> list[int]:

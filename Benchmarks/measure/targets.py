@@ -17,17 +17,19 @@ class Target(NamedTuple):
 
 
 RATIO, CPU, MEDIAN = "ShardKV / Valkey", "CPU, ShardKV / it", "p50, ShardKV / it"
-KILL, SILENCE, STALL = "^a process is killed", "^a host (hangs|vanishes)", "^a host stalls"
+SILENCE, STALL = "^a host vanishes", "^a host stalls"
 ETCD_LEADER = "^the host of etcd's leader"
-FAILURES = "|".join([KILL, SILENCE, ETCD_LEADER])
+FAILURES = f"{SILENCE}|{ETCD_LEADER}"
 SHEDDING = "^(native|gRPC)"
 ELSEWHERE = ".*(native|follower)"
 """The clients of `pauses` that can read at a healthy node."""
 
 MEASURED = {
-    "failovers": [
-        Target("Acknowledged writes lost in failovers", "^all .*ShardKV", "lost writes", 0),
-        Target("Locks with two owners", "^all .*ShardKV", "with two owners", 0),
+    "applications": [
+        Target("Applications: lost or undone writes", "^ShardKV", "lost or undone", 0),
+        Target("Applications: older keys lost", "^ShardKV", "older keys lost", 0),
+        Target("Applications: locks with two owners", "^ShardKV", "with two owners", 0),
+        Target("Applications: clients that recover only on Valkey", "^ShardKV", "recover only on Valkey", 0),
     ],
     "workloads": [
         Target("CPU of durable Sets by 8 callers / Valkey's", "^8 callers.*always", CPU, 1.25),
@@ -49,21 +51,16 @@ MEASURED = {
         Target("Its logged bytes, KiB", "", "logged, KiB", 24),
         Target("Memory of a sorted set of 100,000 UUIDs / Valkey's", "", RATIO, 1.5),
     ],
-    "redis-libraries": [Target("Cluster clients that recover only on Valkey", "^ShardKV", "only on Valkey", 0)],
     "pauses": [
-        Target("Longest Set when a process is killed, ms", KILL, "Set", 600),
-        Target("Longest Set when a host hangs or vanishes, ms", SILENCE, "Set", 1300),
+        Target("Longest Set when a host vanishes, ms", SILENCE, "Set", 1300),
         Target("Longest Set when that host also leads etcd, ms", ETCD_LEADER, "Set", 1800),
         Target("Longest Get of a resting key in these faults, ms", f"({FAILURES}){ELSEWHERE}", "resting Get", 150),
         Target("Longest Set in stalls of 200 ms, ms", STALL, "Set", 300),
         Target("Longest Get of a resting key in these stalls, ms", STALL + ELSEWHERE, "resting Get", 100),
-        Target("Longest Set in a clean restart, ms", "^a clean restart", "Set", 150),
         Target("Longest Set when a node returns or is added, ms", "^(the server returns|a node is added)", "Set", 150),
         Target("Longest Set in a checkpoint or a backup, ms", "^a (checkpoint|backup)", "Set", 100),
         Target("Failed calls in all these events", "", "failed", 0),
     ],
-    "pauses-etcd": [],
-    "pauses-valkey": [],
     "faults": [Target("Failed calls during faults, restarts and replacements", "", "failed", 0)],
     "strain": [
         Target("Healthy nodes dropped, with a third of a core", "^measured", "nodes dropped", 0),

@@ -192,14 +192,14 @@ provide_go() {
     export GO111MODULE=off GOPATH=$PWD/.build/go:/usr/share/gocode
 }
 
-# provide_redis_libraries installs phpredis and node-redis. Only Debian unstable has go-redis 9, which needs the Go of
-# Debian 13. It unpacks both into .build/tools/go-redis, and leaves the system's apt configuration alone.
+# provide_redis_libraries installs phpredis. Only Debian unstable has node-redis 4.6, and go-redis 9, which needs the Go
+# of Debian 13. It unpacks those into .build/tools/redis-libraries, and leaves the system's apt configuration alone.
 provide_redis_libraries() (
     set -e
     install_missing node:nodejs php:php-cli
-    dpkg -s php-redis node-redis >/dev/null 2>&1 || install_packages php-redis node-redis
-    mkdir -p .build/tools/go-redis/lists/partial
-    cd .build/tools/go-redis
+    dpkg -s php-redis >/dev/null 2>&1 || install_packages php-redis
+    mkdir -p .build/tools/redis-libraries/lists/partial
+    cd .build/tools/redis-libraries
     [ ! -d usr ] || return 0
     keyring=/usr/share/keyrings/debian-archive-keyring.gpg
     printf 'deb [signed-by=%s] http://deb.debian.org/debian %s main\n' $keyring trixie $keyring sid >sources.list
@@ -207,7 +207,7 @@ provide_redis_libraries() (
         -o "Dir::State::Lists=$PWD/lists" -o "Dir::Cache=$PWD")
     "${apt[@]}" update
     "${apt[@]}" download golang-{1.24-{go,src},github-{cespare-xxhash,dgryski-go-rendezvous}-dev}/trixie \
-        golang-github-redis-go-redis-dev
+        golang-github-redis-go-redis-dev node-{redis,generic-pool,yallist}/sid
     for package in *.deb; do dpkg -x "$package" .; done
     # Without modules, the version in an import path must be a folder.
     ln -sfn . usr/share/gocode/src/github.com/redis/go-redis/v9

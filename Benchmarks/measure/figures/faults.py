@@ -6,7 +6,7 @@ SIGTERM and a start at once. To replace a node, a new one joins, and `shardkv no
 
 The load is 1,000 Gets and 1,000 Sets a second on 100 keys, so many Sets of one key wait together for a failover.
 `shardkv stress` has the client's default timeout, and checks every answer. A call in doubt counts as failed. Servers,
-etcd and load share this machine's cores. [Another page](pauses.md) shows how long calls wait.
+etcd and load share this machine's cores. [Another page](applications.md) shows how long calls wait.
 """
 
 from __future__ import annotations

@@ -1,11 +1,20 @@
-"""The pauses of ShardKV.
+"""Reads, followers and chores: the longest calls.
 
-This is the reference cluster. Each host has a node and a member of etcd, with the times that `shardkv setup` gives it.
-Unless the event says otherwise, that member does not lead etcd. Three clients run at the same time:
+This page adds to [what an application sees](applications.md). It has little data, a light load, and callers that turn
+to a new primary at once. So it shows the pauses of the servers themselves.
+
+Each host of the reference cluster has a node and a member of etcd, which does not lead unless the event says so. A host
+that *vanishes* loses its power for 4 s, and nobody is told; then *the server returns*. One that *stalls* does so three
+times, 2 s apart. Three clients run at the same time:
 - *native* is the Python client with its defaults. Its keys cover all shards, so the faulty node leads a third of them.
 - Two use the *Redis port*: the faulty node is the primary of one's database, and a follower of the other's. They ask a
   healthy node for the master every 50 ms. A client that relies on its timeout would wait for that instead. They also
   read at the master, so the index leaves out the Gets that were sent to the faulty node itself.
+
+Each begins 150 calls a second on a fixed schedule, and a call's time counts from when it was due. A third are Sets of
+200 B, a third Gets of *resting* keys, which nobody writes, and a third Gets of the *hot* key whose Set has just begun.
+Times are ms: the median of each round's longest call, and the range. *Slow* calls took over 50 ms. The *lag* is the
+longest delay of the client's own schedule; a pause of about that size is the machine's.
 
 A checkpoint, a backup and a new node are measured once, on one host, with 500,000 values of 32 B. Large Sets fill the
 log at 6 MB a second until the checkpoint begins. There, "leader" only means that n1 is the database's primary.
@@ -13,86 +22,41 @@ log at 6 MB a second until the checkpoint begins. There, "leader" only means tha
 
 from __future__ import annotations
 
-import re
-import tempfile
 import time
 from argparse import Namespace
-from pathlib import Path
 
 from cluster import SHARDS, ReferenceCluster
 from figures.data import fill
-from harness import ROOT, Network, Process, call, etcd_program, eventually, fetch
-from pause_meter import FAULTS, ROUNDS, Clients, Fault, Meter, Store, master_of, neighbour, prepare, role, vanish
-from processes import prefer
-from programs import c_program, python_package, shardkv
+from harness import ROOT, Network, eventually
+from hosts import HOSTS, ShardKVHosts, ask, etcd_times, prepare
+from pause_meter import FAULTS, ROUNDS, Clients, Fault, Meter
+from programs import c_program, python_package
 from report import Report
 
 OPTIONS = {"rounds": ROUNDS, "keys": (int, 500_000, 20_000, "during the chores"), "shards": SHARDS}
 CHORES = "a checkpoint, a backup and a new node"
-PARTS = {
-    **{name: Fault(fault.inject, at_leader=[False]) for name, fault in FAULTS.items()},
-    "the host of etcd's leader vanishes": Fault(vanish, at_leader=[True]),
-    CHORES: None,
-}
+PARTS = {**FAULTS, CHORES: None}
 DATABASES = 16
-
-
-def etcd_times() -> dict[str, object]:
-    """The options of etcd that `shardkv setup` sets."""
-    with tempfile.TemporaryDirectory() as folder:
-        call(shardkv(), "setup", "create", Path(folder, "cluster"), "10.0.0.1", "10.0.0.2", "10.0.0.3")
-        settings = next(Path(folder).rglob("etcd-member.conf")).read_text()
-    times = re.findall(r"(?m)^ETCD_(HEARTBEAT_INTERVAL|ELECTION_TIMEOUT)=(\d+)", settings)
-    return {name.lower(): value for name, value in times}
 
 
 def clients(cluster: ReferenceCluster, victim: int) -> Clients:
     nodes, authority, token = list(cluster.nodes.values()), cluster.credentials.authority, cluster.credentials.token
     addresses = [(node.host, node.redis_port) for node in nodes]
-    secrets, sentinel = {"authority": authority, "token": token}, addresses[neighbour(victim)]
+    secrets, sentinel = {"authority": authority, "token": token}, addresses[victim - 1]
     found = {}
     for database in range(DATABASES):
-        is_leader = master_of(database, sentinel, authority, f"AUTH {token}") == addresses[victim]
+        host, port = ask(sentinel, authority, token, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", f"db{database}")
+        role = "leader" if (host, int(port)) == addresses[victim] else "follower"
         settings = {"client": "redis", "sentinel": sentinel, "database": database, **secrets}
-        found[f"Redis port, {role(is_leader)}"] = settings
+        found[f"Redis port, {role}"] = settings
     return {"native": {"client": "native", "url": cluster.url, **secrets}, **dict(sorted(found.items()))}
 
 
-class Hosts(Store):
-    """The reference cluster. Its `leader` is that of its etcd."""
-
-    def __init__(self, network: Network, shards: int) -> None:
-        super().__init__()
-        self.network = network
-        with self.starting():
-            departures = {"redis": True, "network": network, "etcd_options": etcd_times()}
-            self._cluster = self.enter_context(ReferenceCluster(shards, **departures))
-            self._etcd = self._cluster.etcd
-
-    def processes(self, host: int) -> list[Process]:
-        node, member = self.namespaces(host)
-        return [self._cluster.nodes[node].process, self._etcd.processes[member]]
-
-    def namespaces(self, host: int) -> list[str]:
-        return [f"n{host + 1}", f"e{host + 1}"]
-
-    def revive(self, host: int) -> None:
-        node, member = self.namespaces(host)
-        self._cluster.start(node)
-        if not self._etcd.processes[member].is_running:
-            self._etcd.start(member)
-            prefer(self._etcd.processes[member].id)
-
-    def leader(self) -> int:
-        return self._etcd.names.index(eventually("etcd has a leader", self._etcd.leader))
-
-    def clients(self, victim: int) -> Clients:
-        return clients(self._cluster, victim)
-
-    def is_settled(self) -> bool:
-        status = self._cluster.status()
-        is_placed = status["ready"] and self._cluster.is_settled(status)
-        return is_placed and all(fetch(f"http://{address}/health") for address in self._etcd.addresses.values())
+def suffer(meter: Meter, hosts: ShardKVHosts, event: str, fault: Fault) -> None:
+    victim = (hosts.etcd_leader() + (not fault.leads_etcd)) % len(HOSTS)
+    with meter.calling(clients(hosts.cluster, victim)) as begin:
+        begin(event)
+        fault.inject(hosts, victim, begin)
 
 
 def chores(meter: Meter, cluster: ReferenceCluster, keys: int) -> None:
@@ -123,13 +87,13 @@ def chores(meter: Meter, cluster: ReferenceCluster, keys: int) -> None:
 
 def measure(report: Report, options: Namespace, parts: dict[str, Fault | None]) -> None:
     prepare()
-    shardkv()
-    etcd_program()
     c_program("load-generator")
     meter = Meter(ROOT / "clients/python/src", python_package("protobuf", "protobuf>=4.21"))
     if faults := {name: fault for name, fault in parts.items() if fault}:
-        with Network() as network, Hosts(network, options.shards) as hosts:
-            meter.suffer(hosts, faults, options.rounds)
+        with Network() as network, ShardKVHosts(network, [], options.shards) as hosts:
+            for event, fault in faults.items():
+                for _ in range(options.rounds):
+                    suffer(meter, hosts, event, fault)
     if CHORES in parts:
         with ReferenceCluster(options.shards, redis=True, etcd_options=etcd_times()) as cluster:
             chores(meter, cluster, options.keys)

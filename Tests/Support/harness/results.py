@@ -9,12 +9,12 @@ from .programs import ROOT, call
 
 RESULTS = ROOT / "docs/results"
 PAGES = {
+    "applications": ("What an application sees when something fails", ["applications"]),
     "comparison": (
         "ShardKV compared with Valkey and etcd",
-        ["failovers", "workloads", "redis-cpu", "redis-scripts", "redis-collections"],
+        ["workloads", "redis-cpu", "redis-scripts", "redis-collections"],
     ),
-    "pauses": ("Pauses, beside etcd and Valkey", ["pauses-summary", "pauses", "pauses-etcd", "pauses-valkey"]),
-    "redis-libraries": ("Redis libraries through a removal, a rolling restart and a kill", ["redis-libraries"]),
+    "pauses": ("Reads, followers and chores: the longest calls", ["pauses"]),
     "faults": ("Faults under load", ["faults"]),
     "strain": ("Nodes with a third of a core, beside busy loops", ["strain"]),
     "overload": ("Overload, and what the metrics show", ["overload"]),
@@ -28,8 +28,8 @@ PAGES = {
         ["chaos", "fuzz", "fuzz-address-sanitizer", "address-sanitizer", "thread-sanitizer"],
     ),
     "tests": (
-        "Generated stubs, containers, the dashboard and the documents",
-        ["grpc-faults", "containers", "dashboard", "predictions"],
+        "Containers, the dashboard and the documents",
+        ["containers", "dashboard", "predictions"],
     ),
     "instructions": ("Instructions per request", ["instructions"]),
 }
