@@ -32,7 +32,7 @@ from report import Report
 from valkey_hosts import ValkeyCluster, ValkeyWithSentinel
 
 OPTIONS = {
-    "memory": (int, 512, 128, "of a node, in MiB"),
+    "memory": (int, 256, 128, "of a node, in MiB"),
     "seconds": (float, 25, 15, "the length of a kill, a hang or a partition"),
     "shards": SHARDS,
 }
