@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 
 from chart import Bar, panels
-from figures.applications import FAULTS
 from figures.workloads import DEFAULT, EQUAL, OURS, SLOW_MILLISECONDS, WITHOUT_SLACK
 from harness.results import RESULTS, link, read_section
 from report import markdown
@@ -66,16 +65,13 @@ def table(targets: dict[str, list[Target]]) -> str:
 
 
 def loss_bars(text: str) -> list[Bar]:
-    """The lost writes of each store that has met all faults, and the faults in which it lost them."""
+    """The lost writes of each store that has met all faults."""
     found, bars = rows(text), []
     for total in (row for row in found if "lost or undone" in row):
         own = [row for row in found if row["servers"] == total["servers"] and "client" in row]
         if any("–" in row.values() for row in own):
             continue
-        faults = [fault for fault in FAULTS if any(number(row[fault].split("/")[2]) for row in own)]
         caption = f"{total['lost or undone']} of {total['acknowledged writes']}"
-        if faults:
-            caption += f": {', '.join(faults)}" if len(faults) <= 2 else f", in {len(faults)} of these"
         bars.append(Bar(total["servers"], number(caption), caption))
     return bars
 

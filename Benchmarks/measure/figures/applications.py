@@ -76,7 +76,7 @@ STORES = {
     "Valkey with Sentinel": lambda network, disks, _: ValkeyWithSentinel(network, disks),
     "Valkey Cluster": lambda network, disks, _: ValkeyCluster(network, disks),
 }
-BYTES_OF_A_KEY = 158
+BYTES_OF_A_KEY = 163
 """In a node's memory. The page shows how full that has made it."""
 PATIENCE_SECONDS = 20
 
