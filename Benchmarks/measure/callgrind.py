@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from functools import cache
 from pathlib import Path
 
 from harness import ROOT, call, install
@@ -20,5 +21,12 @@ def counting(program: Path, folder: Path, *options: object) -> list[object]:
 
 def counted(folder: Path) -> int:
     """The instructions of all parts that callgrind has written so far."""
-    parts = [path.read_text(errors="replace") for path in folder.glob("counted*")]
-    return sum(int(total) for part in parts for total in re.findall(r"^totals: (\d+)", part, re.MULTILINE))
+    return sum(_total(path, path.stat().st_size) for path in folder.glob("counted*"))
+
+
+@cache
+def _total(part: Path, size: int) -> int:
+    """The total is the last line. A part that is still being written has none, and will have another size."""
+    with part.open("rb") as file:
+        file.seek(max(0, size - 100))
+        return sum(map(int, re.findall(rb"\ntotals: (\d+)\n", file.read())))
