@@ -386,6 +386,7 @@ struct ClientSockets: ~Copyable {
         if count == 0, let session = connection.pointee.session,
             session.finishAfterEndOfInput() || !connection.pointee.output.isEmpty
         {
+            handler.stoppedSending(connection: connection.pointee.protocolState.number)
             finish(connection, session)
         } else if count == 0 && connection.pointee.protocolState.owedCount > 0 && connection.pointee.phase == .open {
             connection.pointee.hasEnded = true

@@ -57,6 +57,13 @@ final class Discovery: Sendable {
     /// The address of each database's master.
     var masters: [NodeAddress?] { Self.databaseNames.indices.map(master) }
 
+    /// Whether the node at this address still executes commands, as far as this one can tell.
+    func isWorking(_ address: NodeAddress) -> Bool {
+        let topology = topology(of: 0)
+        let failed = topology.isCutOff ? [topology.node] : topology.lost
+        return topology.addresses.contains { $0.value == address && !failed.contains($0.key) }
+    }
+
     func master(of database: Int) -> NodeAddress? { try? servers(in: topology(of: database))[0].address }
 
     func masterNames(of database: Int) -> [String] {

@@ -30,8 +30,8 @@ final class Subscriptions {
     @exclusivity(unchecked) private var subscriptions: [Topic.Name: Subscription] = [:]
     /// The subscribed topics that cover `MessageScope.switchMaster`.
     @exclusivity(unchecked) private var sentinelTopics: [Topic.Name: Topic] = [:]
-    /// The last announced master address of each database.
-    private var masters: [NodeAddress?] = []
+    /// The masters that each database has had since its last announcement. The client may be using any of them.
+    private var masters: [[NodeAddress]] = []
     /// Whether the other nodes may not know of a subscription that was added or removed.
     private var isUnreported = false
 
@@ -126,7 +126,7 @@ final class Subscriptions {
                 guard let subscription = subscriptions[name] else { continue }
                 for reader in subscription.readers { reader.start() }
                 guard subscription.topic.hearsSwitches else { continue }
-                if sentinelTopics.isEmpty { masters = client.port.discovery.masters }
+                if sentinelTopics.isEmpty { masters = client.port.discovery.masters.map { $0.map { [$0] } ?? [] } }
                 sentinelTopics[name] = subscription.topic
             }
             next()
@@ -171,11 +171,15 @@ final class Subscriptions {
 
     // MARK: Replies
 
+    /// Announces a new master only once a former one has failed. A client such as go-redis then closes its connections,
+    /// and sends their commands again. A working node would still forward the first copies, perhaps after newer writes.
     func announceNewPrimaries() {
         guard followsPrimaries, client.isKnown else { return }
-        let previous = exchange(&masters, with: client.port.discovery.masters)
-        for database in masters.indices {
-            guard let old = previous[database], let new = masters[database], old != new else { continue }
+        let discovery = client.port.discovery
+        for case (let database, let new?) in discovery.masters.enumerated() {
+            if !masters[database].contains(new) { masters[database].append(new) }
+            guard let old = masters[database].last(where: { $0 != new && !discovery.isWorking($0) }) else { continue }
+            masters[database] = [new]
             for name in client.port.discovery.masterNames(of: database) {
                 let message = Array("\(name) \(old.host) \(old.port) \(new.host) \(new.port)".utf8)
                 for topic in sentinelTopics.values {

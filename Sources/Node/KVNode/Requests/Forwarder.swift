@@ -5,9 +5,11 @@ import KVShard
 import KVWire
 import Synchronization
 
-/// A flag by which other threads learn that a client's connection has closed.
+/// Tells other threads that a client's connection has closed.
 final class ConnectionLiveness: Sendable {
     let hasEnded = Atomic(false)
+    /// The client has closed its side. It may still read, or may have sent its write to another node by now (S11).
+    let hasStoppedSending = Atomic(false)
 }
 
 /// Forwards requests to their shard's primary, and retries them through a failover, as a client would. It never retries
@@ -216,7 +218,11 @@ final class Forwarder: Sendable {
     }
 
     private func attempt<Request>(_ write: ForwardedWrite<Request>, _ origin: Origin) {
-        guard isWaiting(origin) else { return fail(write, origin, giveUp(origin, after: write.lastError)) }
+        let isRetry = write.isInDoubt || write.lastError != nil
+        let isAbandoned = isRetry && origin.connection?.hasStoppedSending.load(ordering: .relaxed) == true
+        guard isWaiting(origin), !isAbandoned else {
+            return fail(write, origin, giveUp(origin, after: write.lastError))
+        }
         guard origin.mayBeResent || !write.isInDoubt else {
             let rule = "nodes do not resend a request of over \(RequestCost.maxResentBytes) bytes"
             return fail(write, origin, RPCError(.unavailable, "the primary has not completed it, and \(rule)"))

@@ -361,7 +361,10 @@ package final class NodeHandler: RequestHandler {
         waiting.existing?.cancel(requestID, of: connection)
     }
 
-    package func stoppedSending(connection: UInt64) { waiting.existing?.cancelAll(of: connection) }
+    package func stoppedSending(connection: UInt64) {
+        waiting.existing?.cancelAll(of: connection)
+        router.connectionStoppedSending(connection)
+    }
 
     package func ended(connection: UInt64) {
         access.forget(connection)

@@ -129,6 +129,13 @@ final class RequestRouter {
         return waitingConnections[connection]!
     }
 
+    /// Like `liveness`, for a connection that may have ended already.
+    func knownLiveness(of connection: UInt64) -> ConnectionLiveness? { waitingConnections[connection] }
+
+    func connectionStoppedSending(_ connection: UInt64) {
+        liveness(of: connection).hasStoppedSending.store(true, ordering: .relaxed)
+    }
+
     func connectionEnded(_ connection: UInt64) {
         waitingConnections.removeValue(forKey: connection)?.hasEnded.store(true, ordering: .relaxed)
     }
