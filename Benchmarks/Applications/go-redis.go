@@ -21,6 +21,8 @@ func connect(mode string, addresses []string) redis.UniversalClient {
 	}
 	if mode == "Sentinel" {
 		options.MasterName = "db0"
+		// A dial includes the question to a sentinel, and must outlast one that hangs.
+		options.DialTimeout = 7 * time.Second
 	}
 	return redis.NewUniversalClient(&options)
 }

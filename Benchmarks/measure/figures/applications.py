@@ -46,6 +46,7 @@ METHOD = """## The method
 
 **The clients** are started anew for each column, and the failing host is the first of their addresses. Ours have their
 defaults. The Redis libraries have their default retries, and the manual's timeouts: 1 s to connect, and 5 s to read.
+Only go-redis by Sentinel has 7 s to connect, as the manual says.
 node-redis 4 has neither a read timeout nor a Sentinel mode, and [4.5 is unsafe behind a balancer](redis.md#libraries).
 The balancer is HAProxy with the manual's configuration, which adds TLS. It prefers the failing host, so all its
 clients are hit.
@@ -262,6 +263,8 @@ def observe(store: Store, fault: str, seconds: float, outcome: Outcome) -> bool:
         cell = outcome.cells[name, fault] = judge(history, began, returned, ended)
         errors = Counter(text[:120] for at, text in history.failures if at >= began).most_common(2)
         note(f"  {name}: {cell} {errors or ''}")
+        for write in sorted(history.lost)[:3]:
+            note(f"    {write.key} = {write.value} after {write.time - began:.1f} s; in the end {stored[write.key]}")
     return True
 
 

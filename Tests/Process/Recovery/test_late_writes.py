@@ -102,6 +102,23 @@ def test_a_waking_node_undoes_no_write(place: int, threads: int) -> None:
         orders.go_on()
 
 
+def test_a_deposed_primary_does_not_repeat_the_write_of_a_client_that_has_left(network: Network) -> None:
+    """All of it takes less than the command's 4 s, so its age does not stop the write."""
+    with three_ports(network=network) as cluster:
+        primary, _, other = settled_members(cluster)
+        with RedisCaller(cluster, primary) as first, RedisCaller(cluster, other) as second:
+            for host in cluster.nodes.keys() - {primary}:
+                network.cut(host, [network.addresses[primary]])
+            first.send_set("order", "pending")
+            first.stop_sending()
+            eventually("the order is paid", lambda: second.set("order", "paid").code == "OK")
+            for host in cluster.nodes.keys() - {primary}:
+                network.mend(host)
+            assert first.answer().code in ("INDETERMINATE", "TRYAGAIN")
+            settled_members(cluster)
+            assert second.get("order").content == b"paid"
+
+
 @pytest.mark.waits
 @pytest.mark.parametrize("place", [pytest.param(0, marks=pytest.mark.long), 1], ids=["primary", "follower"])
 def test_a_node_that_was_cut_off_executes_no_old_packet(network: Network, place: int) -> None:

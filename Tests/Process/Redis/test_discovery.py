@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -35,6 +36,25 @@ def test_sentinel_clients(cluster: Cluster, client: redis.Redis, protocol: int) 
 def test_the_port_needs_hash_tags() -> None:
     with pytest.raises(HarnessError, match="hashTags"):
         Cluster(1, shard_map=[["n1"], ["n1"]], redis=True, etcd_members=0, secure=False, disks=False)
+
+
+@pytest.mark.long
+def test_a_new_master_is_announced_only_when_a_former_one_has_failed(own: Cluster) -> None:
+    """go-redis abandons its commands at an announcement, and a working node would still forward them."""
+    primary = primary_first(own)[0]
+    own.stop(primary)
+    eventually("another node leads", lambda: primary_first(own)[0] != primary)
+    deputy = primary_first(own)[0]
+    (third,) = own.nodes.keys() - {primary, deputy}
+    old, new = (f"{own.nodes[name].host} {own.nodes[name].redis_port}" for name in (deputy, primary))
+    with Wire(own, third) as switches, Wire(own, third) as asker:
+        switches.ask("SUBSCRIBE +switch-master")
+        own.start(primary)
+        eventually("the handover", lambda: asker.ask("SENTINEL get-master-addr-by-name db0") == [f"[{new}]"])
+        time.sleep(1)
+        assert "pong" in switches.ask("PING")[0]
+        own.send(signal.SIGSTOP, deputy)
+        assert any(line.startswith(f"[message +switch-master db0 {old} ") for line in iter(switches.read, ""))
 
 
 @pytest.mark.long
