@@ -21,8 +21,8 @@ func connect(mode string, addresses []string) redis.UniversalClient {
 	}
 	if mode == "Sentinel" {
 		options.MasterName = "db0"
-		// A dial includes the question to a sentinel, and must outlast one that hangs.
-		options.DialTimeout = 7 * time.Second
+		// It would keep whichever sentinel answers first. Now it uses the failing one, and learns the others from it.
+		options.Addrs = addresses[:1]
 	}
 	return redis.NewUniversalClient(&options)
 }

@@ -46,7 +46,7 @@ METHOD = """## The method
 
 **The clients** are started anew for each column, and the failing host is the first of their addresses. Ours have their
 defaults. The Redis libraries have their default retries, and the manual's timeouts: 1 s to connect, and 5 s to read.
-Only go-redis by Sentinel has 7 s to connect, as the manual says.
+go-redis would choose its sentinel by chance, so it is given the failing one, and learns the others from that.
 node-redis 4 has neither a read timeout nor a Sentinel mode, and [4.5 is unsafe behind a balancer](redis.md#libraries).
 The balancer is HAProxy with the manual's configuration, which adds TLS. It prefers the failing host, so all its
 clients are hit.

@@ -94,14 +94,16 @@ def test_a_write_in_doubt_fails_the_commands_behind_it(own: Cluster) -> None:
             process.send(signal.SIGSTOP)
         replies = wire.ask("SET a 1", "GET a", "PING", "SET b 1", "MULTI", "SET b 2", "EXEC")
         assert replies == ["-INDETERMINATE", "-TRYAGAIN", "+PONG", "-TRYAGAIN", "+OK", "+QUEUED", "-TRYAGAIN"]
+    # A node that is cut off closes each connection with its failure.
+    with Wire(own, other) as wire:
         wire.send("GET a")
         reply = wire.read()
         assert reply.startswith("-TRYAGAIN")
         assert "write" not in reply
-        for process in frozen:
-            process.send(signal.SIGCONT)
-        own.wait_ready()
-        assert wire.ask("GET b") == ["$-1"]
+    for process in frozen:
+        process.send(signal.SIGCONT)
+    own.wait_ready()
+    assert connect(own, other).get("b") is None
 
 
 @pytest.mark.long
