@@ -178,6 +178,20 @@ import Testing
         #expect(n2.world.takeSent().isEmpty)
     }
 
+    @Test(arguments: [false, true])
+    func aFormerPrimaryRepeatsNothingAfterAConnectionIsReset(hasRepeatedOnce: Bool) throws {
+        _ = n1.submit(SetRequest(key: [1], value: [1]))
+        if !hasRepeatedOnce { n1.handler.ended(connection: 1) }
+        replicas.publish([n2, n3])
+        if hasRepeatedOnce {
+            let attempt = try #require(n1.world.takeSent().first { $0.method == .set })
+            n1.handler.ended(connection: 1)
+            attempt.complete(.failure(.refused))
+        }
+        replicas.pass(milliseconds: 10)
+        #expect(!n1.world.takeSent().contains { $0.method == .set })
+    }
+
     @Test func aPrimaryThatLeavesRetriesTheWritesWhoseIDsItAssigned() throws {
         let absent = WriteCondition.absent
         let write = n1.submit(SetRequest(key: [1], value: [1], condition: absent))

@@ -63,6 +63,7 @@ final class Server {
         node.redis.configure(shape: .standard, makeScriptRunner: scripts)
         handler = node.makeHandler(answers: world, rules: rules)
         connection = ServerConnection(limit: node.settings.requestLimit, number: 1)
+        handler.accepted(connection: 1, from: "")
         let hello = exchange(Preface.bytes)
         precondition(hello.count == 1, "a server says HELLO")
         if name != nil { return }

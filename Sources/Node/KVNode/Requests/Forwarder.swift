@@ -7,9 +7,13 @@ import Synchronization
 
 /// Tells other threads that a client's connection has closed.
 final class ConnectionLiveness: Sendable {
-    let hasEnded = Atomic(false)
+    static let ended = ConnectionLiveness(hasEnded: true)
+
+    let hasEnded: Atomic<Bool>
     /// The client has closed its side. It may still read, or may have sent its write to another node by now (S11).
     let hasStoppedSending = Atomic(false)
+
+    init(hasEnded: Bool = false) { self.hasEnded = Atomic(hasEnded) }
 }
 
 /// Forwards requests to their shard's primary, and retries them through a failover, as a client would. It never retries

@@ -325,6 +325,7 @@ package final class NodeHandler: RequestHandler {
     }
 
     package func accepted(connection: UInt64, from host: String, ageMilliseconds: UInt64 = 0) {
+        router.connectionBegan(connection)
         access.update(connection) { credentials in
             credentials.host = host
             credentials.acceptedAt = node.environment.now.earlier(by: ageMilliseconds)

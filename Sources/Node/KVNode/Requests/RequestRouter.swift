@@ -13,8 +13,8 @@ final class RequestRouter {
     private let node: Node
     private let waiting: LazyWaitingRoom
     private let parser = CommandParser()
-    /// The liveness flags of the connections that have had a request forwarded.
-    private var waitingConnections: [UInt64: ConnectionLiveness] = [:]
+    /// The liveness flags of the open connections.
+    private var openConnections: [UInt64: ConnectionLiveness] = [:]
 
     init(_ loop: LoopContext, waiting: LazyWaitingRoom) {
         self.loop = loop
@@ -124,19 +124,21 @@ final class RequestRouter {
 
     /// A flag that tells the forwarder when the connection has closed, so that it stops retrying.
     func liveness(of connection: UInt64) -> ConnectionLiveness {
-        if let known = waitingConnections[connection] { return known }
-        waitingConnections[connection] = ConnectionLiveness()
-        return waitingConnections[connection]!
+        if let known = openConnections[connection] { return known }
+        openConnections[connection] = ConnectionLiveness()
+        return openConnections[connection]!
     }
 
     /// Like `liveness`, for a connection that may have ended already.
-    func knownLiveness(of connection: UInt64) -> ConnectionLiveness? { waitingConnections[connection] }
+    func lateLiveness(of connection: UInt64) -> ConnectionLiveness { openConnections[connection] ?? .ended }
+
+    func connectionBegan(_ connection: UInt64) { _ = liveness(of: connection) }
 
     func connectionStoppedSending(_ connection: UInt64) {
         liveness(of: connection).hasStoppedSending.store(true, ordering: .relaxed)
     }
 
     func connectionEnded(_ connection: UInt64) {
-        waitingConnections.removeValue(forKey: connection)?.hasEnded.store(true, ordering: .relaxed)
+        openConnections.removeValue(forKey: connection)?.hasEnded.store(true, ordering: .relaxed)
     }
 }

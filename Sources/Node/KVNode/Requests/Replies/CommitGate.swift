@@ -358,7 +358,7 @@ final class CommitGate {
             shard: shard,
             address: address,
             deadline: answer.deadline,
-            connection: router.knownLiveness(of: answer.call.connection),
+            connection: router.lateLiveness(of: answer.call.connection),
             bytes: request.count
         )
         if let write = try? writeType.init(decoding: request) {
