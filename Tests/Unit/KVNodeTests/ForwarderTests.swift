@@ -183,6 +183,9 @@ import Testing
         _ = n1.submit(SetRequest(key: [1], value: [1]))
         if !hasRepeatedOnce { n1.handler.ended(connection: 1) }
         replicas.publish([n2, n3])
+        n1.node.replicas.drop(1)
+        n1.node.replicas.publish(1, ReplicaState(redirect: try #require(n2.node.directory.view(of: 1))))
+        n1.run()
         if hasRepeatedOnce {
             let attempt = try #require(n1.world.takeSent().first { $0.method == .set })
             n1.handler.ended(connection: 1)
