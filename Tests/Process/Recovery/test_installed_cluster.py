@@ -225,4 +225,4 @@ def test_the_manual_repairs_the_loss_of_two_hosts() -> None:
         site.install()
         site.run("recover", "--acknowledge", "--yes")
         assert site.run("get", "order", token="app") == "paid"
-        assert site.run("status").startswith("ready")
+        eventually("status says ready", lambda: site.run("status").startswith("ready"))

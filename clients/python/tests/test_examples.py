@@ -21,6 +21,8 @@ from servers import BINARY, small_cluster
 from shardkv import Client, Do, If
 
 ROOT = Path(__file__).parents[3]
+SWIFT_PROGRAMS = Path(os.environ.get("SHARDKV_FAKE_CLUSTER", str(BINARY))).absolute().parent
+"""A whole build, which has the Swift examples. The server may come from another one."""
 PAGE = (ROOT / "examples" / "README.md").read_text(encoding="utf-8")
 SECTIONS = {part.partition("\n")[0]: part for part in PAGE.split("\n## ")[1:] if "```" in part}
 DONE = "the command is done"
@@ -35,7 +37,7 @@ class Terminal:
 
     def __init__(self, folder: Path, variables: dict[str, str]) -> None:
         self._path, self._seen = folder / "terminal", 0
-        programs = f"{Path(sys.executable).parent}:{Path(str(BINARY)).absolute().parent}"
+        programs = f"{Path(sys.executable).parent}:{Path(str(BINARY)).absolute().parent}:{SWIFT_PROGRAMS}"
         environment = os.environ | variables | {"PATH": f"{programs}:{os.environ['PATH']}"}
         with self._path.open("ab") as output:
             self._shell = subprocess.Popen(
@@ -91,8 +93,8 @@ def test_the_commands_print_what_the_page_says(title: str, tmp_path: Path) -> No
 @pytest.mark.parametrize("title", [title for title, section in SECTIONS.items() if "swift run" in section])
 def test_the_swift_program_prints_the_same(title: str, tmp_path: Path) -> None:
     (session,), (name,) = blocks("console", SECTIONS[title]), re.findall(r"`swift run (\S+)`", SECTIONS[title])
-    if not BINARY or not Path(BINARY).with_name(name).exists():
-        pytest.skip(f"{name} is not built beside SHARDKV_BINARY")
+    if not BINARY or not (SWIFT_PROGRAMS / name).exists():
+        pytest.skip(f"{name} is not built in {SWIFT_PROGRAMS}")
     play_through_a_failover(re.sub(r"python3 examples/\w+\.py", name, session), tmp_path)
 
 

@@ -148,8 +148,7 @@ check wait "$waiting_job"
 cat .build/waiting-tests.log
 
 step "rest of the Python client's tests"
-# Some run the Swift examples, which they find beside the debug build's server.
-SHARDKV_BINARY=$debug/shardkv SHARDKV_FAKE_CLUSTER=$debug/shardkv-fake-cluster check scripts/test.sh python --rest
+SHARDKV_FAKE_CLUSTER=$debug/shardkv-fake-cluster check scripts/test.sh python --rest
 
 step "fuzzing with the seed $seed"
 check .build/debug/Fuzz --binary "$SHARDKV_BINARY" --seconds "$fuzz_seconds" --seed "$seed"
