@@ -113,7 +113,7 @@ class FakeNode:
         self._reservation: socket.socket | None = None
         self.reads = 0
         """How many reads of the socket brought requests."""
-        self.greetings = 0
+        self.accepted = self.greetings = 0
         self.requests: list[Request] = []
         self.cancelled: list[int] = []
         self.records: dict[bytes, kv_pb2.GetResponse] = {}
@@ -173,6 +173,7 @@ class FakeNode:
         assert task
         self.tasks.add(task)
         self._writers.add(writer)
+        self.accepted += 1
         try:
             assert await reader.readexactly(len(PREFACE)) == PREFACE
             if self.hello is not None:

@@ -15,7 +15,7 @@ from fakes import EVERY_CALL, WRITES, FakeCluster, FakeNode, hello, patient
 from harness import Cluster, Credentials, call
 from servers import BINARY
 
-from shardkv import AsyncClient, Client, Do, fallback
+from shardkv import AsyncClient, Client, Do, ShardKVError, fallback
 from shardkv.frames import ROUTED, Method
 
 
@@ -48,6 +48,20 @@ async def test_the_first_call_falls_back(cluster: FakeCluster, obstacle: str, fi
                 await getattr(client, name)(*arguments)
     assert {request.flags for request in seed.calls(Method.GET, *WRITES)} == {ROUTED}
     assert not cluster.requests(*Method)
+
+
+async def test_a_slow_node_is_not_dialled_again_as_a_seed(cluster: FakeCluster) -> None:
+    """After a power cut that would double the handshakes, when the nodes are slow because of them."""
+    async with cluster, seed_of(cluster) as (seed, url):
+        for node in cluster.nodes.values():
+            node.hello = None
+        url += "".join(f",127.0.0.1:{node.port}" for node in cluster.nodes.values())
+        async with AsyncClient(url, options=patient(attempt_timeout=0.05, connect_timeout=600)) as client:
+            await client.get("key")
+            await seed.stop()
+            with pytest.raises(ShardKVError):
+                await client.get("key", timeout=1)
+        assert max(node.accepted for node in cluster.nodes.values()) == 1
 
 
 async def test_a_routed_url_dials_no_node(cluster: FakeCluster) -> None:

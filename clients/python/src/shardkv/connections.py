@@ -52,7 +52,7 @@ class NodeConnections:
         timeout = min(self._cluster.options.attempt_timeout, self._cluster.options.connect_timeout)
         for node, connection in self._current.items():
             if not connection.is_greeted and now - connection.dialled_at >= timeout:
-                self._cluster.dial_failed(node, None)
+                self._cluster.dial_failed(node, connection.address)
         return Step.SUSPECT in [connection.look(now) for connection in list(self._all)]
 
     def leave_old_addresses(self) -> None:

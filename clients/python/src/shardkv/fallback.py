@@ -23,7 +23,7 @@ class Fallback:
     def __init__(self, seeds: Mapping[str, Address], is_forced: bool) -> None:
         self.seeds, self.is_forced = seeds, is_forced
         self._unreachable: dict[str, Address | None] = {}
-        """By node or seed: its address, or None if that is only slow, or somebody else answers there."""
+        """By node or seed: its address, or None if somebody else answers there."""
         self._routes: dict[int, Route] = {}
         self._is_in_use = False
         self._probe_at = 0.0
