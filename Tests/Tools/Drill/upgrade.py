@@ -6,6 +6,7 @@ The cluster begins with the older program, SHARDKV_BINARY, and the load with the
 from __future__ import annotations
 
 import math
+import sys
 import time
 from pathlib import Path
 from time import monotonic
@@ -21,7 +22,7 @@ REDIAL_SECONDS = 1
 """The longest pause of a Python client before it dials a node again that has refused a connection."""
 SHARE_OF_CAPACITY = 0.5
 LEAST_SHARE, MOST_SHARE = 0.45, 0.55
-MOST_ADJUSTMENTS = 5
+MOST_ADJUSTMENTS = 10
 
 
 def measure_capacity(drill: Drill) -> None:
@@ -36,6 +37,7 @@ def measure_capacity(drill: Drill) -> None:
     for _ in range(MOST_ADJUSTMENTS):
         drill.calls_per_second = next_rate
         reached = _writes_per_second(drill, next_rate)
+        print(f"  {reached:.0f} of {capacity:.0f} writes a second at a rate of {next_rate:.0f}", file=sys.stderr)
         if is_met := LEAST_SHARE <= reached / capacity <= MOST_SHARE:
             break
         next_rate *= goal / reached
