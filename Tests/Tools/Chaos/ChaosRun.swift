@@ -12,6 +12,8 @@ struct ChaosRun {
     private static let linkMemory = Duration.seconds(10)
     /// A key must be readable after this long. Two disks of three take up to 50 leases to bring a shard back.
     private static let readSeconds = 120
+    /// The longest TTL that a `Caller` gives.
+    private static let imminentExpiry = Duration.seconds(3)
 
     private let cluster: ChaosCluster
     private let recorder: Recorder
@@ -148,7 +150,11 @@ struct ChaosRun {
         try await person.removeSpare()
         let (client, map) = (try cluster.makeClient(seconds: Self.readSeconds), cluster.views.map!)
         try await forEachKey { key in
-            _ = try await RecordingStore(store: client, caller: "end", recorder: recorder).get(key)
+            // Stale reads agree only on a key that rests, so an imminent expiry must be committed first.
+            let store = RecordingStore(store: client, caller: "end", recorder: recorder)
+            while let ttl = try await store.getEntry(key)?.ttl, ttl <= Self.imminentExpiry {
+                try await Task.sleep(for: ttl)
+            }
             for node in map.members(of: map.shard(ofKey: key)) {
                 let replica = RecordingStore(store: try client.replica(node), caller: "end.\(node)", recorder: recorder)
                 // A call to one node fails at once while that node is out of the shard. Every answer is checked.
