@@ -33,6 +33,7 @@ class RedisUser:
         self._random = random.Random(number)
         self._value_numbers = itertools.count((number + 1) * 10**12)
         self._connection = access.redis_connection()
+        self._is_slow = access.is_slow
         self._node = ""
 
     async def run(self, is_paused: asyncio.Event, mean_pause: float, nodes: list[Ports]) -> None:
@@ -52,6 +53,11 @@ class RedisUser:
                 # The command was not executed.
                 self._note_failure(error, began_at)
                 await self._connection.disconnect(nowait=True)
+            except redis.ResponseError as error:
+                # Under a sanitizer even a short script may reach its limit. The ledger expects that it wrote nothing.
+                if not (self._is_slow and "exceeded the time limit" in str(error)):
+                    raise
+                self._note_failure(error, began_at)
             await asyncio.sleep(self._random.uniform(0, 2 * mean_pause))
 
     async def _connect(self, ports: Ports) -> None:
