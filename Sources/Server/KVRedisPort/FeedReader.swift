@@ -74,6 +74,8 @@ final class FeedReader {
     func start() { if call == nil { poll() } }
 
     private func poll(isDelayed: Bool = false) {
+        // A draining node answers each poll at once, while a command may still keep the connection open.
+        let isDelayed = isDelayed || client.isDraining
         call = client.calls.send(watch, for: .subscription, isDelayed: isDelayed) { [self] result in
             switch result {
             case .success(let answer): deliver(answer)

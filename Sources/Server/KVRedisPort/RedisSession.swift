@@ -26,7 +26,6 @@ final class RedisSession: PortSession {
     /// Whether no more commands are accepted, because the client has half-closed or the server is shutting down.
     @exclusivity(unchecked) private var hasInputEnded = false
     /// Whether the server is shutting down, so that the client's next operation ends the input.
-    @exclusivity(unchecked) private var isDraining = false
     /// Whether the dispatcher has neither a transaction nor a subscription. Asking it would cost each command several
     /// cache misses.
     @exclusivity(unchecked) private var isPlain = true
@@ -104,7 +103,7 @@ final class RedisSession: PortSession {
             stall = nil
             let info = arguments.first.flatMap(CommandTable.find)
             if !arguments.isEmpty { client.begin(info, length: length) }
-            defer { if isDraining, !Self.preludes.contains(info?.session) { endInputOutsideTransaction() } }
+            defer { if client.isDraining, !Self.preludes.contains(info?.session) { endInputOutsideTransaction() } }
             if let redirector = client.redirector {
                 redirector.refresh()
                 if info != nil, client.queue.count > length {
@@ -232,7 +231,7 @@ final class RedisSession: PortSession {
     var hasOpenCalls: Bool { isBusy || canBeginCommand }
     var isOver: Bool {
         client.isClosing || hasInputEnded && !hasOpenCalls
-            || (hasInputEnded || isDraining) && client.calls.isCommandWaiting
+            || (hasInputEnded || client.isDraining) && client.calls.isCommandWaiting
     }
 
     func setServing(_ isServing: Bool) {}
@@ -240,7 +239,7 @@ final class RedisSession: PortSession {
     /// The protocol has no GOAWAY, and closing an idle connection can cross the client's next command, whose outcome
     /// is then unknown. So such a connection is closed together with its next reply, or when the server exits.
     func beginDraining() {
-        isDraining = true
+        client.isDraining = true
         if hasOpenCalls { endInputOutsideTransaction() }
         if !dispatcher.subscriptions.isEmpty { hasInputEnded = true }
     }

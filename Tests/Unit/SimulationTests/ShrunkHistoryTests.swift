@@ -43,6 +43,11 @@ import Testing
         #expect(try replay(trace) == [])
     }
 
+    /// A node drains while a subscriber's command is under way. A busy poll would let no simulated time pass.
+    @Test func aSubscriberDoesNotSpinInADrain() {
+        #expect(SimulatedHistory(Scenario(seed: 2_859_259_589)).run().findings.isEmpty)
+    }
+
     /// A script has a century to live, and its primary boots with a clock in the year 2116.
     @Test func aClockFarAheadShortensNoTimeToLive() throws {
         let trace = """
