@@ -48,6 +48,15 @@ import Testing
         #expect(SimulatedHistory(Scenario(seed: 2_859_259_589)).run().findings.isEmpty)
     }
 
+    /// Only a listing sees a delete, and then the cluster's only disk is replaced by an earlier snapshot.
+    @Test func aRolledBackDiskExplainsADeleteThatOnlyAListingHasSeen() throws {
+        let trace = """
+            seed=2859259473 until=3091 aimedFaults watch slowFlushes:0@347 slowFlushes:1@750 c1.1:32@1055 c1.1:33@1109
+            rolledBackDisk:0@1305 c1.1:42@1430 c1.1:53@1914 c1.1:56@2043 lister.1:3@2130 c1.1:62@2333
+            """
+        #expect(try replay(trace) == [])
+    }
+
     /// A script has a century to live, and its primary boots with a clock in the year 2116.
     @Test func aClockFarAheadShortensNoTimeToLive() throws {
         let trace = """

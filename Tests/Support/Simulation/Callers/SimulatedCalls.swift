@@ -517,6 +517,7 @@ final class SimulatedCalls {
         var missing = keys
         func record(_ key: [UInt8], _ value: [UInt8]?, since begin: UInt64) {
             let read = Operation.Action.read(value.map { Contents.summary(of: $0) })
+            if value == nil { cluster.checkers?[cluster.shard(of: key)].noteAbsence(of: key) }
             operations.append(Operation(client: "lister", key: key, action: read, span: Span(begin, cluster.instant())))
         }
         func page(_ token: [UInt8], failures: Int) {

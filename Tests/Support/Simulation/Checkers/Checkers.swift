@@ -116,6 +116,7 @@ final class Checkers {
     {
         let request: any RequestMessage = (request as? any EnvelopedRequest)?.original ?? request
         if let get = request as? GetRequest, let response = response as? GetResponse {
+            if !response.wasFound { self[cluster.shard(of: get.key)].noteAbsence(of: get.key) }
             return self[cluster.shard(of: get.key)].noteAnswer(with: response.version, isRead: true)
         }
         if let copy = request as? ReplicateRequest, let receipt = response as? Receipt {

@@ -12,6 +12,8 @@ struct HolderChecker {
     private var snapshots: [SimulatedDisk] = []
     private var view: ShardView?
     private(set) var newestTold = Version.none
+    /// The newest removal that a caller may have seen. A missing key has no version, so that is not certain.
+    private(set) var newestAbsence = Version.none
     /// The last view that has given up earlier entries.
     private var lastGap: UInt64 = 0
 
@@ -31,6 +33,8 @@ struct HolderChecker {
     mutating func note(_ next: ShardView) { (view, lastGap) = (next, next.gaps.last?.view ?? 0) }
 
     mutating func noteAnswer(with version: Version) { newestTold = max(newestTold, version) }
+
+    mutating func noteAbsence(after removal: Version) { newestAbsence = max(newestAbsence, removal) }
 
     func violation(in cluster: SimulatedCluster) -> String? {
         guard let view, view.durableCopies > 0, !newestTold.isNone, newestTold.view >= lastGap else { return nil }

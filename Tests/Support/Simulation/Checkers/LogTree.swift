@@ -151,6 +151,9 @@ struct LogTree {
 
     func value(of key: Int, _ version: Version) -> [UInt8]? { values[Record(key: key, version: version)]?.summary }
 
+    /// The newest entry that has deleted the key, or given it a value that expires.
+    func lastRemoval(of key: [UInt8]) -> Version { keyIndices[key].map { removals[$0] } ?? .none }
+
     /// The index of a key, if the entry with this version has written or deleted it.
     func index(of key: [UInt8], writtenBy version: Version) -> Int? {
         keyIndices[key].flatMap { entries[version]?.keys.contains($0) == true ? $0 : nil }

@@ -33,7 +33,7 @@ struct Rollback {
         self.erased = erased
         self.absent = absent.reduce(into: [:]) { $0[$1.key] = (cluster.disks[$1.key]!, $1.value) }
         reachable = positions.filter { absent[$0.key] == nil }.values.max() ?? .none
-        guard reachable < min(erased, disks.newestTold) else { return nil }
+        guard reachable < min(erased, max(disks.newestTold, disks.newestAbsence)) else { return nil }
     }
 
     func explains(lossOf version: Version) -> Bool { reachable < version && version <= erased }

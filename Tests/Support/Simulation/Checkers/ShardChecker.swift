@@ -349,6 +349,8 @@ final class ShardChecker {
         if tree.index(of: key, writtenBy: version) != nil { noteAnswer(with: version, isRead: true) }
     }
 
+    func noteAbsence(of key: [UInt8]) { holderChecker.noteAbsence(after: tree.lastRemoval(of: key)) }
+
     func noteAnswer(with version: Version, isRead: Bool = false) {
         guard let entry = tree.entries[version], let key = entry.keys.first else { return }
         holderChecker.noteAnswer(with: version)
