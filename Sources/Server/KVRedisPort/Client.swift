@@ -22,7 +22,7 @@ final class Client {
     let replies = OutputBuffer(capacity: OutputBuffer.sessionBytes)
     @exclusivity(unchecked) var database = 0
     @exclusivity(unchecked) var resp3 = false
-    /// Whether the server is shutting down.
+    /// Whether the server is shutting down, so that the client's next operation ends the input.
     @exclusivity(unchecked) var isDraining = false
     var name: [UInt8] = [] { didSet { listing.identity.withLock { $0.name = String(decoding: name, as: UTF8.self) } } }
     /// The memory that the current command holds: copies of its arguments, and its partial results.

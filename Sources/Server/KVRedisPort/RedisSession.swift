@@ -25,7 +25,6 @@ final class RedisSession: PortSession {
     private let configuration: ServerConfiguration
     /// Whether no more commands are accepted, because the client has half-closed or the server is shutting down.
     @exclusivity(unchecked) private var hasInputEnded = false
-    /// Whether the server is shutting down, so that the client's next operation ends the input.
     /// Whether the dispatcher has neither a transaction nor a subscription. Asking it would cost each command several
     /// cache misses.
     @exclusivity(unchecked) private var isPlain = true
