@@ -22,4 +22,4 @@ def rows(markdown: str, pattern: str = "") -> list[Row]:
 
 def number(cell: str) -> float:
     """The first number in a cell such as "1,204.5 [980–1,310]"."""
-    return float(re.findall(r"\d+(?:,\d{3})*(?:\.\d+)?", cell)[0].replace(",", ""))
+    return float(re.findall(r"\binf\b|\d+(?:,\d{3})*(?:\.\d+)?", cell)[0].replace(",", ""))

@@ -2,11 +2,13 @@
 
 This is one node without a disk, TLS and tokens, beside one Valkey. The CPU time is that of the server and its child
 processes. The limiter adds up the entries of a sorted set, as Redisson's does after a burst. Runs alternate, and a
-ratio is the median of all pairs, followed by their range.
+ratio is the median of all pairs, followed by their range. A run that meets the time limit of 100 ms counts as
+infinitely expensive.
 """
 
 from __future__ import annotations
 
+import math
 import struct
 from argparse import Namespace
 from functools import partial
@@ -48,11 +50,22 @@ def fill(client: Any, count: int) -> None:
         client.zadd("permits", {struct.pack("<B16sI", 16, b"%016d" % number, 1): number for number in numbers})
 
 
+def has_worker(client: Any) -> bool:
+    """Starts the script worker, or the one that replaces a killed one."""
+    try:
+        return bool(client.eval("return 1", 0))
+    except redis_py().ResponseError:
+        return False
+
+
 def run(server: harness.Process, client: Any, script: str, steps: int) -> Result:
+    harness.eventually("the server runs scripts", partial(has_worker, client))
     before = cpu_seconds_with_children(server.id)
     try:
         client.eval(script, 3, "permits", "counter", "hash", steps)
     except redis_py().ResponseError as error:
+        if "exceeded the time limit" in str(error):
+            return {"cpu_ms": math.inf}
         raise MeasureError(f"a script has failed: {error}") from None
     return {"cpu_ms": 1e3 * (cpu_seconds_with_children(server.id) - before)}
 
@@ -70,8 +83,6 @@ def measure(report: Report, options: Namespace, parts: dict[str, str]) -> None:
         }
         for _, client in servers.values():
             fill(client, options.steps)
-            # This starts the script worker.
-            client.eval("return 1", 0)
         for name, script in parts.items():
             runs = {kind: partial(run, *server, script, options.steps) for kind, server in servers.items()}
             figures = compared(in_turns(options.rounds, runs), "cpu_ms", "ms")
