@@ -106,6 +106,18 @@ import Testing
         #expect(send(call).response == response && owner == 3)
     }
 
+    @Test(arguments: [0, UInt64.max])
+    func aCallWithARefusedIDIsNotLeftInDoubtByItsRetry(began: UInt64) {
+        _ = (send(request(1)), send(request(2)))
+        var call = request(3)
+        call.call.began = began
+        n1.run(Server.frame(.lock, 900, call.encoded()) + Server.frame(.lock, 901, call.encoded()))
+        replicas.settle()
+        #expect(Pending<MutationResponse>(server: n1, requestID: 900).error?.reason == .tooOld)
+        #expect(Pending<MutationResponse>(server: n1, requestID: 901).error?.reason == .tooOld)
+        #expect(n1.handler.waiting.existing?.count == 1)
+    }
+
     @Test func aWaiterThatHasLeftGetsNothing() {
         _ = send(request(1))
         let (left, next) = (send(request(2)), send(request(3)))

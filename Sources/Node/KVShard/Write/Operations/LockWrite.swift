@@ -7,6 +7,8 @@ package struct LockWrite: WriteOperation {
     package enum Turn {
         /// Nobody waits for the lock. If another owner has it, the call is refused, and then joins the queue.
         case unqueued
+        /// Others wait for the lock. Unless the caller owns it, the call is refused, and then joins the queue.
+        case joining
         /// The call is first in the queue, and fails only if another owner has the lock.
         case first
         /// The call is behind another waiter, and also fails if the lock is free.
@@ -31,12 +33,12 @@ package struct LockWrite: WriteOperation {
     func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) {
         let item = draft.find(request.key)
         response.wasFound = item.hasValue
-        if item.hasValue ? item.value.hasSameBytes(as: request.owner) : turn != .behind {
+        if item.hasValue ? item.value.hasSameBytes(as: request.owner) : turn == .unqueued || turn == .first {
             draft.set(item, to: request.owner, ttlMilliseconds: request.ttlMilliseconds)
             response.version = draft.version
             return
         }
-        if turn == .unqueued { throw .lockIsHeld }
+        if turn == .unqueued || turn == .joining { throw .lockIsHeld }
         try draft.returnValue(of: item, in: response)
         response.isConditionFailed = true
         response.ticket = request.ticket

@@ -20,14 +20,14 @@ final class LockService {
     }
 
     /// Executes a Lock at once if nobody holds the lock or waits for it. Otherwise it queues a `LockWaiter`.
+    ///
+    /// Only a call that the shard admits may wait. A retry leaves a waiting attempt in doubt, and its caller could then
+    /// not replace an id that the shard refuses.
     func lock(_ request: LockRequest.Borrowed, at target: Target, _ exchange: Exchange) -> Refusal? {
-        if !loop.node.lockQueues.hasWaiters(for: request.key) || loop.node.ablations.contains(.lockQueue)
-            || !loop.withReplica(target.shard, { $0.role.isPrimary })
-        {
-            let mutation = Mutation.lock(LockWrite(request: request))
-            let refusal = gate.execute(mutation, at: target.place, of: target.shard, exchange)
-            guard case .lockIsHeld? = refusal else { return refusal }
-        }
+        let hasQueue = loop.node.lockQueues.hasWaiters(for: request.key) && !loop.node.ablations.contains(.lockQueue)
+        let write = LockWrite(request: request, turn: hasQueue ? .joining : .unqueued)
+        let refusal = gate.execute(.lock(write), at: target.place, of: target.shard, exchange)
+        guard case .lockIsHeld? = refusal else { return refusal }
         let lock = request.copied()
         let frame = exchange.request.pointee
         let now = exchange.now
