@@ -2,7 +2,7 @@
 /// gone at the source can be told to have expired, or to have been deleted.
 struct Ledger {
     struct Entry: Equatable {
-        /// For a key of an earlier run, or one that the cluster has refused. It equals the entry of no value.
+        /// For a key that the cluster has refused. It equals the entry of no value.
         static let unknown = Entry(digest: 0, deadline: .max)
 
         let digest: Int

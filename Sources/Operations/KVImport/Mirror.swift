@@ -45,14 +45,6 @@ final class Mirror {
 
     deinit { for write in writes.values { write.cancel() } }
 
-    /// Claims a database that an earlier run has left unfinished. Each of its keys will be rewritten or removed.
-    func takeOver(_ database: Int) async throws {
-        try await targets.claim(database)?.scan { names in
-            for name in names { ledger.record(.unknown, for: SourceKey(database: database, name: name)) }
-            return true
-        }
-    }
-
     /// Performs one round: copies the keys that have changed.
     func copy(_ changes: Changes) async throws {
         // If the import's own read makes a key expire, the source reports that in the next round.

@@ -29,6 +29,9 @@ package struct RedisImport: Sendable {
         func target(of database: Int) -> Int { databases[database] ?? database }
     }
 
+    /// Explains how to start over without deleting keys that exist nowhere else.
+    static let restartGuide = "docs/redis-migration.md#restart-an-import"
+
     private let source: Source
     private let choice: Choice
     private let comparesFirst: Bool
@@ -71,7 +74,7 @@ package struct RedisImport: Sendable {
         } catch { throw CommandFailure(wrapping: error) }
     }
 
-    /// Returns after the switch. After a failure, it is safe to run it again.
+    /// Returns after the switch. Throws if a target database has keys, even those of an earlier import.
     package func run(into session: ClusterSession, _ transfer: Transfer, _ monitor: ImportMonitor)
         async throws(CommandFailure)
     {
@@ -82,7 +85,7 @@ package struct RedisImport: Sendable {
             let running = keys.source as? RunningSource
             let targets = await Targets(session, transfer, sourceNames: keys.source.names, choice: choice)
             written = targets
-            let unfinished = try await targets.unfinished()
+            try await targets.checkEarlierImports()
             let assessment = Assessment(of: keys, limits: capacity.limits ?? Limits(), monitor)
             if let running {
                 try running.followChanges(prefixes: choice.prefixes)
@@ -91,7 +94,6 @@ package struct RedisImport: Sendable {
                 try await check(assessment, for: targets, capacity)
             }
             let mirror = Mirror(from: keys, to: targets, assessment: assessment, monitor: monitor)
-            for database in unfinished { try await mirror.takeOver(database) }
             let move = Switchover(
                 keys: keys,
                 targets: targets,
@@ -107,7 +109,7 @@ package struct RedisImport: Sendable {
             let failure = CommandFailure(wrapping: error)
             guard written?.claimed.isEmpty == false else { throw CommandFailure("nothing was changed: \(failure)") }
             throw CommandFailure(
-                "\(failure); the import is unfinished: keep the writers at the source, and run it again"
+                "\(failure); the import is unfinished: keep the writers at the source, and see \(Self.restartGuide)"
             )
         }
     }

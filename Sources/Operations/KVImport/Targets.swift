@@ -6,9 +6,11 @@ import ShardKV
 
 /// The cluster's databases that an import writes, and its claims on them.
 ///
-/// Before its first write to a database, an import stores `unfinished SOURCE` in that database's state record, and at
-/// the switch `switched SOURCE`. So a later run knows whose keys it finds. Each run changes the record's version, by
-/// which an earlier run that is still alive notices that it must stop. SOURCE lists all names of the source.
+/// An import claims only an empty database. Before its first write, it stores `unfinished SOURCE` in that database's
+/// state record, and at the cutover `switched SOURCE`. Each claim changes the record's version, by which an earlier run
+/// that is still alive notices that it must stop. SOURCE lists all names of the source.
+///
+/// The record outlives FLUSHDB, so it does not prove who wrote a database's keys. It is only ever a reason to refuse.
 final class Targets {
     private let session: ClusterSession
     private let transfer: Transfer
@@ -37,18 +39,18 @@ final class Targets {
         try await mark("unfinished")
     }
 
-    /// Returns the source's databases that an earlier run has left unfinished. Throws if one has switched.
-    func unfinished() async throws -> [Int] {
-        var found: [Int] = []
+    /// Throws if an earlier import of this source has switched, or may have left keys in a chosen database.
+    ///
+    /// This includes databases that are now empty at the source, where leftover keys would undo the source's deletes.
+    func checkEarlierImports() async throws {
         for database in choice.databases.isEmpty
             ? Array(0..<RedisPartition.databaseCount) : choice.databases.keys.sorted()
         where isOwn(try await state(of: database), "unfinished", database) {
-            found.append(database)
+            _ = try await inspect(database)
         }
-        return found
     }
 
-    /// Returns the target of a database, without writing to it. Throws if it has keys that are not this import's.
+    /// Returns the target of a database, without writing to it. Throws if it has keys.
     /// - Returns: nil if the cluster has no such database.
     func inspect(_ database: Int) async throws -> (database: TargetDatabase, state: Entry?)? {
         let number = number(of: database)
@@ -66,7 +68,6 @@ final class Targets {
             clockOffset: clockOffset
         )
         let state = try await state(of: database)
-        if isOwn(state, "unfinished", database) { return (target, state) }
         var hasKeys = false
         try await target.scan { _ in
             hasKeys = true
@@ -74,8 +75,8 @@ final class Targets {
         }
         guard hasKeys else { return (target, state) }
         throw CommandFailure(
-            "database \(number) of the cluster has keys that are not from an unfinished import of \(sourceNames[0]): "
-                + "empty it, or choose databases with --database \(database):OTHER"
+            "database \(number) of the cluster has keys, and an import needs an empty database: choose one with "
+                + "--database \(database):OTHER, or see \(RedisImport.restartGuide)"
         )
     }
 
@@ -132,8 +133,7 @@ final class Targets {
         guard isOwn(state, "switched", database) else { return state }
         throw CommandFailure(
             "the writers of \(sourceNames[0]) have switched to database \(number(of: database)), so another import "
-                + "would undo their writes; if that was a rehearsal, empty the database, and run shardkv delete "
-                + String(decoding: stateKey(database), as: UTF8.self).quotedForShell
+                + "would undo their writes; if that was a rehearsal, see \(RedisImport.restartGuide)"
         )
     }
 

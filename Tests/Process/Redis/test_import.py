@@ -316,7 +316,7 @@ def test_collections_are_read_in_pages(target: Cluster, port: int) -> None:
     assert contents(connect(target)) == contents(old)
 
 
-def test_the_comparison_finds_differences_and_a_second_run_repairs_them(target: Cluster, port: int) -> None:
+def test_the_comparison_finds_differences(target: Cluster, port: int) -> None:
     old, new = redis.Redis(port=port, db=1), connect(target, db=1)
     fill(old)
     first = Import(target, port)
@@ -330,18 +330,51 @@ def test_the_comparison_finds_differences_and_a_second_run_repairs_them(target: 
     assert "5 keys differ" in first.failure()
     assert 'key "session" of database 1: the TTLs differ' in first.messages("differs")
 
-    # Of two runs at once, the earlier one stops before its next write.
+
+def abandon_import(target: Cluster, port: int) -> None:
+    trial = Import(target, port)
+    trial.wait_for("ready")
+    trial.process.kill()
+
+
+@pytest.mark.parametrize("number", [0, 1], ids=["unsharded", "sharded"])
+def test_an_import_keeps_the_keys_written_after_an_abandoned_one(target: Cluster, port: int, number: int) -> None:
+    redis.Redis(port=port, db=number).set("session:1", 1)
+    abandon_import(target, port)
+    new = connect(target, db=number)
+    new.flushdb()
+    new.set("paid:1", 1)
+    for options in ([], ["--prefix", "session:"]):
+        refusal = Import(target, port, *options).failure()
+        assert f"nothing was changed: database {number} of the cluster has keys" in refusal
+        assert new.keys() == [b"paid:1"]
+
+
+def test_leftover_keys_are_refused_if_their_source_database_is_now_empty(target: Cluster, port: int) -> None:
+    for number in (0, 2):
+        redis.Redis(port=port, db=number).set("session", 1)
+    abandon_import(target, port)
+    connect(target).flushdb()
+    redis.Redis(port=port, db=2).delete("session")
+    assert "nothing was changed: database 2 of the cluster has keys" in Import(target, port).failure()
+    assert connect(target, db=2).keys() == [b"session"]
+
+
+def test_only_one_import_writes_to_a_database(target: Cluster, port: int) -> None:
+    old, new = redis.Redis(port=port), connect(target)
+    fill(old)
     earlier = Import(target, port)
     earlier.wait_for("ready")
-    killed = Import(target, port)
-    killed.wait_for("ready")
+    assert "has keys" in Import(target, port).failure()
     old.set("plain", "newer")
+    eventually("the earlier import continues", lambda: new.get("plain") == b"newer")
+
+    new.flushdb()
+    later = Import(target, port)
+    later.wait_for("ready")
+    old.set("plain", "newest")
     assert "another import has taken over" in earlier.failure()
-    killed.process.kill()
-    old.delete("doomed", "large:hash")
-    last = Import(target, port)
-    last.wait_for("ready")
-    last.switch()
+    later.switch()
     assert contents(new) == contents(old)
 
 

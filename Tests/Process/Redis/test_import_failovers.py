@@ -36,6 +36,16 @@ def ready(target: Cluster, source: int | str) -> Import:
     return running
 
 
+def restart_import(target: Cluster, port: int) -> None:
+    """Checks that a new import leaves the earlier copy alone, then discards that copy and imports again."""
+    client = connect(target)
+    count = client.dbsize()
+    assert "has keys" in Import(target, port).failure()
+    assert client.dbsize() == count
+    client.flushdb()
+    ready(target, port).switch()
+
+
 def wait_until_replicated(primary: RedisServer, replica: RedisServer) -> None:
     goal = client_of(primary).info()["master_repl_offset"]
     eventually("the replica has all writes", lambda: client_of(replica).info()["slave_repl_offset"] >= goal)
@@ -138,7 +148,7 @@ def test_the_copy_outlives_the_promotion_of_a_lagging_replica(
     replica.ask("REPLICAOF", "NO", "ONE")
     assert "lacks the last writes" in running.failure()
     assert sessions(target) == list(range(200))
-    ready(target, replica.port).switch()
+    restart_import(target, replica.port)
     assert sessions(target) == list(range(100))
 
 
@@ -209,7 +219,7 @@ def test_the_copy_outlives_a_slot_that_moves_without_its_keys(target: Cluster, i
         running.ask_to_switch()
         assert f"without {2 - is_half_moved} of their keys" in running.failure()
         assert connect(target).dbsize() == 2
-        ready(target, old.port).switch()
+        restart_import(target, old.port)
         assert connect(target).dbsize() == is_half_moved
 
 
@@ -229,6 +239,7 @@ def test_a_key_that_an_abandoned_move_has_stranded_stops_the_import(target: Clus
         assert "in another node's slot" in running.failure()
         repair = ("--cluster", "fix", f"127.0.0.1:{old.port}", "--cluster-search-multiple-owners")
         call(redis_program("cli"), *repair)
+        connect(target).flushdb()
         ready(target, old.port).switch()
         assert connect(target).get("{b}stranded") == b"1"
 
@@ -241,7 +252,7 @@ def test_the_copy_outlives_a_node_of_a_cluster_that_restarts_empty(target: Clust
         old.primaries[1].start()
         assert "the source has restarted" in running.failure()
         assert sessions(target) == list(range(300))
-        ready(target, old.primaries[0].port).switch()
+        restart_import(target, old.primaries[0].port)
         assert len(sessions(target)) == sum(int(server.ask("DBSIZE")) for server in old.primaries)
 
 

@@ -137,7 +137,9 @@ final class RunningSource: KeySource {
     }
 
     private static func failure(after loss: String) -> CommandFailure {
-        CommandFailure("\(loss), so check that it has lost no keys; the cluster keeps its copy until the next run")
+        CommandFailure(
+            "\(loss), so check that it has lost no keys; the cluster keeps its copy, which may be the only one"
+        )
     }
 
     /// A server that has just started may refuse anything, such as a login.
