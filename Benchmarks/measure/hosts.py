@@ -189,6 +189,8 @@ class ShardKVHosts(Store):
     def endpoints(self, mode: str, hosts: Sequence[int]) -> AbstractContextManager[list[str]]:
         if mode == "balancer":
             return self._balancer(hosts)
+        if mode == "Cluster":
+            return nullcontext([f"{self._nodes[host].host}:{self._nodes[host].redis_cluster_port}" for host in hosts])
         option = {"native": "address", "gRPC": "grpc_listen"}.get(mode, "redis_listen")
         return nullcontext([str(self._nodes[host].options[option]) for host in hosts])
 

@@ -120,9 +120,18 @@ def test_all_ports_give_the_same_answer(cluster: Cluster, first: Wire) -> None:
         for is_enabled, port in enumerate([node.redis_port, node.redis_cluster_port]):
             with Wire(cluster, port=port) as wire:
                 assert wire.ask("CLUSTER SLOTS", "CLUSTER SHARDS") == expected
-                own_id, lines, info = wire.ask("CLUSTER MYID", "CLUSTER NODES", "INFO cluster")
-                assert f"{own_id} {node.host}:{port}@0 myself," in lines
-                assert f"cluster_enabled:{is_enabled}" in info
+                assert f"cluster_enabled:{is_enabled}" in wire.ask("INFO cluster")[0]
+
+
+def test_only_the_cluster_port_answers_cluster_nodes(cluster: Cluster, first: Wire) -> None:
+    """A standalone StackExchange.Redis client would split its pipelines between the listed nodes."""
+    for name, node in cluster.nodes.items():
+        with Wire(cluster, name) as standalone, Wire(cluster, port=node.redis_cluster_port) as wire:
+            own_id, lines = wire.ask("CLUSTER MYID", "CLUSTER NODES")
+            assert f"{own_id} {node.host}:{node.redis_cluster_port}@0 myself," in lines
+            replica_id, refusal = standalone.ask("CLUSTER MYID", "CLUSTER NODES")
+            assert f"{replica_id} {node.host}:{node.redis_port}@0 slave" in lines
+            assert refusal == "-ERR"
 
 
 def test_only_the_cluster_port_redirects(cluster: Cluster, first: Wire) -> None:

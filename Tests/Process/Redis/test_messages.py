@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import pytest
 import redis
 from harness import Cluster, eventually
-from servers import connect
+from servers import client_options, connect
 from test_discovery import primary_first
 from wire import Wire
 
@@ -230,8 +230,9 @@ def test_subscribers_and_cluster_clients_see_a_failover(own: Cluster) -> None:
         client.set("login", 1, px=2000)
         event = events.read()
         assert event == "[message __keyevent@0__:expired login]" or "may have missed messages" in event
-    eventually("the node is listed as failed", lambda: not client.execute_command("CLUSTER NODES")[dead]["connected"])
-    node = client.execute_command("CLUSTER NODES")[dead]
+    with redis.Redis(own.nodes[other].host, own.nodes[other].redis_cluster_port, **client_options(own)) as seed:
+        eventually("the node is listed as failed", lambda: not seed.execute_command("CLUSTER NODES")[dead]["connected"])
+        node = seed.execute_command("CLUSTER NODES")[dead]
     assert (node["flags"], node["slots"], node["connected"]) == ("master,fail", [], False)
     assert int(client.execute_command("CLUSTER INFO")["cluster_current_epoch"]) > epoch
     assert client.info("replication")["connected_slaves"] == 1

@@ -20,11 +20,13 @@ struct ClusterDescription {
     private let failed: Set<String>
     private let myself: Server?
     private let epoch: UInt64
+    private let isAtClusterPort: Bool
 
     init(at port: RedisPort) throws(ErrorReply) {
         let topology = port.discovery.topology(of: 0)
         let known = port.host.masters
         epoch = topology.view
+        isAtClusterPort = port.isForCluster
         // A node that is not among the known ones still names itself, by its ordinary port.
         myself = (port.isForCluster ? known.own.map(Self.clusterPort) : nil) ?? topology.server(topology.node)
         guard known.isAnnounced else {
@@ -56,7 +58,13 @@ struct ClusterDescription {
         case ("myid", 2): return myself.map { .text($0.id) } ?? .null
         case ("slots", 2): return .array(slotRanges)
         case ("shards", 2): return .array(shards.map(describe))
-        case ("nodes", 2): return .verbatim(nodeLines.joined())
+        case ("nodes", 2):
+            // StackExchange.Redis also asks standalone servers. It would spread its commands over all listed standalone
+            // ports, and they would lose their order.
+            guard isAtClusterPort else {
+                throw ErrorReply("ERR CLUSTER NODES is disabled at this port; use the node's Redis Cluster port")
+            }
+            return .verbatim(nodeLines.joined())
         case ("info", 2):
             let slots = RedisPartition.slotCount
             let fields = [

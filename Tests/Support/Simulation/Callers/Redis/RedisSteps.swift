@@ -273,7 +273,7 @@ struct RedisSteps {
             ("CONFIG GET data*", "databases 16"),
             ("CONFIG SET notify-keyspace-events Ex", "+OK"), ("COMMAND INFO get", "get :2 +readonly"),
             ("COMMAND GETKEYS mset a 1 b 2", "a b"), ("COMMAND LIST", "zscan"), ("CLUSTER KEYSLOT a", ":15495"),
-            ("CLUSTER SLOTS", port), ("CLUSTER SHARDS", port), ("CLUSTER NODES", "myself"),
+            ("CLUSTER SLOTS", port), ("CLUSTER SHARDS", port), ("CLUSTER NODES", "-ERR"),
             ("CLUSTER INFO", "cluster_state:ok"), ("SENTINEL GET-MASTER-ADDR-BY-NAME db1", port),
             ("SENTINEL MASTER cache", port), ("SENTINEL MASTERS", "mymaster"), ("SCRIPT EXISTS \(digest)", ":0"),
             ("EVALSHA \(digest) 0", "-NOSCRIPT"), ("EVAL run 1", "-ERR"), ("EVAL run -1", "-ERR"),
@@ -282,8 +282,9 @@ struct RedisSteps {
             ("CONFIG SET notify-keyspace-events En", "-ERR"),
         ]
         let (line, ordinaryPart) = pick(commands)
+        let clusterPart = ["HELLO": "mode cluster", "CLUSTER NODES": "myself"][line] ?? ordinaryPart
         return RedisStep(line.asCommand) { model, reply in
-            let part = line == "HELLO" && model.isAtClusterPort ? "mode cluster" : ordinaryPart
+            let part = model.isAtClusterPort ? clusterPart : ordinaryPart
             // A node that has not read the registry yet knows no address.
             let isStarting = reply == ["-LOADING"] && (line.hasPrefix("CLUSTER") || line.hasPrefix("SENTINEL"))
             return isStarting || reply.joined(separator: " ").firstRange(of: part) != nil ? reply : [part]
