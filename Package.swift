@@ -122,8 +122,10 @@ let package = Package(
         // Test support
         .support("PlannerModel", ["KVPlanner"]),
         .support("ConformanceVectors", ["TestCluster"]),
-        .support("InputSizes"),
         .support("TestCluster"),
+        .target(name: "CSerialTests", path: "Tests/Support/CSerialTests"),
+        .support("TestTiers", ["CSerialTests", "TestCluster"]),
+        .support("ClusterFixtures", ["ShardKV", "TestCluster"]),
         .support("KVHistory", ["KVSharding", "KVWire"]),
         .support("Fuzzing", ["KVCluster", "KVHistory"]),
         .program("RegistryWorker", ["KVRegistries"], path: "Tests/Support/RegistryWorker"),
@@ -131,27 +133,28 @@ let package = Package(
         .support("Simulation", ["KVBackup", "KVHistory", "KVNode", "KVRedisPort", "SimulatedDisk"]),
 
         // Tests
-        .unitTests("TextTests", ["TestCluster"]),
+        .unitTests("TextTests"),
         .unitTests("KVHistoryTests", ["KVHistory"]),
-        .unitTests("KVWireTests", ["ConformanceVectors", "InputSizes", "KVServing"]),
+        .unitTests("KVWireTests", ["ConformanceVectors", "KVServing"]),
         .unitTests("KVShardingTests", ["ConformanceVectors", "KVPlanner"]),
-        .unitTests("KVTLSTests", ["KVTLS", "TestCluster"]),
-        .unitTests("KVClusterTests", ["PlannerModel", "TestCluster"]),
+        .unitTests("KVTLSTests", ["KVTLS"]),
+        .unitTests("KVClusterTests", ["PlannerModel"]),
         .unitTests("KVMembershipTests", ["KVMembership"]),
-        .unitTests("KVRedisTests", ["KVRedisPort", "TestCluster"]),
-        .unitTests("KVStorageTests", ["InputSizes", "KVStorage"]),
-        .processTests("KVRegistryTests", ["KVRegistries", "TestCluster"]),
-        .unitTests("KVDiskLogTests", ["KVHistory", "SimulatedDisk", "TestCluster"]),
+        .unitTests("KVRedisTests", ["KVRedisPort"]),
+        .unitTests("KVStorageTests", ["KVStorage"]),
+        .processTests("KVRegistryTests", ["KVRegistries"]),
+        .unitTests("KVDiskLogTests", ["KVHistory", "SimulatedDisk"]),
         .unitTests("KVShardTests", ["KVShard", "SimulatedDisk"]),
         .unitTests("KVNodeTests", ["Fuzzing", "KVNode", "SimulatedDisk"]),
         .unitTests("SimulationTests", ["Simulation"]),
         .unitTests("KVScriptingTests", ["KVScripting"]),
-        .unitTests("KVClientTests", ["InputSizes", "KVClient"]),
-        .unitTests("NetworkTests", ["InputSizes", "KVConnections", "KVEventLoop", "TestCluster"]),
-        .unitTests("KVGRPCTests", ["KVGRPC", "KVSharding", "TestCluster"]),
-        .unitTests("ShardKVCommandTests", ["InputSizes", "ShardKVCommand", "TestCluster"]),
-        .unitTests("FakeClusterTests", ["FakeCluster", "ShardKVCommand", "TestCluster"]),
-        .processTests("IntegrationTests", ["InputSizes", "ShardKVCommand", "ShardKVTesting", "TestCluster"]),
+        .unitTests("KVClientTests", ["KVClient"]),
+        .unitTests("NetworkTests", ["KVConnections", "KVEventLoop"]),
+        .unitTests("KVGRPCTests", ["KVGRPC", "KVSharding"]),
+        .unitTests("ShardKVCommandTests", ["ShardKVCommand"]),
+        .unitTests("FakeClusterTests", ["FakeCluster"]),
+        .processTests("SpecificationTests", ["ClusterFixtures"]),
+        .processTests("IntegrationTests", ["ClusterFixtures", "KVCluster", "ShardKVTesting"]),
         .unitTests("ShardKVTests", ["ShardKVLifecycle", .metricsTestKit]),
         .unitTests("ShardKVTestingTests", ["ShardKVTesting"]),
     ]
@@ -167,6 +170,30 @@ for target in package.targets {
         target.dependencies.append(next)
         if case .byNameItem(let name, _) = next { pending += declared[name] ?? [] }
     }
+}
+
+// SwiftPM builds all tests and tools as one unit. With SHARDKV_TARGETS, the scripts keep only some test targets.
+if let selected = Context.environment["SHARDKV_TARGETS"]?.split(separator: " ").map(String.init) {
+    // The programs that tests start. They are not dependencies, because each new link would recompile those tests.
+    let programs = [
+        "FakeClusterTests": ["ShardKVCommand"],
+        "IntegrationTests": ["Chaos", "ShardKVCommand", "example-idempotency", "example-rate-limiter"],
+        "KVGRPCTests": ["ShardKVCommand"],
+        "KVRegistryTests": ["RegistryWorker", "ShardKVCommand"],
+        "KVTLSTests": ["ShardKVCommand"],
+        "NetworkTests": ["ShardKVCommand"],
+        "SpecificationTests": ["ShardKVCommand"],
+    ]
+    var kept: Set = ["EmbedRevision"]
+    for name in selected + selected.flatMap({ programs[$0] ?? [] }) {
+        guard let target = package.targets.first(where: { $0.name == name }) else {
+            fatalError("SHARDKV_TARGETS names the unknown target \(name)")
+        }
+        kept.insert(name)
+        for case .byNameItem(let dependency, _) in target.dependencies { kept.insert(dependency) }
+    }
+    package.targets.removeAll { !kept.contains($0.name) }
+    package.products.removeAll { ($0 as? Product.Executable)?.targets.allSatisfy(kept.contains) != true }
 }
 
 // A release build has the switches only on request. Few targets ask for them, so few are built again.
@@ -220,11 +247,16 @@ extension Target {
     }
 
     static func unitTests(_ name: String, _ uses: [Dependency] = []) -> Target {
-        .testTarget(name: name, dependencies: uses, path: "Tests/Unit/\(name)", swiftSettings: settings)
+        .testTarget(name: name, dependencies: uses + ["TestTiers"], path: "Tests/Unit/\(name)", swiftSettings: settings)
     }
 
     static func processTests(_ name: String, _ uses: [Dependency]) -> Target {
-        .testTarget(name: name, dependencies: uses, path: "Tests/Process/\(name)", swiftSettings: settings)
+        .testTarget(
+            name: name,
+            dependencies: uses + ["TestTiers"],
+            path: "Tests/Process/\(name)",
+            swiftSettings: settings
+        )
     }
 }
 

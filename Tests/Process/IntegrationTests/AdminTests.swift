@@ -1,6 +1,8 @@
+import ClusterFixtures
 import Foundation
 import Synchronization
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
@@ -13,7 +15,7 @@ extension ProcessTests {
             return String(decoding: connection.receiveAll(), as: UTF8.self)
         }
 
-        @Test func answersHealthReadinessAndMetrics() async throws {
+        @Test(.slow) func answersHealthReadinessAndMetrics() async throws {
             let port = try freePorts(1)[0]
             let cluster = try await Cluster.own(.adminPorts(["n1": port]))
             #expect(try await cluster.set("k", "value").exitCode == 0)
@@ -42,7 +44,7 @@ extension ProcessTests {
             #expect(withBody.receiveAll().isEmpty)
         }
 
-        @Test(arguments: ["--shardmap", "--nodes"])
+        @Test(.slow, arguments: ["--shardmap", "--nodes"])
         func theOneSetOfACommandReachesAReplicaDirectlyIfItIsToBeReplicated(source: String) async throws {
             let port = try freePorts(1)[0]
             let cluster = try await Cluster.own(.mapFile([[1, 2]]), .links, .adminPorts(["n2": port]))
@@ -76,7 +78,7 @@ extension ProcessTests {
             }
         }
 
-        @Test func prometheusTakesItsMetricsAndItsAlerts() async throws {
+        @Test(.slow) func prometheusTakesItsMetricsAndItsAlerts() async throws {
             let (port, prometheusPort) = (try freePorts(2)[0], try freePorts(2)[1])
             let cluster = try await Cluster.own(.nodes(1), .adminPorts(["n1": port]))
             #expect(try await cluster.run("set", "key", "value", "--timeout", "60s").exitCode == 0)
@@ -122,7 +124,7 @@ extension ProcessTests {
         }
 
         /// All nodes refuse the same map, and still serve.
-        @Test func aRefusedMapIsToldAndLeavesItReady() async throws {
+        @Test(.slow) func aRefusedMapIsToldAndLeavesItReady() async throws {
             let port = try freePorts(1)[0]
             let cluster = try await Cluster.own(.mapFile([[1]]), .adminPorts(["n1": port]))
             try Data("{}".utf8).write(to: URL(fileURLWithPath: cluster.mapPath), options: .atomic)

@@ -1,13 +1,15 @@
+import ClusterFixtures
 import Foundation
 import KVCore
 import KVWire
 import Synchronization
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// `shardkv backup` and `shardkv restore`.
-    @Suite(.serialized)
+    @Suite(.slow, .serialized)
     struct BackupTests {
         private func fill(_ cluster: Cluster) async throws -> Cluster {
             let commands = (0..<200).map { "set key\($0) value\($0)" }

@@ -1,10 +1,12 @@
+import ClusterFixtures
 import Foundation
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// Certificates as a company has them: below an issuing CA, which is below a root.
-    @Suite struct CertificateTests {
+    @Suite(.slow) struct CertificateTests {
         private func tls(_ name: String, _ files: TestCertificates, trusting authority: String) -> [String] {
             [
                 "--tls-certificate", files.certificate(name), "--tls-key", files.key(name),

@@ -1,15 +1,13 @@
 import Foundation
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
-    /// Short runs of chaos on real processes; scripts/test.sh chaos makes long ones. SHARDKV_CHAOS=1 turns them on:
-    /// they take minutes.
+    /// Short runs of chaos on real processes; scripts/test.sh chaos makes long ones.
     @Suite(.serialized)
     struct ChaosTests {
-        static let isOn = ProcessInfo.processInfo.environment["SHARDKV_CHAOS"] == "1"
-
-        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
+        @Test(.slow)
         func theReferenceClusterKeepsItsPromises() async throws {
             let result = try await chaos("--seconds", "10", "--sieges", "1", "--seed", "5")
             #expect(result.exitCode == 0, "\(result.text) \(result.errors)")
@@ -17,7 +15,7 @@ extension ProcessTests {
         }
 
         /// Such a node answers heartbeats and takes new connections, so only its AppendEntries requests show the fault.
-        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
+        @Test(.long)
         func aNodeThatSendsNoLargePacketsIsDropped() async throws {
             let fault = ["--fault", "sends-no-large-packets"]
             let result = try await chaos(fault + ["--seconds", "0", "--sieges", "3", "--seed", "1"])
@@ -26,7 +24,7 @@ extension ProcessTests {
 
         /// Each list happens to one cluster, in turn.
         @Test(
-            .enabled(if: isOn, "SHARDKV_CHAOS is not 1"),
+            .long,
             arguments: [
                 ["days-pass", "clock-breaks-tls", "no-new-connections", "dead-connections", "return-after-turnover"],
                 ["new-address", "rolled-back-disk", "lost-registry"],
@@ -39,13 +37,13 @@ extension ProcessTests {
             #expect(result.exitCode == 0, "\(result.text) \(result.errors)")
         }
 
-        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
+        @Test(.long)
         func otherClustersAreLinearizable() async throws {
             let result = try await chaos("--varied", "--seconds", "6", "--sieges", "0", "--seed", "4", "--runs", "2")
             #expect(result.exitCode == 0, "\(result.text) \(result.errors)")
         }
 
-        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"))
+        @Test(.long)
         func powerCutsLoseWritesThatAreNotFlushed() async throws {
             let result = try await chaos("--no-flush", "--fault", "power-cut-of-all", "--seed", "1")
             #expect(result.exitCode == 1, "\(result.text) \(result.errors)")
@@ -53,7 +51,7 @@ extension ProcessTests {
         }
 
         /// The checker is checked: servers that break a rule are caught. The simulation does the same for each rule.
-        @Test(.enabled(if: isOn, "SHARDKV_CHAOS is not 1"), arguments: ["hold-write", "hold-read"])
+        @Test(.long, arguments: ["hold-write", "hold-read"])
         func aRuleThatIsLeftOutIsNoticed(rule: String) async throws {
             // A run shows it only with luck. The binary must have the switches, as a debug build has.
             let faults = ["kill", "pause", "power-cut-of-all", "slow-flushes"].flatMap { ["--fault", $0] }

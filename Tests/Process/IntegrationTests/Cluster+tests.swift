@@ -1,34 +1,16 @@
+import ClusterFixtures
 import Foundation
 import KVWire
-import ShardKV
 import TestCluster
+
+extension Cluster.Departure {
+    /// Each node is behind a `Link`.
+    static var links: Self { .proxies { try Link(to: $0) } }
+}
 
 extension Cluster {
     /// The proxies of a cluster that was made with `.links`.
     var links: [String: Link] { proxies.compactMapValues { $0 as? Link } }
-
-    /// The variables with which a client finds this cluster, and may do everything.
-    var clientEnvironment: [String: String] {
-        let source =
-            if case .planned = options.placement { ["SHARDKV_URL": url] } else { ["SHARDKV_SHARDMAP": mapPath] }
-        return credentials.merging(source) { $1 }
-    }
-
-    /// A client that may do everything.
-    /// - Parameters:
-    ///   - source: of its shard map; by default the cluster's file if it has one, and otherwise the servers.
-    ///   - timeout: of its calls, or nil for the library's default.
-    func client(_ source: ShardMapSource? = nil, timeout: Duration? = nil) throws -> ShardKVClient {
-        let usual: ShardMapSource =
-            if case .planned = options.placement { .servers(nodes.map(address)) } else { .file(path: mapPath) }
-        var configuration = ShardKVClient.Configuration(shardMap: source ?? usual)
-        if let timeout { configuration.timeout = timeout }
-        if let certificates { configuration.tls = .init(authorities: certificates.authority) }
-        if let token { configuration.token = try .init(token) }
-        return try ShardKVClient(configuration: configuration)
-    }
-
-    func patientClient() throws -> ShardKVClient { try client(timeout: .seconds(60)) }
 
     /// The members of shard 1 as this node knows them, the primary first.
     func members(at node: String) throws -> [String] {

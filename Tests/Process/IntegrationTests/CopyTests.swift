@@ -1,11 +1,13 @@
+import ClusterFixtures
 import Foundation
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// No failure destroys the last good copy. `CopyStoryTests` has the schedules; this has the real files, commands
     /// and signals.
-    @Suite(.serialized)
+    @Suite(.slow, .serialized)
     struct CopyTests {
         private func recoverWithoutDisks(_ cluster: Cluster) async throws -> String {
             let result = try await cluster.run("recover", "--without-disks", "--yes")

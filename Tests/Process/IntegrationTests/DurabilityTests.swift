@@ -1,12 +1,14 @@
+import ClusterFixtures
 import Foundation
 import KVWire
 import ShardKV
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// Clusters that keep their records on disks.
-    @Suite(.serialized)
+    @Suite(.slow, .serialized)
     struct DurabilityTests {
         private func write(_ cluster: Cluster) async throws {
             let commands = (0..<40).map { "set key\($0) value\($0)" } + (0..<10).map { "set gone\($0) value" }

@@ -1,9 +1,11 @@
+import ClusterFixtures
 import Foundation
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
-    @Suite struct EtcdSecurityTests {
+    @Suite(.slow) struct EtcdSecurityTests {
         @Test func onlyAHolderOfACertificateUsesTheRegistry() async throws {
             let files = try TestCertificates(["etcd@127.0.0.1", "shardkv"])
             let foreign = try TestCertificates(["shardkv"])

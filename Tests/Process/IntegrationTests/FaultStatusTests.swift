@@ -1,11 +1,13 @@
+import ClusterFixtures
 import Foundation
 import Synchronization
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// Whatever is wrong, the first line of `shardkv status` names the cause, and what to do.
-    @Suite(.serialized)
+    @Suite(.slow, .serialized)
     struct FaultStatusTests {
         private func firstLine(_ cluster: Cluster) async throws -> String {
             let status = try await cluster.run("status")

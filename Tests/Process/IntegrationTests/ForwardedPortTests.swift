@@ -1,12 +1,14 @@
+import ClusterFixtures
 import Foundation
 import ShardKV
 import Synchronization
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// Clients that reach the cluster at one address, and not at the nodes' own.
-    @Suite(.serialized, .timeLimit(.minutes(5)))
+    @Suite(.slow, .serialized, .timeLimit(.minutes(5)))
     struct ForwardedPortTests {
         /// A library for LD_PRELOAD that sends all connections to the port ELSEWHERE, except those to one port.
         private func firewall(allowing port: Int, in cluster: Cluster) async throws -> String {

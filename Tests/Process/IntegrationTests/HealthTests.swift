@@ -1,11 +1,13 @@
+import ClusterFixtures
 import Foundation
 import Synchronization
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// `/readyz` and gRPC's health service say whether a node can serve.
-    @Suite struct HealthTests {
+    @Suite(.slow) struct HealthTests {
         private func get(_ path: String, _ port: Int) -> String {
             guard let connection = try? RawConnection(port) else { return "" }
             connection.send(Array("GET \(path) HTTP/1.1\r\n\r\n".utf8))

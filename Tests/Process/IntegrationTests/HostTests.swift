@@ -1,10 +1,12 @@
+import ClusterFixtures
 import Foundation
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// A server among the other parts of its host: signals, the log's reader, the service manager, disk and memory.
-    @Suite(.serialized)
+    @Suite(.slow, .serialized)
     struct HostTests {
         @Test func aHangupReloadsTheTokensAndEndsNothing() async throws {
             let cluster = try await Cluster.own()

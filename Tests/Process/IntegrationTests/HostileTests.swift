@@ -1,11 +1,13 @@
+import ClusterFixtures
 import Foundation
 import ShardKV
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// What may arrive on an open port.
-    @Suite(.serialized)
+    @Suite(.slow, .serialized)
     struct HostileTests {
         @Test func garbageHurtsNobody() async throws {
             let cluster = try await Cluster.own(.noTLS)

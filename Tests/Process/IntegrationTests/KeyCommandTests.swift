@@ -1,11 +1,13 @@
+import ClusterFixtures
 import Foundation
 import ShardKV
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// The commands for counters, sessions, transactions, scans, watches and locks, as a script calls them.
-    @Suite(.serialized, .timeLimit(.minutes(5)))
+    @Suite(.slow, .serialized, .timeLimit(.minutes(5)))
     struct KeyCommandTests {
         private func start(_ words: [String], _ cluster: Cluster) throws -> RunningProcess {
             let own = [words[0], "--timeout", "60s"] + words.dropFirst()

@@ -1,13 +1,15 @@
+import ClusterFixtures
 import Foundation
 import KVCore
 import KVWire
 import ShardKV
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// A lock lasts its time, and what has expired stays so.
-    @Suite(.serialized)
+    @Suite(.slow, .serialized)
     struct LockTests {
         /// A busy machine makes the lock seem longer, never shorter.
         @Test func aLockLastsItsTimeWithASlowClock() async throws {

@@ -1,10 +1,12 @@
+import ClusterFixtures
 import Foundation
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// What the status and the metrics say about etcd, and the dashboard that shows them.
-    @Suite(.serialized)
+    @Suite(.slow, .serialized)
     struct MonitoringTests {
         private let cluster: Cluster
         private let adminPort: Int

@@ -1,13 +1,15 @@
+import ClusterFixtures
 import Foundation
 import KVCluster
 import KVWire
 import Synchronization
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// Some connections of a cluster fail, and others work.
-    @Suite(.serialized)
+    @Suite(.slow, .serialized)
     struct PartitionTests {
         /// The replicas reach the primary, so the view stays as it is.
         @Test func aWriteGetsToAPrimaryThatOnlyOtherNodesReach() async throws {

@@ -1,13 +1,15 @@
+import ClusterFixtures
 import Foundation
 import KVSharding
 import KVWire
 import ShardKV
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// Clusters that place their shards by themselves, and commands that ask the cluster.
-    @Suite(.serialized)
+    @Suite(.slow, .serialized)
     struct PlannedClusterTests {
         /// Runs a command that has only the address of one node.
         @discardableResult

@@ -1,12 +1,14 @@
+import ClusterFixtures
 import Foundation
 import ShardKV
 import Synchronization
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// Nodes that are restarted, replaced, added and removed on purpose: no call fails.
-    @Suite(.serialized)
+    @Suite(.slow, .serialized)
     struct PlannedEventTests {
         /// A cluster under load, whose map is changed by the command.
         private final class Run: Sendable {

@@ -1,10 +1,11 @@
 import Foundation
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// The cluster that docs/install.md installs: planned, three nodes with disks, etcd, TLS and tokens.
-    @Suite struct ReferenceClusterTests {
+    @Suite(.slow) struct ReferenceClusterTests {
         @Test func itNeedsATokenAndSurvivesTheLossOfAMachine() async throws {
             let cluster = try await Cluster.started()
             #expect(try await cluster.set("color", "green").exitCode == 0)

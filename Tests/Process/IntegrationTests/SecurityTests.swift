@@ -1,5 +1,7 @@
+import ClusterFixtures
 import Foundation
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
@@ -72,7 +74,7 @@ extension ProcessTests {
         }
 
         /// The servers run, so the status must name the cause, and not advise to start or replace them.
-        @Test func mistakesWithCertificatesAreNamed() async throws {
+        @Test(.slow) func mistakesWithCertificatesAreNamed() async throws {
             let secure = try await SecureCluster(.unstarted(.mapFile([[1, 2], [2, 1]]), .noTLS))
             let (cluster, files) = (secure.cluster, secure.certificates)
             let token = try await secure.makeToken("web", "--allow", "read")
@@ -95,7 +97,7 @@ extension ProcessTests {
             #expect(!plain.text.contains("start") && plain.errors.contains("--tls-ca"), "\(plain.text)")
         }
 
-        @Test func aCertificateForAnotherAddressIsNamedAtTheStart() async throws {
+        @Test(.slow) func aCertificateForAnotherAddressIsNamedAtTheStart() async throws {
             let secure = try await SecureCluster(.unstarted(.mapFile([[1, 2], [2, 1]])))
             let token = try await secure.makeToken("web", "--allow", "read")
             try secure.certificates.make(["n2@10.0.0.2"])
@@ -107,7 +109,7 @@ extension ProcessTests {
         }
 
         /// As scripts that call the commands need it.
-        @Test func aClientsCertificateMayComeFromTheEnvironment() async throws {
+        @Test(.slow) func aClientsCertificateMayComeFromTheEnvironment() async throws {
             let secure = try await SecureCluster(.unstarted())
             let files = secure.certificates
             try files.make(["ops"])
@@ -123,7 +125,7 @@ extension ProcessTests {
             #expect(status.exitCode == 0, "\(status.text)\(status.errors)")
         }
 
-        @Test func aThirdTokenSaysThatItRevokesTheFirst() async throws {
+        @Test(.slow) func aThirdTokenSaysThatItRevokesTheFirst() async throws {
             let file = FileManager.default.temporaryDirectory.appending(path: "shardkv-\(UUID())")
             defer { try? FileManager.default.removeItem(at: file) }
             for count in 1...3 {
@@ -159,7 +161,7 @@ extension ProcessTests {
         }
 
         /// Tests/Process/GRPC has the calls.
-        @Test func theGRPCPortSpeaksHTTP2InsideOfTLSAndTakesNewCertificates() async throws {
+        @Test(.slow) func theGRPCPortSpeaksHTTP2InsideOfTLSAndTakesNewCertificates() async throws {
             let secure = try await SecureCluster(.unstarted())
             let port = try freePorts(1)[0]
             try secure.cluster.start("n1", options: ["--grpc-listen", "127.0.0.1:\(port)"])
@@ -187,7 +189,7 @@ extension ProcessTests {
             }
         }
 
-        @Test func otherMachinesNeedProofs() async throws {
+        @Test(.slow) func otherMachinesNeedProofs() async throws {
             let cluster = try await Cluster.unstarted(.mapFile([[1]]), .noTLS)
             let certificates = try TestCertificates(["n1@127.0.0.1"])
             let tls = ["--tls-certificate", certificates.certificate("n1"), "--tls-key", certificates.key("n1")]
@@ -209,7 +211,7 @@ extension ProcessTests {
             }
         }
 
-        @Test func tokensThatAreMadeAtOnceAreAllListed() async throws {
+        @Test(.slow) func tokensThatAreMadeAtOnceAreAllListed() async throws {
             let file = FileManager.default.temporaryDirectory.appendingPathComponent("shardkv-\(UUID())")
             defer { try? FileManager.default.removeItem(at: file) }
             let commands = try (0..<20).map {

@@ -1,13 +1,15 @@
+import ClusterFixtures
 import Foundation
 import ShardKV
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// How a server starts, refuses to start, and ends.
     @Suite(.serialized)
     struct ServerLifeTests {
-        @Test func drainsAndExitsZeroOnTerm() async throws {
+        @Test(.slow) func drainsAndExitsZeroOnTerm() async throws {
             let cluster = try await Cluster.own()
             cluster.server("n1").signal(SIGTERM)
             let ended = try await cluster.server("n1").finish()
@@ -16,7 +18,7 @@ extension ProcessTests {
             #expect(try await cluster.get("k").exitCode == 1)
         }
 
-        @Test func refusesToStartWithOneClearLine() async throws {
+        @Test(.slow) func refusesToStartWithOneClearLine() async throws {
             let cluster = try await Cluster.own(.mapFile([[1]]), .noTLS)
 
             func start(_ node: String, map: String) async throws -> Finished {
@@ -51,7 +53,7 @@ extension ProcessTests {
         }
 
         /// No certificate is for localhost.
-        @Test func hostNamesAndListenOverride() async throws {
+        @Test(.slow) func hostNamesAndListenOverride() async throws {
             let cluster = try await Cluster.unstarted(.mapFile([[1]]), .noTLS)
             let port = cluster.port("n1")
             let text = cluster.mapText([[1]]).replacingOccurrences(of: "127.0.0.1", with: "localhost")
@@ -62,7 +64,7 @@ extension ProcessTests {
             #expect(canConnect("127.0.0.1", port))
         }
 
-        @Test func restartCopiesBeforeItServes() async throws {
+        @Test(.slow) func restartCopiesBeforeItServes() async throws {
             let cluster = try await Cluster.own(.noDisks)
             try await cluster.fill((0..<200).map { "set key\($0) value\($0)" })
             cluster.server("n1").signal(SIGKILL)
@@ -73,7 +75,7 @@ extension ProcessTests {
             #expect(lines == (0..<200).map { "value\($0)" })
         }
 
-        @Test func memoryLimitRefusesSetsOnly() async throws {
+        @Test(.slow) func memoryLimitRefusesSetsOnly() async throws {
             let cluster = try await Cluster.own(.nodes(1), .shards(1), .serverOptions(["--max-memory", "8MiB"]))
             let value = String(repeating: "x", count: 100_000)
             let lines = try await cluster.shell((0..<200).map { "set key\($0) \(value)" })
@@ -89,7 +91,7 @@ extension ProcessTests {
             #expect(freed.dropLast(2).allSatisfy { $0 == "OK" })
         }
 
-        @Test func expiredValuesGiveTheirMemoryBack() async throws {
+        @Test(.slow) func expiredValuesGiveTheirMemoryBack() async throws {
             let cluster = try await Cluster.own(.nodes(1), .noDisks)
             let client = try cluster.client()
             let value = [UInt8](repeating: 1, count: 1 << 20)
@@ -104,7 +106,8 @@ extension ProcessTests {
         }
 
         /// R12: it would begin a second, empty cluster beside the running one, or act on old views.
-        @Test(arguments: [false, true]) func aRegistryThatLostWritesStartsNoServer(hasBackup: Bool) async throws {
+        @Test(.slow, arguments: [false, true]) func aRegistryThatLostWritesStartsNoServer(hasBackup: Bool) async throws
+        {
             let cluster = try await Cluster.unstarted(.mapFile([[1, 2]]), .noDisks)
             let (files, path) = (FileManager.default, cluster.directory.path + "/registry")
             for node in cluster.nodes { try cluster.start(node, options: ["--registry", path]) }
@@ -128,7 +131,7 @@ extension ProcessTests {
         }
 
         /// A copy of the registry has no locks, as on another machine.
-        @Test func aSecondProcessOfARunningNodeDoesNotStart() async throws {
+        @Test(.slow) func aSecondProcessOfARunningNodeDoesNotStart() async throws {
             let cluster = try await Cluster.unstarted(.mapFile([[1]]), .noDisks)
             let path = cluster.directory.path + "/registry"
             try cluster.start("n1", options: ["--registry", path])
@@ -139,7 +142,7 @@ extension ProcessTests {
             #expect(second.exitCode != 0 && second.errors.contains("n1 is running already"), "\(second)")
         }
 
-        @Test func aSecretFromAFileStaysOutOfTheRegistry() async throws {
+        @Test(.slow) func aSecretFromAFileStaysOutOfTheRegistry() async throws {
             let cluster = try await Cluster.unstarted(.mapFile([[1, 2]]), .noTLS)
             func option(_ secret: String) throws -> [String] {
                 let file = cluster.directory.appendingPathComponent(UUID().uuidString)

@@ -1,10 +1,12 @@
+import ClusterFixtures
 import Foundation
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
     /// `shardkv server` without a shard map and a registry. scripts/test.sh package tries the default port.
-    @Suite(.serialized)
+    @Suite(.slow, .serialized)
     struct SingleNodeTests {
         @Test(arguments: [false, true]) func itTakesAFirstWriteAndStartsAgain(keepsData: Bool) async throws {
             let place = try await Cluster.unstarted(.nodes(1), .directoryRegistry, .noTLS)

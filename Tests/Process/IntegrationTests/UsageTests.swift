@@ -1,5 +1,7 @@
+import ClusterFixtures
 import Foundation
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
@@ -8,7 +10,7 @@ extension ProcessTests {
     struct UsageTests {
         private let key = uniqueKey()
 
-        @Test func everythingHasHelp() async throws {
+        @Test(.slow) func everythingHasHelp() async throws {
             let overview = try await shardkv("--help").text
             let names = overview.matches(of: #/\n  ([a-z][a-z-]*)  /#).map { String($0.output.1) }
             #expect(names.count >= 12, "\(overview)")
@@ -47,7 +49,7 @@ extension ProcessTests {
             ).finish()
         }
 
-        @Test func aReaderThatEndsEarlyIsNoError() async throws {
+        @Test(.slow) func aReaderThatEndsEarlyIsNoError() async throws {
             let cluster = try await Cluster.own(.shards(1))
             #expect(try await run(#"head -c 4000000 /dev/zero | "$0" set large -"#, cluster).exitCode == 0)
             for command in [

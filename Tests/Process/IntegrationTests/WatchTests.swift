@@ -1,9 +1,11 @@
+import ClusterFixtures
 import Foundation
 import KVCore
 import KVWire
 import ShardKV
 import Synchronization
 import TestCluster
+import TestTiers
 import Testing
 
 extension ProcessTests {
@@ -57,7 +59,7 @@ extension ProcessTests {
             return values
         }
 
-        @Test func aWatchersCopyEqualsTheStoreAfterKillsMovesAndExpiry() async throws {
+        @Test(.slow) func aWatchersCopyEqualsTheStoreAfterKillsMovesAndExpiry() async throws {
             let shards = [[1, 2, 3], [2, 3, 4], [3, 4, 1], [4, 1, 2]]
             let cluster = try await Cluster.own(.mapFile(shards), .noTLS, .serverOptions(["--threads", "2"]))
             let client = try cluster.client()

@@ -3,12 +3,13 @@ import KVRegistry
 import NIOCore
 import Synchronization
 import TestCluster
+import TestTiers
 import Testing
 
 @testable import KVRegistries
 
 /// A real etcd, and what may become of it.
-@Suite(.serialized) struct EtcdRegistryTests {
+@Suite(.requiresEtcd, .slow, .serialized) struct EtcdRegistryTests {
     @Test func aStoppedEtcdIsWaitedFor() async throws {
         let server = try await Etcd.quick()
         let registry = try server.registry()

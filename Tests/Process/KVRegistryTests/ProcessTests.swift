@@ -2,6 +2,7 @@ import Foundation
 import KVRegistries
 import KVRegistry
 import TestCluster
+import TestTiers
 import Testing
 
 /// Several processes beside each other, which are killed and stopped.
@@ -65,7 +66,7 @@ import Testing
         try await check(output, DirectoryRegistry(path: folder.path), maxUntold: 3 * 39)
     }
 
-    @Test func stepsInEtcdAreOneSequence() async throws {
+    @Test(.requiresEtcd) func stepsInEtcdAreOneSequence() async throws {
         let server = try await Etcd.quick()
         let workers = try (1...4).map { try start("etcd://\(server.address)/test", "n\($0)", process: $0, steps: 100) }
         var output = ""

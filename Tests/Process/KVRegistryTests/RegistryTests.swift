@@ -1,10 +1,11 @@
 import KVRegistries
 import KVRegistry
 import TestCluster
+import TestTiers
 import Testing
 
 /// What every registry does.
-@Suite(.serialized) struct RegistryTests {
+@Suite(.requiresEtcd, .serialized) struct RegistryTests {
     enum Kind: CaseIterable { case directory, etcd }
 
     /// A registry that two processes use.

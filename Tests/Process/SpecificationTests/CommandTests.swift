@@ -1,8 +1,10 @@
+import ClusterFixtures
 import Foundation
 import TestCluster
+import TestTiers
 import Testing
 
-extension ProcessTests {
+extension Specification {
     /// What a user types, against real servers.
     @Suite(.serialized)
     struct CommandTests {
@@ -107,7 +109,7 @@ extension ProcessTests {
         }
 
         /// From the key to the node that a read would ask, and why.
-        @Test func explainShowsTheWayOfAKey() async throws {
+        @Test(.slow) func explainShowsTheWayOfAKey() async throws {
             let cluster = try await Cluster.own(.mapFile([[1, 2, 3], [1, 2, 3]]))
             #expect(try await cluster.set("a", "value").exitCode == 0)
             func explain() async throws -> [String: String] {

@@ -1,9 +1,11 @@
+import ClusterFixtures
 import Foundation
 import ShardKV
 import TestCluster
+import TestTiers
 import Testing
 
-extension ProcessTests {
+extension Specification {
     /// Replicas that die or hang.
     @Suite(.serialized)
     struct FailureTests {
@@ -47,7 +49,7 @@ extension ProcessTests {
         }
 
         /// More than a server takes in advance of one connection.
-        @Test func manyWritesCostNoReplica() async throws {
+        @Test(.slow) func manyWritesCostNoReplica() async throws {
             let cluster = try await Cluster.own()
             let client = try cluster.patientClient()
             let value = [UInt8](repeating: 1, count: 1 << 20)
@@ -69,7 +71,7 @@ extension ProcessTests {
             for node in cluster.nodes { #expect(try await cluster.get("k", "--node", node).text == "w") }
         }
 
-        @Test func clientsThatRaceLeaveReplicasEqual() async throws {
+        @Test(.slow) func clientsThatRaceLeaveReplicasEqual() async throws {
             let cluster = try await Cluster.shared()
             let prefix = uniqueKey()
             let clients = try (0..<4).map { _ in
@@ -108,7 +110,7 @@ extension ProcessTests {
             #expect(values == (0..<100).map { "value\($0)" })
         }
 
-        @Test func aBatchOfWritesMayBeLargerThanOneRequest() async throws {
+        @Test(.slow) func aBatchOfWritesMayBeLargerThanOneRequest() async throws {
             let limits = ["--max-key-bytes", "100", "--max-value-bytes", "1000"]
             let cluster = try await Cluster.own(.initOptions(limits))
             let client = try cluster.patientClient()

@@ -1,11 +1,12 @@
+import ClusterFixtures
 import Foundation
 import ShardKV
 import Synchronization
 import TestCluster
-import InputSizes
+import TestTiers
 import Testing
 
-extension ProcessTests {
+extension Specification {
     /// Shard maps that change under running servers.
     @Suite(.serialized)
     struct MapChangeTests {
@@ -52,13 +53,15 @@ extension ProcessTests {
                         }
                     }
                 }
+                defer { ledger.end() }
                 for map in [migrated, initial, migrated] {
-                    try await Task.sleep(for: .milliseconds(400))
+                    let before = ledger.values
+                    try await eventually("over 100 keys get new values") {
+                        ledger.values.count { before[$0.key] != $0.value } > 100
+                    }
                     try cluster.writeMap(map)
                     try await cluster.waitReady()
                 }
-                ledger.end()
-                try await group.waitForAll()
             }
 
             // A leaving node answers Gets from its old copy until it has handed over.
@@ -191,7 +194,7 @@ extension ProcessTests {
             #expect(try await cluster.get("k").text == "v")
         }
 
-        @Test func aMapThatWasRefusedAtTheStartCanBeCorrected() async throws {
+        @Test(.slow) func aMapThatWasRefusedAtTheStartCanBeCorrected() async throws {
             let cluster = try await Cluster.own(.mapFile([[1], [1]]))
             try await cluster.stopAll(SIGTERM)
             try cluster.writeMap([[1]])

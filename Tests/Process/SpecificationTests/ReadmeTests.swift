@@ -1,8 +1,9 @@
+import ClusterFixtures
 import ShardKV
 import TestCluster
 import Testing
 
-extension ProcessTests {
+extension Specification {
     /// The Swift program of the README. `ReadmeTextTests` checks that this is its text. It has no credentials.
     @Suite(.serialized, .timeLimit(.minutes(5)))
     struct ReadmeTests {

@@ -3,11 +3,12 @@
 // nodes with disks, etcd, TLS and tokens. A test of another configuration names each `Departure`.
 
 import Foundation
-import TestCluster
+package import TestCluster
+import Testing
 
 extension Cluster {
     /// One way in which a test's cluster differs from the reference cluster.
-    enum Departure {
+    package enum Departure {
         /// Another number of nodes. A single node gets every request, and has the only copy of each record.
         case nodes(Int)
         /// The test depends on the number of shards.
@@ -30,8 +31,8 @@ extension Cluster {
         case noDisks
         /// No TLS and no tokens: the test speaks the protocol on a bare socket, or brings its own credentials.
         case noTLS
-        /// A `Link` stands before each node. It reads the frames, so there is no TLS.
-        case links
+        /// Each node is behind a proxy, made from the node's port. A proxy reads the frames, so there is no TLS.
+        case proxies(@Sendable (_ port: Int) throws -> any ServerProxy)
         /// The nodes listen on the ports of an earlier cluster.
         case ports([Int])
     }
@@ -39,16 +40,25 @@ extension Cluster {
     /// The one departure that tests do not name: six shards instead of 256, so each node is the primary of two. With
     /// 256, debug servers take half a second of CPU each to start, and a sixth of a core together while they idle. Only
     /// the shared cluster of a release build has them all.
-    static let fewShards = 6
+    package static let fewShards = 6
 
-    /// The reference cluster of this process, which is started at the first call. The caller must not disturb it.
-    static func shared() async throws -> Cluster { try await sharedCluster.value }
+    /// The reference cluster of this suite, which is started at the first call. The caller must not disturb it.
+    package static func shared() async throws -> Cluster {
+        let shared = try #require(SharedCluster.current, "the suite needs the trait .sharedCluster")
+        return try await shared.cluster {
+            var options = try await options([])
+            if try await !shardkv("--version").text.contains("+debug") { options.placement = .planned([]) }
+            return try await started(options)
+        }
+    }
 
     /// Starts a cluster for one test, and returns when it is ready.
-    static func own(_ departures: Departure...) async throws -> Cluster { try await started(options(departures)) }
+    package static func own(_ departures: Departure...) async throws -> Cluster {
+        try await started(options(departures))
+    }
 
     /// Writes the files of a cluster for one test. The test starts the nodes, and calls `bootstrap()`.
-    static func unstarted(_ departures: Departure...) async throws -> Cluster {
+    package static func unstarted(_ departures: Departure...) async throws -> Cluster {
         try await Cluster(options(departures))
     }
 
@@ -70,9 +80,9 @@ extension Cluster {
             case .ownEtcd(let members): registry = .etcd(members: members)
             case .noDisks: options.hasDisks = false
             case .noTLS: options.isSecure = false
-            case .links:
+            case .proxies(let makeProxy):
                 options.isSecure = false
-                options.proxy = { _, port in try Link(to: port) }
+                options.proxy = { _, port in try makeProxy(port) }
             case .ports(let ports): options.ports = ports
             }
         }
@@ -85,21 +95,7 @@ extension Cluster {
 }
 
 /// A key, or a prefix of keys, that no other test of the shared cluster has.
-func uniqueKey(_ name: String = "key") -> String { "\(name)-\(UUID().uuidString.prefix(8))" }
-
-private let sharedCluster = Task {
-    var options = Cluster.Options()
-    options.registry = try await sharedEtcd.value.newRegistry()
-    if try await shardkv("--version").text.contains("+debug") {
-        options.placement = .planned(["--shards", "\(Cluster.fewShards)"])
-    }
-    let cluster = try Cluster(options)
-    try await cluster.start()
-    let directories = [cluster.directory] + [cluster.certificates?.directory].compactMap { $0 }
-    try Reaper.atExit(kill: cluster.servers.values.map(\.identifier), remove: directories)
-    try await cluster.waitReady()
-    return cluster
-}
+package func uniqueKey(_ name: String = "key") -> String { "\(name)-\(UUID().uuidString.prefix(8))" }
 
 private let sharedEtcd = Task { try await SharedEtcd() }
 

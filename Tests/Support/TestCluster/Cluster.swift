@@ -326,11 +326,14 @@ package final class Cluster: Sendable {
     package func run(_ words: String...) async throws -> Finished { try await command(words).finish() }
 
     /// Waits until every node serves the shards that the map gives it.
-    package func waitReady(map: String? = nil, seconds: Int = 60) async throws {
+    /// - Throws: after `seconds`, an error with the cluster's status and the logs of its servers.
+    package func waitReady(map: String? = nil, seconds: Int = waitLimitSeconds) async throws {
         let words = ["status", "--wait-ready", "\(seconds)"]
         let status = try map.map { try RunningProcess(words + ["--shardmap", $0]) } ?? command(words)
         let result = try await status.finish(within: seconds + 60)
-        guard result.exitCode == 0 else { throw HarnessError("not ready: \(result.text) \(result.errors)\n\(logs)") }
+        guard result.exitCode == 0 else {
+            throw HarnessError("the cluster is not ready after \(seconds) s:\n\(result.text)\(result.errors)\n\(logs)")
+        }
     }
 
     @discardableResult

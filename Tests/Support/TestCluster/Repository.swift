@@ -27,11 +27,12 @@ package enum Binary {
         return candidates.first(where: FileManager.default.isExecutableFile) ?? candidates[0]
     }
 
-    /// A third-party program, such as etcd, that the scripts unpack into .build/tools.
+    /// A third-party program, such as etcd: the one that the scripts unpack into .build/tools, or one on the PATH.
     package static func provided(_ name: String) throws -> String {
-        let path = Repository.file(".build/tools/usr/bin/\(name)").path
-        guard FileManager.default.isExecutableFile(atPath: path) else {
-            throw HarnessError("\(path) is missing; scripts/test.sh provides it")
+        let searchPath = ProcessInfo.processInfo.environment["PATH"]?.components(separatedBy: ":") ?? []
+        let candidates = ([Repository.file(".build/tools/usr/bin").path] + searchPath).map { "\($0)/\(name)" }
+        guard let path = candidates.first(where: FileManager.default.isExecutableFile) else {
+            throw HarnessError("\(name) is not on the PATH; install it, or run the test with scripts/test.sh")
         }
         return path
     }

@@ -1,5 +1,8 @@
 package import Foundation
 
+/// How long a test waits for a state or an exit. It is generous, because it costs nothing when the test passes.
+package let waitLimitSeconds = 300
+
 /// The exit code and the output of a process that has exited.
 package struct Finished: Sendable {
     package var exitCode: Int32
@@ -64,7 +67,7 @@ package final class RunningProcess: Sendable {
     package func wait(seconds: Int = 60) async -> Bool { await child.wait(seconds: seconds) }
 
     /// Waits for the exit. A process that takes longer than any healthy one is killed, and has the exit code 137.
-    package func finish(within seconds: Int = 120) async throws -> Finished {
+    package func finish(within seconds: Int = waitLimitSeconds) async throws -> Finished {
         let remark = await wait(seconds: seconds) ? "" : "\n(killed: did not end by itself)"
         try Task.checkCancellation()
         return Finished(exitCode: child.exitCode!, output: output, errors: errors + remark)
@@ -96,7 +99,7 @@ package func shardkv(
 /// held up gets a last look.
 package func eventually(
     _ what: String,
-    within seconds: Double = 120,
+    within seconds: Double = Double(waitLimitSeconds),
     _ condition: () async throws -> Bool
 ) async throws {
     let deadline = ContinuousClock.now + .seconds(seconds)

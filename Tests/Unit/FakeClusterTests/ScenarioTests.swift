@@ -1,5 +1,6 @@
 import Foundation
 import TestCluster
+import TestTiers
 import Testing
 
 @testable import FakeCluster
@@ -51,7 +52,7 @@ struct ScenarioTests {
         }
     }
 
-    @Test(arguments: files)
+    @Test(.slow, arguments: files)
     func theShellPasses(_ file: String) async throws {
         for verdict in try await play(file, to: Self.shell) {
             #expect(verdict.fault == nil, "\(file):\(verdict.lineNumber): \(verdict.text)")

@@ -1,5 +1,6 @@
 import KVClient
 import KVWire
+import TestTiers
 import Testing
 
 /// What becomes of a cluster that is asked for three times what it can do, and of reads where the replicas' capacities
@@ -15,7 +16,7 @@ import Testing
         sorted.isEmpty ? .infinity : sorted[Int(Double(sorted.count - 1) * share)]
     }
 
-    @Test(arguments: [1, 2, 3] as [UInt64])
+    @Test(.slow, arguments: [1, 2, 3] as [UInt64])
     func goodputHoldsUnderThreeTimesTheCapacity(seed: UInt64) throws {
         let simulation = try OverloadSimulation(isProtected: true, phases: phases, seed: seed)
         simulation.run()
@@ -29,7 +30,7 @@ import Testing
     }
 
     /// The same without bounded queues, deadlines, budget and balancing: what the protections are for.
-    @Test func goodputCollapsesWithoutTheProtections() throws {
+    @Test(.slow) func goodputCollapsesWithoutTheProtections() throws {
         let simulation = try OverloadSimulation(isProtected: false, phases: phases, seed: 1)
         simulation.run()
         let goodput = simulation.goodput(from: 2.5, to: 5) / OverloadSimulation.capacity
@@ -51,10 +52,12 @@ import Testing
         }
     }
 
-    @Test(arguments: [16, 64, 128])
+    @Test(.slow, arguments: [16, 64, 128])
     func readsFollowCapacity(callers: Int) { expectReadsToFollowCapacity(slowest: 4000, callers: callers) }
 
     /// At first it is asked for more than it can answer within an attempt, and left out. When it is back, it must not
     /// be flooded again, which would have it left out for twice as long each time.
-    @Test func readsFollowCapacityAfterAnEjection() { expectReadsToFollowCapacity(slowest: 10_000, callers: 128) }
+    @Test(.slow) func readsFollowCapacityAfterAnEjection() {
+        expectReadsToFollowCapacity(slowest: 10_000, callers: 128)
+    }
 }

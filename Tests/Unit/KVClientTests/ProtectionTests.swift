@@ -2,7 +2,7 @@ import KVClient
 import KVCore
 import KVSharding
 import KVWire
-import InputSizes
+import TestTiers
 import Testing
 
 /// The parts that keep a client from making trouble worse, each on a clock that the test turns.
@@ -10,7 +10,7 @@ import Testing
     // MARK: Budget
 
     /// Whatever callers do: never more than a tenth of what they asked for, or ten a second, beside what was saved up.
-    @Test(arguments: 0..<200)
+    @Test(.slow, arguments: 0..<200)
     func theBudgetIsNeverExceeded(seed: Int) {
         var random = SeededRandom(seed: UInt64(seed))
         var budget = RetryBudget(now: 0)
@@ -32,7 +32,7 @@ import Testing
 
     /// Every call wants to be repeated twice, after any history: a tenth of the calls are, but for what was saved up
     /// until it is earned back.
-    @Test(arguments: 0..<200)
+    @Test(.slow, arguments: 0..<200)
     func anOutageGetsATenthOfItsOwnCalls(seed: Int) {
         var random = SeededRandom(seed: UInt64(seed))
         var budget = RetryBudget(now: 0)
@@ -55,7 +55,7 @@ import Testing
     }
 
     /// All replicas answer that they are overloaded: what is offered is at most a tenth more than what was asked for.
-    @Test func aTotalOutageIsNotMadeWorse() throws {
+    @Test(.slow) func aTotalOutageIsNotMadeWorse() throws {
         let cluster = try TestCluster(["n1", "n2", "n3"])
         for node in ["n1", "n2", "n3"] { cluster.network.script(node, .fail(overloaded)) }
         let calls = 5000

@@ -1,5 +1,6 @@
 import KVCore
 import KVWire
+import TestTiers
 import Testing
 
 @testable import KVClient
@@ -360,7 +361,7 @@ import Testing
     }
 
     /// All nodes answer that they are overloaded: at most a tenth more is sent than was asked for.
-    @Test func anOverloadIsNotMadeWorse() throws {
+    @Test(.slow) func anOverloadIsNotMadeWorse() throws {
         let cluster = try cluster()
         cluster.network.script("n1", .fail(overloaded))
         let before = cluster.network.arrivals.count

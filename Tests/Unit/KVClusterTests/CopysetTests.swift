@@ -2,6 +2,7 @@ import KVCluster
 import KVPlanner
 import KVSharding
 import PlannerModel
+import TestTiers
 import Testing
 
 /// A node shares shards with few others, its partners.
@@ -32,7 +33,7 @@ import Testing
         #expect(Set(primaries).count > nodes / 2)
     }
 
-    @Test(arguments: [0, 3]) func aClusterThatGrowsByOneNodeAtATimeKeepsFewPartners(zones: Int) throws {
+    @Test(.slow, arguments: [0, 3]) func aClusterThatGrowsByOneNodeAtATimeKeepsFewPartners(zones: Int) throws {
         var cluster = try PlannerModel(nodes: 3, shards: 256, zones: zones)
         for number in 3..<27 {
             try join(&cluster, zone: zones == 0 ? nil : "z\(number % zones)")
@@ -40,7 +41,7 @@ import Testing
         }
     }
 
-    @Test func aHundredNodesKeepFewPartnersThroughTwoHundredJoinsAndRemovals() throws {
+    @Test(.slow) func aHundredNodesKeepFewPartnersThroughTwoHundredJoinsAndRemovals() throws {
         var cluster = try PlannerModel(nodes: 100, shards: 256, zones: 3)
         var random = SeededRandom(seed: 1)
         for _ in 0..<20 {

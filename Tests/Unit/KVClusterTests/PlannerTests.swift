@@ -2,6 +2,7 @@ import KVCluster
 import KVPlanner
 import KVSharding
 import PlannerModel
+import TestTiers
 import Testing
 
 @Suite struct PlannerTests {
@@ -250,7 +251,7 @@ import Testing
         #expect((try? ClusterPolicy(json: policy.json)) == policy)
     }
 
-    @Test(arguments: 0..<40 as Range<UInt64>)
+    @Test(.slow, arguments: 0..<40 as Range<UInt64>)
     func randomEventsComeToRest(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         let (zones, replicas) = (Int.random(in: 1...4, using: &random), Int.random(in: 2...3, using: &random))

@@ -2,10 +2,11 @@ import Foundation
 import KVDiskLog
 import SimulatedDisk
 import TestCluster
+import TestTiers
 import Testing
 
 /// Random lives of a node on a simulated disk. SHARDKV_SIMULATIONS=N makes the tests longer.
-@Suite struct HistoryTests {
+@Suite(.slow) struct HistoryTests {
     private static let runs = getenv("SHARDKV_SIMULATIONS").flatMap { UInt64(String(cString: $0)) } ?? 30
 
     private func violations(_ scenario: LogHistory.Scenario) -> [String] {

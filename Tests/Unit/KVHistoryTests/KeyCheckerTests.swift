@@ -1,5 +1,6 @@
 import KVHistory
 import KVSharding
+import TestTiers
 import Testing
 
 @Suite struct KeyCheckerTests {
@@ -18,7 +19,7 @@ import Testing
     }
 
     /// The fast search finds an order exactly where trying them all does.
-    @Test func fastSearchAgreesWithThePlainOne() {
+    @Test(.slow) func fastSearchAgreesWithThePlainOne() {
         var bad = 0
         for seed in 0..<20_000 as Range<UInt64> {
             let drawn = RandomOperations(seed: seed)

@@ -2,16 +2,17 @@ import Foundation
 import Fuzzing
 import KVCore
 import KVWire
+import TestTiers
 import Testing
 
 @testable import KVNode
 
 /// Requests that no client of ours sends, to every method of kv.proto, in one process: a number that meets arithmetic
 /// which traps ends the tests. `scripts/test.sh fuzz` sends them to real servers.
-@Suite struct FuzzTests {
+@Suite(.slow) struct FuzzTests {
     /// Of each method, for a seed.
     private static let requests =
-        (ProcessInfo.processInfo.environment["SHARDKV_FUZZ_ITERATIONS"].flatMap(Int.init) ?? 1000) / 20
+        (ProcessInfo.processInfo.environment["SHARDKV_FUZZ_ITERATIONS"].flatMap(Int.init) ?? 2000) / 20
 
     private let server = Server(shardCount: 4)
 

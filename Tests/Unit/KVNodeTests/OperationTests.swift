@@ -3,6 +3,7 @@ import KVDiskLog
 import KVMembership
 import KVWire
 import SimulatedDisk
+import TestTiers
 import Testing
 
 @testable import KVNode
@@ -136,7 +137,7 @@ import Testing
         #expect(code(TransactRequest(then: [read, read])) == .resourceExhausted)
     }
 
-    @Test func aFullServerTakesWhatNeedsNoMoreMemory() throws {
+    @Test(.slow) func aFullServerTakesWhatNeedsNoMoreMemory() throws {
         let server = Server(shardCount: 1, memoryLimitBytes: 4 << 20)
         _ = try server.call(LockRequest(key: key, owner: [1], ttlMilliseconds: 100))
         _ = try server.call(IncrementRequest(key: other, amount: 1))

@@ -1,5 +1,6 @@
 import KVRedis
 import KVSharding
+import TestTiers
 import Testing
 
 /// Collections that are trees of pages. Their model is a database whose collections always stay in one record.
@@ -62,7 +63,7 @@ struct LargeCollectionTests {
         ["ZADD k equals", "ZADD k equals", "ZRANGEBYLEX k bound bound", "ZREMRANGEBYLEX k bound bound", "ZCARD k"],
     ]
 
-    @Test(arguments: forms)
+    @Test(.slow, arguments: forms)
     mutating func aTreeAnswersAsOneRecordDoes(forms: [String]) throws {
         let model = Database(shape: TreeShape(smallBytes: 1 << 20, pageBytes: 1 << 20))
         var mostRecords = 0

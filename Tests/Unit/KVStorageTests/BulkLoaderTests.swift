@@ -1,6 +1,6 @@
 import Glibc
 import KVCore
-import InputSizes
+import TestTiers
 import Testing
 
 @testable import KVStorage

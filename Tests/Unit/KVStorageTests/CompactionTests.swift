@@ -1,4 +1,5 @@
 import KVCore
+import TestTiers
 import Testing
 
 @testable import KVStorage
@@ -7,7 +8,7 @@ import Testing
 @Suite
 struct CompactionTests {
     /// Sizes of small slabs, of large slabs, and of both.
-    @Test(arguments: [32...32, 200...400, 9_000...9_000, 3_900...4_300], [UInt64.max, 0xFFF0_0000_0000_0000])
+    @Test(.slow, arguments: [32...32, 200...400, 9_000...9_000, 3_900...4_300], [UInt64.max, 0xFFF0_0000_0000_0000])
     func memoryFollowsRandomDeletes(valueCounts: ClosedRange<Int>, mask: UInt64) {
         var generator = SeededGenerator(seed: UInt64(valueCounts.upperBound))
         let pool = MemoryPool(hashMask: mask)
@@ -42,7 +43,7 @@ struct CompactionTests {
         #expect(store.sweepAll(now: 2, retention: 0).moved == 0)
     }
 
-    @Test(arguments: 0..<6)
+    @Test(.slow, arguments: 0..<6)
     func requestsBetweenSlicesAgreeWithTheModel(seed: Int) {
         var generator = SeededGenerator(seed: UInt64(seed))
         let pool = MemoryPool(hashSeed: UInt64(seed))

@@ -1,5 +1,5 @@
 import KVCore
-import InputSizes
+import TestTiers
 import Testing
 
 @testable import KVStorage

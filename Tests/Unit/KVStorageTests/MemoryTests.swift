@@ -1,4 +1,5 @@
 import KVCore
+import TestTiers
 import Testing
 
 @testable import KVStorage
@@ -217,7 +218,7 @@ struct MemoryTests {
         expectToComeBack(keyCount: keyCount, valueCount: valueCount)
     }
 
-    @Test
+    @Test(.slow)
     func theLargestKeyAndValueComeBack() {
         expectToComeBack(keyCount: Limits.defaultMaxKeyBytes, valueCount: 64 << 20)
     }

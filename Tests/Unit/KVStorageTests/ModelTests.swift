@@ -1,4 +1,5 @@
 import KVCore
+import TestTiers
 import Testing
 
 @testable import KVStorage
@@ -9,7 +10,7 @@ struct ModelTests {
     /// Masks that leave well mixed, few leading, few trailing, and no bits at all.
     static let masks: [UInt64] = [.max, 0xFFF0_0000_0000_0000, 0x0000_0000_0000_00FF, 0x8000_0000_0FFF_F001, 0]
 
-    @Test(arguments: masks, [1, 4])
+    @Test(.slow, arguments: masks, [1, 4])
     func randomMergesSweepsAndScansAgreeWithTheModel(mask: UInt64, stripeCount: Int) {
         var generator = SeededGenerator(seed: mask &+ UInt64(stripeCount))
         let pool = MemoryPool(hashMask: mask)

@@ -1,4 +1,5 @@
 import KVCore
+import TestTiers
 import Testing
 
 @testable import KVStorage
@@ -6,7 +7,7 @@ import Testing
 @Suite
 struct ScanTests {
     /// Between pages, records that are not watched come and go, so that segments split, shrink and vanish.
-    @Test(arguments: [UInt64.max, 0xFFC0_0000_0000_0001, 0x0000_0000_000F_FF00], [1, 64, 4_000])
+    @Test(.slow, arguments: [UInt64.max, 0xFFC0_0000_0000_0001, 0x0000_0000_000F_FF00], [1, 64, 4_000])
     func everyRecordThatStaysIsVisitedWhileTheTableChanges(mask: UInt64, maxBytes: Int) {
         var generator = SeededGenerator(seed: UInt64(maxBytes))
         let store = ShardStore(pool: MemoryPool(hashMask: mask), stripeCount: 2)

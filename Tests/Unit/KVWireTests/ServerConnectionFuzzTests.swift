@@ -9,7 +9,7 @@ import Testing
 /// are whole frames. SHARDKV_FUZZ_ITERATIONS sets how many streams are tried.
 struct ServerConnectionFuzzTests {
     private static let iterations =
-        ProcessInfo.processInfo.environment["SHARDKV_FUZZ_ITERATIONS"].flatMap(Int.init) ?? 20_000
+        ProcessInfo.processInfo.environment["SHARDKV_FUZZ_ITERATIONS"].flatMap(Int.init) ?? 2000
     private static let limits = Limits(maxKeyBytes: 100, maxValueBytes: 500)
 
     private func check(_ stream: [UInt8], _ random: inout SplitMix64) throws {

@@ -1,6 +1,7 @@
 import ArgumentParser
 import KVOperations
 import ShardKV
+import TestTiers
 import Testing
 
 @testable import ShardKVCommand
@@ -55,31 +56,34 @@ import Testing
     }
 
     /// "Missing value" would be no help.
-    @Test(arguments: [
-        (["stress", "--ttl", "-1s"], "--ttl must not be negative"),
-        (["incr", "k", "-x"], "Unknown option '-x'"), (["incr", "k", "x"], "not a whole number"),
-        (["incr", "k", "1", "2"], "Unexpected argument '2'"),
-        (["touch", "k"], "Give the TTL once"), (["touch", "k", "1m", "--ttl", "2m"], "Give the TTL once"),
-        (["keys", "a", "--prefix", "b"], "Give either <prefix> or --prefix"),
-        (["stress", "--value-bytes", "2GiB"], "must be at most 1GiB"),
-        (["set", "k", "two", "words"], "quote a value that has spaces"),
-        (["set", "k", "v", "--tiemout", "5s"], "Did you mean '--timeout'?"),
-        (["contents", "1", "--shardmpa", "f"], "Did you mean '--shardmap'?"),
-        (["server", "--shardmap", "f", "--node", "n1", "--threads", "-1"], "--threads must be 1…256"),
-        (["server", "--shardmap", "f", "--node", "n1", "--max-wait", "-1s"], "--max-wait must not be negative"),
-        (["stress", "--ttl-check-buffer", "-1s"], "must not be negative"),
-        (["stress", "--duration", "-1s"], "--duration must be above 0"),
-        (["stress", "--get-qps", "-1"], "must be 0 or more"),
-        (["stress", "--num-keys", "-1"], "--num-keys must be 1 to"),
-        (["stress", "--max-pending", "-1"], "must be at least 1"),
-        (["stress", "--value-bytes", "-1"], "'-1' is invalid"),
-        (["status", "--wait-ready", "-1"], "must not be negative"),
-        (["status", "--wait-ready", "-1s"], "must not be negative"),
-        (["get", "k", "--timeout", "-1s"], "--timeout must be above 0"),
-        (["contents", "-1"], "must not be negative"), (["contents", "0"], "must not be 0"),
-        (["contents"], "Missing expected argument '<shard>'"), (["contents", "1", "2"], "Unexpected argument '2'"),
-        (["contents", "1", "--unknown"], "Unknown option '--unknown'"), (["contents", "x"], "not a whole number"),
-    ])
+    @Test(
+        .slow,
+        arguments: [
+            (["stress", "--ttl", "-1s"], "--ttl must not be negative"),
+            (["incr", "k", "-x"], "Unknown option '-x'"), (["incr", "k", "x"], "not a whole number"),
+            (["incr", "k", "1", "2"], "Unexpected argument '2'"),
+            (["touch", "k"], "Give the TTL once"), (["touch", "k", "1m", "--ttl", "2m"], "Give the TTL once"),
+            (["keys", "a", "--prefix", "b"], "Give either <prefix> or --prefix"),
+            (["stress", "--value-bytes", "2GiB"], "must be at most 1GiB"),
+            (["set", "k", "two", "words"], "quote a value that has spaces"),
+            (["set", "k", "v", "--tiemout", "5s"], "Did you mean '--timeout'?"),
+            (["contents", "1", "--shardmpa", "f"], "Did you mean '--shardmap'?"),
+            (["server", "--shardmap", "f", "--node", "n1", "--threads", "-1"], "--threads must be 1…256"),
+            (["server", "--shardmap", "f", "--node", "n1", "--max-wait", "-1s"], "--max-wait must not be negative"),
+            (["stress", "--ttl-check-buffer", "-1s"], "must not be negative"),
+            (["stress", "--duration", "-1s"], "--duration must be above 0"),
+            (["stress", "--get-qps", "-1"], "must be 0 or more"),
+            (["stress", "--num-keys", "-1"], "--num-keys must be 1 to"),
+            (["stress", "--max-pending", "-1"], "must be at least 1"),
+            (["stress", "--value-bytes", "-1"], "'-1' is invalid"),
+            (["status", "--wait-ready", "-1"], "must not be negative"),
+            (["status", "--wait-ready", "-1s"], "must not be negative"),
+            (["get", "k", "--timeout", "-1s"], "--timeout must be above 0"),
+            (["contents", "-1"], "must not be negative"), (["contents", "0"], "must not be 0"),
+            (["contents"], "Missing expected argument '<shard>'"), (["contents", "1", "2"], "Unexpected argument '2'"),
+            (["contents", "1", "--unknown"], "Unknown option '--unknown'"), (["contents", "x"], "not a whole number"),
+        ]
+    )
     func saysWhatIsWrong(words: [String], expected: String) {
         do {
             _ = try RootCommand.parseAsRoot(words)
@@ -164,7 +168,7 @@ import Testing
         #expect(StressCommand.spellingFlags(words) == spelled)
     }
 
-    @Test func everyCommandHasHelpWithExamples() {
+    @Test(.slow) func everyCommandHasHelpWithExamples() {
         for command in RootCommand.configuration.subcommands + ShardMapCommand.configuration.subcommands + [
             RootCommand.self
         ] {

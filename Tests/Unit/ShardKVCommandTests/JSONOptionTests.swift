@@ -1,8 +1,10 @@
 import ArgumentParser
+import TestTiers
 import Testing
 
 @testable import ShardKVCommand
 
+@Suite(.slow)
 struct JSONOptionTests {
     /// These print progress, a shard map or records (which are JSON), the shell's replies, or another program's output.
     private static let withoutData: Set = [

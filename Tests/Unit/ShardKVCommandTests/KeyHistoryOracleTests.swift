@@ -1,5 +1,5 @@
 import KVSharding
-import InputSizes
+import TestTiers
 import Testing
 
 @testable import KVStress

@@ -1,121 +1,120 @@
 import ArgumentParser
 import Foundation
 import TestCluster
+import TestTiers
 import Testing
 
 @testable import ShardKVCommand
 
-extension ProcessTests {
-    /// The folder of `shardkv setup`. scripts/test.sh setup installs one on hosts.
-    @Suite(.serialized)
-    final class SetupTests: Sendable {
-        private let folder = FileManager.default.temporaryDirectory.appending(path: "it's \(UUID().uuidString)").path
-        private let hosts = "10.0.0.1=a 10.0.0.2=a kv3.example=b fd00::4=c --tls-name kv.example"
+/// The folder of `shardkv setup`. scripts/test.sh setup installs one on hosts.
+@Suite(.slow, .serialized)
+final class SetupTests: Sendable {
+    private let folder = FileManager.default.temporaryDirectory.appending(path: "it's \(UUID().uuidString)").path
+    private let hosts = "10.0.0.1=a 10.0.0.2=a kv3.example=b fd00::4=c --tls-name kv.example"
 
-        deinit { try? FileManager.default.removeItem(atPath: folder) }
+    deinit { try? FileManager.default.removeItem(atPath: folder) }
 
-        @discardableResult
-        private func setup(_ command: String, _ words: String = "") async throws -> Finished {
-            try await RunningProcess(["setup", command, folder] + words.split(separator: " ").map(String.init)).finish()
+    @discardableResult
+    private func setup(_ command: String, _ words: String = "") async throws -> Finished {
+        try await RunningProcess(["setup", command, folder] + words.split(separator: " ").map(String.init)).finish()
+    }
+
+    private func shell(_ script: String) async throws -> Finished {
+        try await RunningProcess(["-ec", #"cd "$0"; "# + script, folder], executable: "/bin/sh").finish()
+    }
+
+    @Test func eachHostGetsStrictCertificatesAndEtcdSpansTheZones() async throws {
+        try #require(try await setup("create", hosts).exitCode == 0)
+        let verify = "openssl verify -x509_strict -purpose sslserver -CAfile operator/ca.pem"
+        for name in ["-verify_ip fd00::4", "-verify_hostname n4", "-verify_hostname kv.example"] {
+            #expect(try await shell("\(verify) \(name) hosts/n4/node.pem").exitCode == 0, "\(name)")
         }
+        #expect(try await shell("\(verify) hosts/n4/etcd-member.pem").errors.contains("verification failed"))
+        #expect(try await shell("dirname hosts/*/etcd-member.conf").text == "hosts/n1\nhosts/n3\nhosts/n4\n")
+        #expect(try await shell("find . ! -type l -perm /077; find hosts -name '*ca.key'").text == "")
+        let sourced = try await shell(#". operator/env; test -s "$SHARDKV_TLS_CA"; echo "$SHARDKV_TOKEN""#)
+        #expect(sourced.text.hasPrefix("shardkv_"))
+    }
 
-        private func shell(_ script: String) async throws -> Finished {
-            try await RunningProcess(["-ec", #"cd "$0"; "# + script, folder], executable: "/bin/sh").finish()
+    @Test func noCommandReplacesAKey() async throws {
+        try await setup("create", hosts)
+        let secrets = "cat operator/*.key operator/*ca.pem operator/*.token operator/secret hosts/n[1-4]/*.key"
+        let before = try await shell(secrets).text
+        let certificate = try await shell("cat hosts/n1/node.pem").text
+        for (command, words) in [("create", hosts), ("add", "10.0.0.5=b"), ("renew", ""), ("remove", "n5")] {
+            #expect(try await setup(command, words).exitCode == 0, "\(command)")
         }
+        #expect(try await shell(secrets).text == before)
+        #expect(try await shell("cat hosts/n1/node.pem").text != certificate)
+        _ = try await shell("rm operator/ca.key")
+        #expect(try await setup("renew").errors.contains("put the CA's key back"))
+    }
 
-        @Test func eachHostGetsStrictCertificatesAndEtcdSpansTheZones() async throws {
-            try #require(try await setup("create", hosts).exitCode == 0)
-            let verify = "openssl verify -x509_strict -purpose sslserver -CAfile operator/ca.pem"
-            for name in ["-verify_ip fd00::4", "-verify_hostname n4", "-verify_hostname kv.example"] {
-                #expect(try await shell("\(verify) \(name) hosts/n4/node.pem").exitCode == 0, "\(name)")
-            }
-            #expect(try await shell("\(verify) hosts/n4/etcd-member.pem").errors.contains("verification failed"))
-            #expect(try await shell("dirname hosts/*/etcd-member.conf").text == "hosts/n1\nhosts/n3\nhosts/n4\n")
-            #expect(try await shell("find . ! -type l -perm /077; find hosts -name '*ca.key'").text == "")
-            let sourced = try await shell(#". operator/env; test -s "$SHARDKV_TLS_CA"; echo "$SHARDKV_TOKEN""#)
-            #expect(sourced.text.hasPrefix("shardkv_"))
+    @Test func oneHostHasTheScheduleAndTheTokenOfTheBackups() async throws {
+        try await setup("create", hosts)
+        try await setup("add", "10.0.0.5=b")
+        let tokens = try await shell("cat operator/tokens").text
+        let copy = #"echo "it's $BACKUP" | cat"#
+        let words = ["setup", "backups", folder, "--every", "6h", "--host", "10.0.0.5", "--copy", copy]
+        try #require(try await RunningProcess(words).finish().exitCode == 0)
+        let token = try await shell("grep scheduled-backups operator/tokens").text
+        #expect(token.hasPrefix("scheduled-backups backup "))
+        try await setup("backups", "--keep 3")
+        #expect(try await shell("grep scheduled-backups operator/tokens").text == token)
+        // The command must accept the script's arguments, and get the copy command unchanged.
+        let script = try await shell(
+            #"sed "s|exec /usr/bin/shardkv backup|printf '%s\\\n'|" hosts/n5/backup.sh | sh"#
+        )
+        let command = try BackupCommand.parse(script.text.split(separator: "\n").map(String.init))
+        #expect(command.keep == 3 && command.copyCommand == copy)
+        #expect(command.follow && command.every == .seconds(6 * 3600))
+
+        try await setup("remove", "n5")
+        #expect(try await shell("echo hosts/*/backup.token").text == "hosts/n1/backup.token\n")
+        let next = try await shell("grep scheduled-backups operator/tokens").text
+        #expect(next != token && next.split(separator: "\n").count == 1)
+        try await setup("backups", "--off")
+        #expect(try await shell("find hosts -name 'backup*'; cat operator/tokens").text == tokens)
+    }
+
+    @Test func anOlderScheduleBecomesContinuousOnlyWithConsent() async throws {
+        try await setup("create", hosts)
+        try await setup("backups", "--keep 3")
+        _ = try await shell("sed -i s/isContinuous/unknown/ $(find . -name inventory.json)")
+        #expect(try await setup("install", "--ssh false").errors.contains("confirm with: shardkv setup backups"))
+        #expect(try await setup("backups").text.contains("keeps 3"))
+        #expect(try await setup("install", "--ssh false").errors.contains("n1 (10.0.0.1)"))
+    }
+
+    @Test(arguments: ["REDIS_LISTEN=127.0.0.1:9102", "ADMIN_LISTEN=127.0.0.1:9103"])
+    func theClusterPortYieldsToTheOperatorsOwnListeners(line: String) async throws {
+        let listener = "sed -n s/^SHARDKV_REDIS_CLUSTER_LISTEN=//p hosts/n1/n1.env"
+        try await setup("create", hosts)
+        #expect(try await shell(listener).text == "10.0.0.1:9103\n")
+        _ = try await shell("echo SHARDKV_SERVER_\(line) >>operator/server.env")
+        try await setup("renew")
+        #expect(try await shell(listener).text == "\n")
+    }
+
+    @Test func wrongInputChangesNothing() async throws {
+        #expect(try await setup("renew").errors.contains("name the folder of shardkv setup create"))
+        try await setup("create", hosts)
+        let content = "find . -type f | sort | xargs sha256sum"
+        let before = try await shell(content).text
+        for (command, words, advice) in [
+            ("create", "a b", "at least 3 hosts"), ("create", "a b c", "other hosts"),
+            ("add", "10.0.0.1=a", "already the host of n1"), ("add", "10.0.0.9", "all hosts have a zone"),
+            ("add", "10.0.0.9:9000=a", "without a port"), ("add", "$(reboot)=a", "neither a DNS name"),
+            ("remove", "n1", "shardkv setup replace"), ("remove", "n9", "there is no host n9"),
+            ("client", "N17 --allow read", "reserved for servers"), ("client", "web", "--allow read,write"),
+            ("backups", "--every 25h", "--every must be"), ("backups", "--host n9", "there is no host n9"),
+            ("install", "--ssh false", "n1 (10.0.0.1)"),
+        ] {
+            let result = try await setup(command, words)
+            #expect(result.exitCode >= 2 && result.errors.contains(advice), "\(command) \(words): \(result.errors)")
         }
-
-        @Test func noCommandReplacesAKey() async throws {
-            try await setup("create", hosts)
-            let secrets = "cat operator/*.key operator/*ca.pem operator/*.token operator/secret hosts/n[1-4]/*.key"
-            let before = try await shell(secrets).text
-            let certificate = try await shell("cat hosts/n1/node.pem").text
-            for (command, words) in [("create", hosts), ("add", "10.0.0.5=b"), ("renew", ""), ("remove", "n5")] {
-                #expect(try await setup(command, words).exitCode == 0, "\(command)")
-            }
-            #expect(try await shell(secrets).text == before)
-            #expect(try await shell("cat hosts/n1/node.pem").text != certificate)
-            _ = try await shell("rm operator/ca.key")
-            #expect(try await setup("renew").errors.contains("put the CA's key back"))
-        }
-
-        @Test func oneHostHasTheScheduleAndTheTokenOfTheBackups() async throws {
-            try await setup("create", hosts)
-            try await setup("add", "10.0.0.5=b")
-            let tokens = try await shell("cat operator/tokens").text
-            let copy = #"echo "it's $BACKUP" | cat"#
-            let words = ["setup", "backups", folder, "--every", "6h", "--host", "10.0.0.5", "--copy", copy]
-            try #require(try await RunningProcess(words).finish().exitCode == 0)
-            let token = try await shell("grep scheduled-backups operator/tokens").text
-            #expect(token.hasPrefix("scheduled-backups backup "))
-            try await setup("backups", "--keep 3")
-            #expect(try await shell("grep scheduled-backups operator/tokens").text == token)
-            // The command must accept the script's arguments, and get the copy command unchanged.
-            let script = try await shell(
-                #"sed "s|exec /usr/bin/shardkv backup|printf '%s\\\n'|" hosts/n5/backup.sh | sh"#
-            )
-            let command = try BackupCommand.parse(script.text.split(separator: "\n").map(String.init))
-            #expect(command.keep == 3 && command.copyCommand == copy)
-            #expect(command.follow && command.every == .seconds(6 * 3600))
-
-            try await setup("remove", "n5")
-            #expect(try await shell("echo hosts/*/backup.token").text == "hosts/n1/backup.token\n")
-            let next = try await shell("grep scheduled-backups operator/tokens").text
-            #expect(next != token && next.split(separator: "\n").count == 1)
-            try await setup("backups", "--off")
-            #expect(try await shell("find hosts -name 'backup*'; cat operator/tokens").text == tokens)
-        }
-
-        @Test func anOlderScheduleBecomesContinuousOnlyWithConsent() async throws {
-            try await setup("create", hosts)
-            try await setup("backups", "--keep 3")
-            _ = try await shell("sed -i s/isContinuous/unknown/ $(find . -name inventory.json)")
-            #expect(try await setup("install", "--ssh false").errors.contains("confirm with: shardkv setup backups"))
-            #expect(try await setup("backups").text.contains("keeps 3"))
-            #expect(try await setup("install", "--ssh false").errors.contains("n1 (10.0.0.1)"))
-        }
-
-        @Test(arguments: ["REDIS_LISTEN=127.0.0.1:9102", "ADMIN_LISTEN=127.0.0.1:9103"])
-        func theClusterPortYieldsToTheOperatorsOwnListeners(line: String) async throws {
-            let listener = "sed -n s/^SHARDKV_REDIS_CLUSTER_LISTEN=//p hosts/n1/n1.env"
-            try await setup("create", hosts)
-            #expect(try await shell(listener).text == "10.0.0.1:9103\n")
-            _ = try await shell("echo SHARDKV_SERVER_\(line) >>operator/server.env")
-            try await setup("renew")
-            #expect(try await shell(listener).text == "\n")
-        }
-
-        @Test func wrongInputChangesNothing() async throws {
-            #expect(try await setup("renew").errors.contains("name the folder of shardkv setup create"))
-            try await setup("create", hosts)
-            let content = "find . -type f | sort | xargs sha256sum"
-            let before = try await shell(content).text
-            for (command, words, advice) in [
-                ("create", "a b", "at least 3 hosts"), ("create", "a b c", "other hosts"),
-                ("add", "10.0.0.1=a", "already the host of n1"), ("add", "10.0.0.9", "all hosts have a zone"),
-                ("add", "10.0.0.9:9000=a", "without a port"), ("add", "$(reboot)=a", "neither a DNS name"),
-                ("remove", "n1", "shardkv setup replace"), ("remove", "n9", "there is no host n9"),
-                ("client", "N17 --allow read", "reserved for servers"), ("client", "web", "--allow read,write"),
-                ("backups", "--every 25h", "--every must be"), ("backups", "--host n9", "there is no host n9"),
-                ("install", "--ssh false", "n1 (10.0.0.1)"),
-            ] {
-                let result = try await setup(command, words)
-                #expect(result.exitCode >= 2 && result.errors.contains(advice), "\(command) \(words): \(result.errors)")
-            }
-            #expect(try await shell(content).text == before)
-            _ = try await shell("echo SHARDKV_SERVER_MAX_MEMROY=1GiB >>operator/server.env")
-            #expect(try await setup("install", "--ssh false").errors.contains("server.env: Unknown option"))
-        }
+        #expect(try await shell(content).text == before)
+        _ = try await shell("echo SHARDKV_SERVER_MAX_MEMROY=1GiB >>operator/server.env")
+        #expect(try await setup("install", "--ssh false").errors.contains("server.env: Unknown option"))
     }
 }

@@ -4,10 +4,11 @@ import KVSharding
 import KVStatus
 import KVWire
 import Simulation
+import TestTiers
 import Testing
 
 /// Three nodes with disks. The wall clock of n1, the preferred primary, is two hours off.
-@Suite struct ClockStoryTests {
+@Suite(.slow) struct ClockStoryTests {
     private static let errors: [Int64] = [-7_200_000, 7_200_000]
     private let names = ["n1", "n2", "n3"]
     private let cluster: SimulatedCluster

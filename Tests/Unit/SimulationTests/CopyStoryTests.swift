@@ -6,10 +6,11 @@ import KVSharding
 import KVStatus
 import KVWire
 import Simulation
+import TestTiers
 import Testing
 
 /// No failure destroys the last good copy, and the sick node goes.
-@Suite struct CopyStoryTests {
+@Suite(.slow) struct CopyStoryTests {
     /// The node stands still until the others have gone on without it.
     private func drop(_ name: String, _ story: Story) {
         let rest = story.members.filter { $0 != name }

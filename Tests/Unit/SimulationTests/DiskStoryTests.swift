@@ -5,10 +5,11 @@ import KVNode
 import KVSharding
 import KVWire
 import Simulation
+import TestTiers
 import Testing
 
 /// Nodes that keep their records on disks, told one event after the other.
-@Suite struct DiskStoryTests {
+@Suite(.slow) struct DiskStoryTests {
     private func restart(_ cluster: SimulatedCluster, _ names: [String]) { for name in names { cluster.start(name) } }
 
     private func story(_ cluster: SimulatedCluster) -> Comment {

@@ -4,10 +4,11 @@ import KVNode
 import KVSharding
 import KVWire
 import Simulation
+import TestTiers
 import Testing
 
 /// The rules P1 to P6: the view changes first, and the wait for the dropped replica's lease follows.
-@Suite struct FailoverStoryTests {
+@Suite(.slow) struct FailoverStoryTests {
     private static let three = ["n1", "n2", "n3"]
 
     private func story(

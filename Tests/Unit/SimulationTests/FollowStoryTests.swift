@@ -1,6 +1,7 @@
 import KVMembership
 import KVWire
 import Simulation
+import TestTiers
 import Testing
 
 /// What continuous backups would restore without a rule of docs/changes.md.
@@ -64,7 +65,7 @@ import Testing
     }
 
     /// Without C3 the backups have a state that never was. Without A2 they stay behind for ever.
-    @Test(arguments: zip([nil, Ablation.changeGaps, .backupAfterGap], ["b=2", "a=1 b=2", "a=1 b=1"]))
+    @Test(.slow, arguments: zip([nil, Ablation.changeGaps, .backupAfterGap], ["b=2", "a=1 b=2", "a=1 b=1"]))
     func aReaderThatWasAwayTakesAFullBackup(without rule: Ablation?, expected: String) throws {
         let (story, archive) = try begin(without: rule)
         #expect(story.cluster.delete("a", on: "n1") == "done")

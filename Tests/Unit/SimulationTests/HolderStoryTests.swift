@@ -6,10 +6,11 @@ import KVSharding
 import KVStatus
 import KVWire
 import Simulation
+import TestTiers
 import Testing
 
 /// R7, R10, R18: any two of three disks recover a durable shard, and only an operator accepts a loss.
-@Suite struct HolderStoryTests {
+@Suite(.slow) struct HolderStoryTests {
     private static let all = ["n1", "n2", "n3"]
     private var all: [String] { Self.all }
 

@@ -3,10 +3,11 @@ import KVNode
 import KVSharding
 import KVWire
 import Simulation
+import TestTiers
 import Testing
 
 /// Locks and fencing tokens across failovers, restarts and wrong clocks.
-@Suite struct LockStoryTests {
+@Suite(.slow) struct LockStoryTests {
     private func acquire(_ story: Story, for client: UInt64, ttlMilliseconds: Int64 = 0) -> SetRequest {
         var request = story.request("lock", "\(client)", client: client)
         (request.condition, request.withVersion, request.ttlMilliseconds) = (.absent, true, ttlMilliseconds)

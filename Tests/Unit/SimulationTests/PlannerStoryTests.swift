@@ -6,10 +6,11 @@ import KVSharding
 import KVStatus
 import KVWire
 import Simulation
+import TestTiers
 import Testing
 
 /// Planned clusters whose nodes are replaced after ten leases.
-@Suite struct PlannerStoryTests {
+@Suite(.slow) struct PlannerStoryTests {
     private let names = ["n1", "n2", "n3", "n4", "n5"]
 
     private func makePlanned(_ configure: (SimulatedCluster) -> Void = { _ in }) throws -> (SimulatedCluster, ShardMap)

@@ -1,8 +1,9 @@
 import Simulation
+import TestTiers
 import Testing
 
 /// Random histories with fixed seeds. `scripts/test.sh simulate` runs many more.
-@Suite struct RandomHistoryTests {
+@Suite(.slow) struct RandomHistoryTests {
     @Test(arguments: 1...8 as ClosedRange<UInt64>) func aHistoryKeepsThePromises(seed: UInt64) {
         let violations = SimulatedHistory(Scenario(seed: seed)).run().findings
         #expect(violations.isEmpty, "\(violations)")

@@ -7,10 +7,11 @@ import KVSharding
 import KVStatus
 import KVWire
 import Simulation
+import TestTiers
 import Testing
 
 /// The registry is lost, and rebuilt from the nodes (R19); machines and disks come back from snapshots.
-@Suite struct RebuildStoryTests {
+@Suite(.slow) struct RebuildStoryTests {
     private static let all = ["n1", "n2", "n3"]
 
     private func story(without rule: Ablation? = nil, _ configure: (SimulatedCluster) -> Void = { _ in }) throws

@@ -7,10 +7,11 @@ import KVSharding
 import KVStatus
 import KVWire
 import Simulation
+import TestTiers
 import Testing
 
 /// R10, R18: three replicas with disks lose their power, and not all of them come back.
-@Suite struct RecoveryStoryTests {
+@Suite(.slow) struct RecoveryStoryTests {
     private let all = ["n1", "n2", "n3"]
 
     private func story(isDurable: Bool = true, without rule: Ablation? = nil) throws -> Story {

@@ -7,10 +7,11 @@ import KVStatus
 import KVStorage
 import KVWire
 import Simulation
+import TestTiers
 import Testing
 
 /// R9, R13, R16: a repair harms neither the healthy nodes nor the last copy.
-@Suite struct RepairStoryTests {
+@Suite(.slow) struct RepairStoryTests {
     private static let all = ["n1", "n2", "n3"]
     private var all: [String] { Self.all }
 

@@ -3,10 +3,11 @@ import KVMembership
 import KVNode
 import KVWire
 import Simulation
+import TestTiers
 import Testing
 
 /// The rules S1 to S9. Each schedule ends well with its rule, and badly without it.
-@Suite struct ReplicationStoryTests {
+@Suite(.slow) struct ReplicationStoryTests {
     /// A retry fails at a lock. The lock is released. Then the first attempt arrives.
     @Test(arguments: [nil, Ablation.entryForEveryWrite]) func aFailedConditionStaysFailed(without rule: Ablation?)
         throws

@@ -6,10 +6,11 @@ import KVSharding
 import KVStatus
 import KVWire
 import Simulation
+import TestTiers
 import Testing
 
 /// R9: a copy goes on where it was interrupted.
-@Suite struct ResumeStoryTests {
+@Suite(.slow) struct ResumeStoryTests {
     private static let keyCount = 60
     private let story: Story
     private var cluster: SimulatedCluster { story.cluster }

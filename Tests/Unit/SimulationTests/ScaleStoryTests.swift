@@ -4,10 +4,11 @@ import KVRegistry
 import KVSharding
 import KVWire
 import Simulation
+import TestTiers
 import Testing
 
 /// The work of membership follows partners and changes, not shards and nodes.
-@Suite struct ScaleStoryTests {
+@Suite(.slow) struct ScaleStoryTests {
     private func names(_ numbers: some Sequence<Int>) -> [String] { numbers.map { "n\($0)" } }
 
     @Test func aDeathAndAReturnTakeFewWritesOfTheRegistry() throws {

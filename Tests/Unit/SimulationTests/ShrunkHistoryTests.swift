@@ -1,9 +1,10 @@
 import KVMembership
 import Simulation
+import TestTiers
 import Testing
 
 /// Histories that `scripts/test.sh simulate` has shrunk (docs/testing.md, "Shrinking").
-@Suite struct ShrunkHistoryTests {
+@Suite(.slow) struct ShrunkHistoryTests {
     /// Returns the symptoms of a history.
     private func replay(_ text: String, without rules: Ablation...) throws -> [Finding.Symptom] {
         let trace = try Trace(text)

@@ -6,10 +6,11 @@ import KVSharding
 import KVStatus
 import KVWire
 import Simulation
+import TestTiers
 import Testing
 
 /// Which nodes stay members of a shard, and which one is its primary.
-@Suite struct ViewStoryTests {
+@Suite(.slow) struct ViewStoryTests {
     /// The primary first, by the newest view that a node knows.
     private func members(_ cluster: SimulatedCluster, of shard: Int = 1) -> [String] {
         let shards = cluster.processes.values.flatMap { $0.node.status(now: .zero).shards }.filter { $0.shard == shard }

@@ -7,10 +7,11 @@ import KVShard
 import KVSharding
 import KVWire
 import Simulation
+import TestTiers
 import Testing
 
 /// What a watcher would be told without a rule.
-@Suite struct WatchStoryTests {
+@Suite(.slow) struct WatchStoryTests {
     private func poll(_ cursor: [UInt8], _ cluster: SimulatedCluster) throws -> WatchResponse {
         var answer: Result<WatchResponse, RPCError>?
         let request = WatchRequest(key: Array("k".utf8), isPrefix: true, cursor: cursor, waitMilliseconds: 50)

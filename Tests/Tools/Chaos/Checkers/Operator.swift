@@ -151,7 +151,7 @@ final class Operator: Sendable {
         }
     }
 
-    private func run(_ words: [String]) async throws -> Finished { try await start(words).finish() }
+    private func run(_ words: [String]) async throws -> Finished { try await start(words).finish(within: 120) }
 
     private func start(_ words: [String]) throws -> RunningProcess {
         cluster.recorder.note("the operator runs: shardkv \(words.joined(separator: " ").prefix(200))")

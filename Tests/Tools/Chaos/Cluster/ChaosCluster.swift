@@ -192,7 +192,9 @@ final class ChaosCluster: Sendable {
 
     /// Runs a command of `shardkv` on the clients' machine. Each has a log of its own.
     @discardableResult
-    func run(_ words: [String]) async throws -> Finished { try await base.command(words, isLogged: true).finish() }
+    func run(_ words: [String]) async throws -> Finished {
+        try await base.command(words, isLogged: true).finish(within: 120)
+    }
 
     /// Waits until every node serves what the map gives it.
     func waitUntilReady(_ moment: String) async throws {

@@ -156,7 +156,7 @@ struct Incident {
         let better = fault.other
         let third = cluster.nodes.filter { $0 != fault.node && $0 != better }
         try await cluster.stop(third, by: SIGTERM)
-        try await eventually("\(third) has left") { third.allSatisfy(cluster.views.hasDropped) }
+        try await eventually("\(third) has left", within: 120) { third.allSatisfy(cluster.views.hasDropped) }
         try await hold(seconds: 3)
         let snapshotTime = recorder.now
         try await cluster.pause([fault.node], during: server.machine.takeSnapshot)
@@ -175,7 +175,7 @@ struct Incident {
         recorder.note(isLost ? "the shards resume without the later writes" : "the shards wait for \(better)")
         try await hold(seconds: 2)
         try cluster.start([better])
-        try await eventually("\(better) is a member again") { server.isUp && cluster.views.isWhole }
+        try await eventually("\(better) is a member again", within: 120) { server.isUp && cluster.views.isWhole }
         if isLost { try await person.expect("lost acknowledged writes") }
         try await person.restoreSavedWrites()
         recorder.forgetVersions(since: snapshotTime)

@@ -81,7 +81,7 @@ final class ServerProcess: Sendable {
         let options = ["--listen", "\(host):\(ports[0])", "--redis-listen", "\(host):\(ports[1])"]
         if cluster.options.hasDisks || cluster.etcd == nil {
             let second = try cluster.launch(node, options: options)
-            try await eventually("a second \(node) is refused") { !second.isRunning || !isPatient() }
+            try await eventually("a second \(node) is refused", within: 120) { !second.isRunning || !isPatient() }
             if !second.isRunning, try await second.finish().exitCode == 0 {
                 throw ChaosError("a second \(node) exits without an error")
             }
@@ -92,7 +92,9 @@ final class ServerProcess: Sendable {
         let second = try cluster.launch(node, options: options)
         try await Task.sleep(for: .seconds(3))
         setPaused(false)
-        try await eventually("one of the two processes of \(node) exits") { !first.isRunning || !second.isRunning }
+        try await eventually("one of the two processes of \(node) exits", within: 120) {
+            !first.isRunning || !second.isRunning
+        }
         for process in [first, second] { process.end() }
         try start()
     }

@@ -3,12 +3,13 @@ import KVTLS
 import KVWire
 import Synchronization
 import TestCluster
+import TestTiers
 import Testing
 
 @testable import KVEventLoop
 
 /// Connections that have shown no token, and those that come and go at a full server.
-@Suite(.serialized)
+@Suite(.slow, .serialized)
 struct AnonymousTests {
     private static let certificates = Result { try TestCertificates(["n1@127.0.0.1"]) }
     private static let token = request(.authenticate)

@@ -1,7 +1,7 @@
 import Glibc
 import KVTLS
 import TestCluster
-import InputSizes
+import TestTiers
 import Testing
 
 @testable import KVEventLoop
