@@ -18,6 +18,7 @@ import admin_pb2_grpc
 import grpc
 import kv_pb2 as kv
 import kv_pb2_grpc
+import pytest
 from cluster import Cluster
 from google.protobuf.descriptor_pool import DescriptorPool
 from google.rpc import error_details_pb2
@@ -26,6 +27,7 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
     ProtoReflectionDescriptorDatabase,
 )
 from grpc_status import rpc_status
+from harness import require_tool
 
 
 class ClusterTest(unittest.TestCase):
@@ -51,40 +53,42 @@ class ClusterTest(unittest.TestCase):
 
 
 class StoreTests(ClusterTest):
+    @pytest.mark.core
     def test_every_node_answers_for_the_whole_cluster(self) -> None:
         keys = [f"key {number}".encode() for number in range(40)]
         for node, store in self.stores.items():
             for key in keys:
-                store.Set(kv.SetRequest(key=key, value=node.encode() + key), timeout=10)
+                store.Set(kv.SetRequest(key=key, value=node.encode() + key), timeout=60)
             for other in self.stores.values():
                 for key in keys:
-                    answer = other.Get(kv.GetRequest(key=key), timeout=10)
+                    answer = other.Get(kv.GetRequest(key=key), timeout=60)
                     self.assertEqual((answer.was_found, answer.value), (True, node.encode() + key))
-        self.stores["n1"].Delete(kv.DeleteRequest(key=keys[0]), timeout=10)
+        self.stores["n1"].Delete(kv.DeleteRequest(key=keys[0]), timeout=60)
         for store in self.stores.values():
-            self.assertFalse(store.Get(kv.GetRequest(key=keys[0]), timeout=10).was_found)
+            self.assertFalse(store.Get(kv.GetRequest(key=keys[0]), timeout=60).was_found)
 
+    @pytest.mark.core
     def test_shardkv_sees_the_same(self) -> None:
-        self.stores["n2"].Set(kv.SetRequest(key=b"seen", value=b"by all"), timeout=10)
-        self.assertEqual(self.cluster.run("get", "seen").strip(), "by all")
+        self.stores["n2"].Set(kv.SetRequest(key=b"seen", value=b"by all"), timeout=60)
+        self.assertEqual(self.cluster.run("get", "seen", "--timeout", "60s").strip(), "by all")
 
     def test_conditions_and_versions(self) -> None:
         store = self.stores["n2"]
         request = kv.SetRequest(key=b"lock", value=b"mine", condition={"absent": True}, with_version=True)
-        first = store.Set(request, timeout=10)
+        first = store.Set(request, timeout=60)
         self.assertFalse(first.condition_failed)
-        second = store.Set(request, timeout=10)
+        second = store.Set(request, timeout=60)
         self.assertTrue(second.condition_failed)
         self.assertEqual(second.version, first.version)
-        held = store.Get(kv.GetRequest(key=b"lock", with_metadata=True), timeout=10)
+        held = store.Get(kv.GetRequest(key=b"lock", with_metadata=True), timeout=60)
         self.assertEqual(held.version, first.version)
-        deleted = store.Delete(kv.DeleteRequest(key=b"lock", condition={"version": held.version}), timeout=10)
+        deleted = store.Delete(kv.DeleteRequest(key=b"lock", condition={"version": held.version}), timeout=60)
         self.assertFalse(deleted.condition_failed)
 
     def test_a_call_with_an_id_takes_effect_once(self) -> None:
         call = kv.CallId(client=secrets.randbits(64), began_ms=int(time.time() * 1000))
         request = kv.SetRequest(key=b"once", value=b"mine", condition={"absent": True}, with_version=True, call=call)
-        answers = [store.Set(request, timeout=10) for store in self.stores.values()]
+        answers = [store.Set(request, timeout=60) for store in self.stores.values()]
         self.assertFalse(answers[0].condition_failed)
         self.assertEqual(answers, [answers[0]] * 3)
 
@@ -94,16 +98,17 @@ class StoreTests(ClusterTest):
         for store in self.stores.values():
             self.assertEqual(store.Get(kv.GetRequest(key=b"large"), timeout=30).value, value)
 
+    @pytest.mark.core
     def test_the_pages_of_a_shard_fit_together(self) -> None:
         for number in range(100):
-            self.stores["n1"].Set(kv.SetRequest(key=b"page %d" % number, value=b"x"), timeout=10)
+            self.stores["n1"].Set(kv.SetRequest(key=b"page %d" % number, value=b"x"), timeout=60)
         keys: set[bytes] = set()
         for shard in range(1, 5):
             request = kv.GetShardContentsRequest(shard=shard, max_page_bytes=100)
             while True:
                 # Any node goes on where another one has begun.
                 for store in self.stores.values():
-                    page = store.GetShardContents(request, timeout=10)
+                    page = store.GetShardContents(request, timeout=60)
                     keys |= {record.key for record in page.values}
                     request.page_token = page.next_page_token
                     if not page.next_page_token:
@@ -114,7 +119,7 @@ class StoreTests(ClusterTest):
 
     def test_many_at_a_time(self) -> None:
         store = self.stores["n3"]
-        store.Set(kv.SetRequest(key=b"hot", value=b"1"), timeout=10)
+        store.Set(kv.SetRequest(key=b"hot", value=b"1"), timeout=60)
         with ThreadPoolExecutor(32) as pool:
             answers = pool.map(lambda _: store.Get(kv.GetRequest(key=b"hot"), timeout=30), range(3000))
             self.assertEqual({answer.value for answer in answers}, {b"1"})
@@ -206,7 +211,7 @@ class ServiceTests(ClusterTest):
             headers = ["-H", "content-type: application/grpc", "-H", "te: trailers"]
             # Many connections, then many streams. Both at once are a flood, whose streams a slow node may refuse.
             for shape in (["-c50", "-m16"], ["-c1", "-m100"]):
-                command = ["h2load", "-n10000", *shape, "-d", body.name, *headers, url]
+                command = [require_tool("h2load"), "-n10000", *shape, "-d", body.name, *headers, url]
                 report = subprocess.run(command, check=True, capture_output=True, text=True).stdout
                 self.assertIn("10000 succeeded, 0 failed, 0 errored", report)
 

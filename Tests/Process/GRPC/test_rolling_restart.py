@@ -1,4 +1,4 @@
-"""The locks of the example. This takes a minute, so only `scripts/test.sh grpc --restart` runs it."""
+"""The locks of the example survive a rolling restart."""
 
 import contextlib
 import os
@@ -11,10 +11,12 @@ from unittest import mock
 import failover
 import harness
 import kv_pb2 as kv
+import pytest
 from recipes import Lock
 
 
 class RollingRestartTests(unittest.TestCase):
+    @pytest.mark.long
     def test_no_renewed_lock_lapses(self) -> None:
         def observe() -> None:
             while not ended.wait(0.02):

@@ -9,7 +9,6 @@ load.py, load.go and load.c print these lines, and exit if an increment fails wi
 They take turns at the lock `turns`. The first owner of the lock `kept` never releases it.
 """
 
-import argparse
 import itertools
 import re
 import shutil
@@ -159,9 +158,6 @@ def check_locks(loads):
 
 
 def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--short", action="store_true")
-    arguments = parser.parse_args()
     rows = []
 
     def add_row(fault):
@@ -178,7 +174,7 @@ def main():
         for load in loads:
             load.take()
         # A load stays with one node until that fails. So it meets at least one of the three faults of a kind.
-        for fault, node in zip(FAULTS[:2], NODES) if arguments.short else itertools.product(FAULTS, NODES):
+        for fault, node in itertools.product(FAULTS, NODES):
             suffer(cluster, network, fault, node)
             add_row(f"{node} {fault}")
             assert not any(load.unknown for load in loads), "an outcome is unknown, although two nodes ran"

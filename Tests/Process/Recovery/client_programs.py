@@ -14,7 +14,7 @@ from harness import ROOT, call, server_program
 SOURCES = Path(__file__).parent / "clients"
 GO_PROGRAMS = ROOT / ".build/go/bin"
 STUBS = ROOT / ".build/tools/grpc-stubs"
-STUB_PYTHON = ["env", f"PYTHONPATH={STUBS}:{ROOT}/examples/grpc", ROOT / ".build/tools/grpc-python/bin/python", "-Bu"]
+STUB_PYTHON = ["env", f"PYTHONPATH={STUBS}:{ROOT}/examples/grpc", ROOT / ".build/python/bin/python", "-Bu"]
 DEFAULT_TIMEOUT = 3
 IS_MEASURING = bool(os.environ.get("SHARDKV_MEASURE"))
 """The machine is quiet, so the tests may insist on times."""

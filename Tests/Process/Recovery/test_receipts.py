@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import time
 
+import pytest
 from direct import ALL, Connection, call, read_all, restart_all
 from harness import Cluster, SimulatedDisk, eventually
 
@@ -31,6 +32,7 @@ def check_that_a_receipt_belongs_to_its_token(cluster: Cluster, other_token: str
         assert not connection.call(copy).version
 
 
+@pytest.mark.core
 def test_replicated_writes_end_on_receipts_and_outlive_a_power_cut() -> None:
     with Cluster(policy={"shards": 1}, start=False) as cluster:
         credentials, disks = cluster.credentials, [SimulatedDisk(node) for node in cluster.nodes.values()]

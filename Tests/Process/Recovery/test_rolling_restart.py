@@ -19,6 +19,7 @@ def script(cluster: Cluster, command: str, seconds: int) -> Process:
     return Process(ROOT / "scripts/rolling-restart.sh", cluster.url, command, environment=variables)
 
 
+@pytest.mark.core
 def test_a_command_that_returns_early(cluster: Cluster) -> None:
     with script(cluster, "true", 600) as run:
 

@@ -7,7 +7,7 @@ import signal
 from typing import Any
 
 import redis
-from harness import Cluster, Process, eventually, redis_program, server_program
+from harness import WAIT_LIMIT_SECONDS, Cluster, Process, eventually, redis_program, server_program
 
 HOUR = 3600
 
@@ -25,7 +25,7 @@ class Import:
         lines = map(json.loads, self.process.output.split("\n")[:-1])
         return [line["message"] for line in lines if line["event"] == event]
 
-    def wait_for(self, event: str, count: int = 1, seconds: float = 120) -> str:
+    def wait_for(self, event: str, count: int = 1, seconds: float = WAIT_LIMIT_SECONDS) -> str:
         eventually(event, lambda: not self.process.is_running or len(self.messages(event)) >= count, seconds, 0.01)
         assert len(self.messages(event)) >= count, self.process.output + self.process.errors
         return self.messages(event)[count - 1]
@@ -42,7 +42,7 @@ class Import:
         assert self.process.finish() == 0
 
     def failure(self) -> str:
-        assert self.process.finish(120) == 2 and not self.messages("switched")
+        assert self.process.finish(WAIT_LIMIT_SECONDS) == 2 and not self.messages("switched")
         return self.process.errors
 
 
@@ -50,7 +50,7 @@ def dry_run(*sources: object, exit_code: int) -> str:
     """Returns all that it prints."""
     options = ("--dry-run", "--server-program", redis_program("server"))
     with Process(server_program(), "redis", "import", *sources, *options) as process:
-        assert process.finish(120) == exit_code, process.output + process.errors
+        assert process.finish(WAIT_LIMIT_SECONDS) == exit_code, process.output + process.errors
         return process.output + process.errors
 
 

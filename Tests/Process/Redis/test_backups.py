@@ -51,6 +51,7 @@ def backup(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterat
         cluster.run("delete", "cart:plain")
 
 
+@pytest.mark.core
 def test_valkey_gets_equal_values_types_and_ttls(cluster: Cluster, backup: Path, tmp_path: Path) -> None:
     with real_redis(tmp_path) as port:
         # The second import must replace the collections, and not add to them.

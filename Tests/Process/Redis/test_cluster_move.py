@@ -29,7 +29,7 @@ TTL = 10
 # Each session is written every 12 s, so they also expire at the rate of the writes.
 SESSIONS = [f"session:{number}" for number in range(RATE * (TTL + 2))]
 
-pytestmark = pytest.mark.skipif(not KEYS, reason="it measures, and needs SHARDKV_TEST_KEYS")
+pytestmark = [pytest.mark.long, pytest.mark.skipif(not KEYS, reason="it measures, and needs SHARDKV_TEST_KEYS")]
 
 
 def primary_of(key: str) -> int:

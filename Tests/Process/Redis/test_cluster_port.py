@@ -99,6 +99,7 @@ def first(cluster: Cluster, client: redis.Redis) -> Iterator[Wire]:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
+@pytest.mark.core
 def test_a_library_finds_three_masters(cluster: Cluster, first: Wire, protocol: int) -> None:
     seed = cluster.nodes["n2"]
     with redis.RedisCluster(seed.host, seed.redis_port, protocol=protocol, **client_options(cluster)) as client:
@@ -198,7 +199,6 @@ def test_slots_share_a_connection(cluster: Cluster, first: Wire, sharded: int) -
     assert replies == [reply for reply in (":21", "-ERR", ":22", "-CROSSSLOT") for _ in keys]
 
 
-@pytest.mark.long
 def test_no_request_fails_in_a_rolling_restart(own: Cluster) -> None:
     wait_for_masters(own, *own.nodes)
     with StubbornClient(own) as plain, StubbornClient(own) as transactional, ThreadPoolExecutor() as pool:
@@ -214,7 +214,6 @@ def test_no_request_fails_in_a_rolling_restart(own: Cluster) -> None:
         assert len(set(plain.slots.values())) == 3
 
 
-@pytest.mark.long
 def test_a_client_follows_a_removal() -> None:
     with Cluster(4, redis=True, policy={"shards": 4}) as cluster:
         wait_for_masters(cluster, *cluster.nodes)
@@ -227,7 +226,6 @@ def test_a_client_follows_a_removal() -> None:
             client.count()
 
 
-@pytest.mark.long
 def test_the_last_node_keeps_its_slots_while_it_stops() -> None:
     with Cluster(1, redis=True, etcd_members=0, shard_map=[["n1"]]) as cluster, master(cluster, "n1") as subscriber:
         idle = cluster.enter_context(master(cluster, "n1"))
@@ -239,7 +237,6 @@ def test_the_last_node_keeps_its_slots_while_it_stops() -> None:
         cluster.wait_for_exit("n1")
 
 
-@pytest.mark.long
 def test_a_client_outlives_its_master(own: Cluster) -> None:
     wait_for_masters(own, *own.nodes)
     with StubbornClient(own, tries_others=True) as client:
@@ -248,7 +245,6 @@ def test_a_client_outlives_its_master(own: Cluster) -> None:
         client.count()
 
 
-@pytest.mark.long
 def test_an_abandoned_scan_hides_no_keys_from_the_next(own: Cluster) -> None:
     def scan(wire: Wire, cursor: str) -> list[str]:
         return re.findall(r"\w+", wire.ask(f"SCAN {cursor}")[0])
@@ -266,7 +262,6 @@ def test_an_abandoned_scan_hides_no_keys_from_the_next(own: Cluster) -> None:
         assert sorted(found) == sorted(re.findall(r"\w+", fresh.ask("KEYS *")[0]))
 
 
-@pytest.mark.long
 def test_a_shared_address_is_not_announced() -> None:
     options = {"redis_cluster_address": "balancer:6380"}
     with Cluster(2, redis=True, etcd_members=0, shard_map=[["n1", "n2"]], options=options) as cluster:
@@ -275,7 +270,6 @@ def test_a_shared_address_is_not_announced() -> None:
             eventually("the master is an ordinary port", lambda: set(read_slots(wire).values()) < ordinary)
 
 
-@pytest.mark.long
 def test_a_node_that_hangs_loses_its_slots_until_it_wakes(own: Cluster) -> None:
     own.send(signal.SIGSTOP, "n1")
     wait_for_masters(own, "n2", "n3")
@@ -283,7 +277,6 @@ def test_a_node_that_hangs_loses_its_slots_until_it_wakes(own: Cluster) -> None:
     wait_for_masters(own, *own.nodes)
 
 
-@pytest.mark.long
 @pytest.mark.skipif(not Network.is_available(), reason="needs network namespaces")
 def test_nodes_that_disagree_redirect_nobody() -> None:
     with Network() as network, Cluster(redis=True, policy={"shards": 4}, network=network) as cluster:
@@ -304,7 +297,7 @@ def test_nodes_that_disagree_redirect_nobody() -> None:
         assert read_slots(wires[0]) == read_slots(wires[1])
 
 
-@pytest.mark.long
+@pytest.mark.upgrade
 def test_the_ports_are_announced_only_while_all_nodes_have_one(own: Cluster) -> None:
     """With SHARDKV_OLDER_BINARY, n3 is rolled back to that release, and keeps its settings."""
     wait_for_masters(own, *own.nodes)

@@ -141,7 +141,6 @@ def test_a_restore_replaces_a_later_state_as_a_whole(cluster: Cluster, client: r
     client.flushdb()
 
 
-@pytest.mark.long
 def test_an_index_of_100000_logins_moves_and_drains(cluster: Cluster, client: redis.Redis) -> None:
     def written() -> list[int]:
         counters = (Path(f"/proc/{node.process.id}/io").read_text() for node in cluster.nodes.values())
@@ -161,7 +160,6 @@ def test_an_index_of_100000_logins_moves_and_drains(cluster: Cluster, client: re
     wait_until_freed(cluster, most=30)
 
 
-@pytest.mark.long
 def test_collecting_goes_on_after_a_failover_and_a_restart() -> None:
     with Cluster(redis=True, policy={"shards": 4}) as own, connect(own) as client:
         fill(client, "first", 20_000)
@@ -180,7 +178,6 @@ def test_collecting_goes_on_after_a_failover_and_a_restart() -> None:
         eventually("no node has a page", lambda: sum(node.metric("keys") for node in own.nodes.values()) == 0)
 
 
-@pytest.mark.long
 def test_a_full_node_can_trim_and_delete() -> None:
     policy, options = {"shards": 4, "replicas": 1}, {"max_memory": "64MiB"}
     with Cluster(1, redis=True, etcd_members=0, policy=policy, options=options) as small, connect(small) as client:
@@ -198,7 +195,6 @@ def test_a_full_node_can_trim_and_delete() -> None:
         )
 
 
-@pytest.mark.long
 def test_a_restore_adapts_to_a_small_size_limit(tmp_path: Path) -> None:
     policy = {"shards": 4, "replicas": 1, "max_value_bytes": "64KiB", "max_key_bytes": "1KiB"}
     with Cluster(1, redis=True, etcd_members=0, policy=policy) as small, connect(small) as client:

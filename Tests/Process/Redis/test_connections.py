@@ -19,6 +19,7 @@ def wire(cluster: Cluster, client: redis.Redis) -> Iterator[Wire]:
 
 
 @pytest.mark.parametrize("node", ["n1", "n2", "n3"])
+@pytest.mark.core
 def test_a_pipeline_keeps_its_order_at_every_node(cluster: Cluster, client: redis.Redis, node: str) -> None:
     commands, expected = [], []
     for number in range(1, 301):
@@ -67,7 +68,6 @@ def test_malformed_input_ends_only_its_connection(wire: Wire, client: redis.Redi
     assert client.get("a") == b"1"
 
 
-@pytest.mark.long
 def test_a_client_that_never_reads_is_closed_at_the_memory_budget() -> None:
     options = {"max_connection_memory": "8MiB", "max_value_bytes": "1MiB"}
     own = Cluster(1, shard_map=[["n1"]], redis=True, etcd_members=0, options=options)
@@ -79,6 +79,7 @@ def test_a_client_that_never_reads_is_closed_at_the_memory_budget() -> None:
         assert modest.ask("INCR a", f"SET a {too_long}", "INCR a") == [":2", "-ERR", ":3"]
 
 
+@pytest.mark.core
 def test_hello_and_reset(wire: Wire) -> None:
     assert wire.ask("HELLO 4", "HELLO 3 AUTH default wrong", "GET a") == ["-NOPROTO", "-WRONGPASS", "$-1"]
     assert "proto :3" in wire.ask("HELLO 3 SETNAME me")[0]
@@ -86,6 +87,7 @@ def test_hello_and_reset(wire: Wire) -> None:
     assert wire.ask("RESET", "GET a") == ["+RESET", "-NOAUTH"]
 
 
+@pytest.mark.core
 def test_transactions(wire: Wire) -> None:
     assert wire.ask("EXEC", "DISCARD", "MULTI", "MULTI", "EXEC") == ["-ERR", "-ERR", "+OK", "-ERR", "[]"]
     assert wire.ask("MULTI", "SET a 1", "UNWATCH", "PING", "INCR a", "EXEC")[-1] == "[+OK +OK +PONG :2]"
@@ -95,6 +97,7 @@ def test_transactions(wire: Wire) -> None:
     assert wire.ask("MULTI", "SELECT 7", "GET a", "EXEC", "GET a")[-2:] == ["[+OK $-1]", "$-1"]
 
 
+@pytest.mark.core
 def test_watch(wire: Wire, client: redis.Redis) -> None:
     assert wire.ask("WATCH a b", "MULTI", "INCR a", "EXEC", "WATCH a")[-2] == "[:1]"
     client.set("a", 1)
@@ -106,6 +109,7 @@ def test_watch(wire: Wire, client: redis.Redis) -> None:
     assert wire.ask("WATCH a", "INCR a", "UNWATCH", "MULTI", "EXEC")[-1] == "[]"
 
 
+@pytest.mark.core
 def test_anonymous_clients(cluster: Cluster) -> None:
     with Wire(cluster, token=False) as wire:
         assert set(wire.ask("GET a", "PING", "HELLO 3", "INFO", "CLUSTER SLOTS", "MULTI")) == {"-NOAUTH"}

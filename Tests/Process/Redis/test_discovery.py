@@ -38,7 +38,6 @@ def test_the_port_needs_hash_tags() -> None:
         Cluster(1, shard_map=[["n1"], ["n1"]], redis=True, etcd_members=0, secure=False, disks=False)
 
 
-@pytest.mark.long
 def test_a_new_master_is_announced_only_when_a_former_one_has_failed(own: Cluster) -> None:
     """go-redis abandons its commands at an announcement, and a working node would still forward them."""
     primary = primary_first(own)[0]
@@ -57,7 +56,6 @@ def test_a_new_master_is_announced_only_when_a_former_one_has_failed(own: Cluste
         assert any(line.startswith(f"[message +switch-master db0 {old} ") for line in iter(switches.read, ""))
 
 
-@pytest.mark.long
 def test_the_failover_of_another_node_is_a_pause(own: Cluster) -> None:
     primary, other, _ = primary_first(own)
     client = connect(own, other)
@@ -83,7 +81,6 @@ def test_the_failover_of_another_node_is_a_pause(own: Cluster) -> None:
     assert set(scanned) == keys
 
 
-@pytest.mark.long
 def test_a_write_in_doubt_fails_the_commands_behind_it(own: Cluster) -> None:
     primary, other, third = primary_first(own)
     with Wire(own, other) as wire:
@@ -106,7 +103,6 @@ def test_a_write_in_doubt_fails_the_commands_behind_it(own: Cluster) -> None:
     assert connect(own, other).get("b") is None
 
 
-@pytest.mark.long
 def test_a_drain_answers_all_that_it_has_executed(own: Cluster) -> None:
     primary, other, _ = primary_first(own)
 
@@ -127,7 +123,6 @@ def test_a_drain_answers_all_that_it_has_executed(own: Cluster) -> None:
         assert waiter.read() == ""
 
 
-@pytest.mark.long
 def test_a_drain_closes_an_idle_connection_with_its_next_reply(own: Cluster) -> None:
     with ThreadPoolExecutor() as pool, Wire(own, "n1") as subscriber, Wire(own, "n1") as idle:
         subscriber.ask("SUBSCRIBE news")

@@ -31,7 +31,7 @@ RATE = int(os.environ.get("SHARDKV_TEST_RATE", "1000"))
 STALL = int(os.environ.get("SHARDKV_TEST_STALL", "0"))
 WRITERS = 12
 
-pytestmark = pytest.mark.skipif(not KEYS, reason="it measures, and needs SHARDKV_TEST_KEYS")
+pytestmark = [pytest.mark.long, pytest.mark.skipif(not KEYS, reason="it measures, and needs SHARDKV_TEST_KEYS")]
 
 
 @contextlib.contextmanager

@@ -19,8 +19,6 @@ from imports import contents
 from servers import connect
 from worker import Worker
 
-pytestmark = pytest.mark.long
-
 
 def one_node(shards: int = 4, start: bool = True) -> Cluster:
     return Cluster(1, redis=True, etcd_members=0, policy={"shards": shards, "replicas": 1}, start=start)
@@ -292,6 +290,7 @@ def test_restarts_leave_no_gap_and_sharding_does(own: Cluster, tmp_path: Path) -
     assert json.loads(call(own.program, "export", tmp_path, "--allow-damage"))["key"] == "stays"
 
 
+@pytest.mark.core
 def test_the_advised_restore_keeps_the_newest_value(own: Cluster) -> None:
     """Only n2 has "paid", and returns after the shards have gone on from the older copy of n3."""
     keys = [f"payment:{number}" for number in range(300)]
@@ -358,6 +357,7 @@ def test_only_an_administrator_ends_the_protection_against_flushes(site: Cluster
     assert sessions.flushdb()
 
 
+@pytest.mark.upgrade
 @pytest.mark.skipif("SHARDKV_OLDER_BINARY" not in os.environ, reason="SHARDKV_OLDER_BINARY must name release 0.3.0")
 def test_beside_an_older_release_there_are_full_backups_that_it_restores(site: Cluster, tmp_path: Path) -> None:
     older = Path(os.environ["SHARDKV_OLDER_BINARY"])

@@ -104,7 +104,6 @@ def test_a_database_that_outgrows_a_node_is_named_and_not_restored(small: Cluste
     assert connect(small, db=5).dbsize() == 0
 
 
-@pytest.mark.long
 def test_new_keys_must_leave_the_other_databases_their_memory(tmp_path: Path) -> None:
     """Each copy fits the node alone."""
     with one_node("40MiB") as cluster, real_redis(tmp_path) as port:

@@ -71,7 +71,6 @@ def test_a_program_without_tls_reaches_every_node(cluster: Cluster, client: redi
             plain(port, None).get("quota")
 
 
-@pytest.mark.long
 def test_a_node_with_another_name_is_refused(cluster: Cluster, tmp_path: Path) -> None:
     with haproxy(cluster, tmp_path, {"verifyhost n1": "verifyhost n9", "verifyhost n2": "verifyhost n9"}) as port:
         assert {connected(port, cluster).info("server")["tcp_port"] for _ in range(6)} == {
@@ -79,7 +78,6 @@ def test_a_node_with_another_name_is_refused(cluster: Cluster, tmp_path: Path) -
         }
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("fault", [signal.SIGSTOP, signal.SIGKILL])
 def test_a_program_without_a_timeout_survives_its_node(own: Cluster, tmp_path: Path, fault: int) -> None:
     with haproxy(own, tmp_path) as port:
@@ -99,7 +97,6 @@ def test_a_program_without_a_timeout_survives_its_node(own: Cluster, tmp_path: P
         assert quota == b"7" and server["tcp_port"] != serving
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("slow_step", ["drain", "copy"])
 def test_a_clean_restart_cuts_no_running_call(tmp_path: Path, slow_step: str) -> None:
     """The node answers calls, but is not ready for over three checks, because a shard is copied from it or to it."""
@@ -139,7 +136,6 @@ def test_a_clean_restart_cuts_no_running_call(tmp_path: Path, slow_step: str) ->
         assert [counter.result() for counter in counters] == [0] * 12
 
 
-@pytest.mark.long
 def test_the_end_of_a_drain_cuts_no_running_call(tmp_path: Path) -> None:
     """Idle connections are used one after another, until the node has exited."""
     with (

@@ -409,6 +409,7 @@ def test_a_source_with_a_password_and_tls(target: Cluster, tmp_path: Path) -> No
         assert contents(connect(target)) == contents(old)
 
 
+@pytest.mark.core
 def test_a_hosted_source_is_imported_live(target: Cluster, tmp_path: Path) -> None:
     forbidden = ("PSYNC", "SYNC", "REPLCONF", "CONFIG", "DEBUG", "SAVE", "BGSAVE", "KEYS")
     with real_redis(tmp_path, *(word for name in forbidden for word in ("--rename-command", name, ""))) as port:

@@ -167,7 +167,6 @@ def test_a_push_wakes_few_waiters(cluster: Cluster, client: redis.Redis, databas
         assert {waiter.read() for waiter in waiters} == {"[turns item]"}
 
 
-@pytest.mark.long
 def test_a_node_without_a_replica() -> None:
     with Cluster(2, redis=True, policy={"shards": 4, "replicas": 1}) as cluster, contextlib.ExitStack() as stack:
         _, port = connect(cluster).sentinel_get_master_addr_by_name("db0", return_responses=True)
@@ -192,7 +191,6 @@ def test_a_node_without_a_replica() -> None:
         assert waiters[0].read() == "[q item]"
 
 
-@pytest.mark.long
 def test_a_slow_subscriber_is_disconnected_before_a_gap(cluster: Cluster) -> None:
     with Wire(cluster) as wire, connect(cluster) as client:
         wire.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 << 10)
@@ -210,7 +208,6 @@ def test_a_slow_subscriber_is_disconnected_before_a_gap(cluster: Cluster) -> Non
         assert "may have missed messages" in message
 
 
-@pytest.mark.long
 def test_subscribers_and_cluster_clients_see_a_failover(own: Cluster) -> None:
     primary, other, _ = primary_first(own)
     client = connect(own, other)
@@ -238,7 +235,6 @@ def test_subscribers_and_cluster_clients_see_a_failover(own: Cluster) -> None:
     assert client.info("replication")["connected_slaves"] == 1
 
 
-@pytest.mark.long
 def test_a_connection_has_a_limited_number_of_subscriptions() -> None:
     policy = {"shards": 2, "replicas": 1}
     with Cluster(1, redis=True, etcd_members=0, policy=policy) as single, Wire(single) as wire:

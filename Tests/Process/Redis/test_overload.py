@@ -110,7 +110,6 @@ def slowly_starting_workers(server: int) -> Iterator[None]:
         thread.join()
 
 
-@pytest.mark.long
 def test_endless_scripts_leave_a_worker_for_other_tokens(cluster: Cluster, heavy_token: str) -> None:
     with contextlib.ExitStack() as stack:
         clients = [stack.enter_context(connect(cluster, node)) for node in cluster.nodes]

@@ -86,6 +86,7 @@ def test_random_items(client: redis.Redis, command: str, name_bytes: int) -> Non
             client.execute_command(command, command, endless)
 
 
+@pytest.mark.upgrade
 @pytest.mark.skipif("SHARDKV_OLDER_BINARY" not in os.environ, reason="SHARDKV_OLDER_BINARY must name release 0.3.0")
 def test_an_older_primary_gets_no_part_of_a_transaction() -> None:
     older = Path(os.environ["SHARDKV_OLDER_BINARY"])
@@ -111,6 +112,7 @@ def test_an_older_primary_gets_no_part_of_a_transaction() -> None:
         assert client.execute_command("DELIFEQ", "lock", "ann") == 1
 
 
+@pytest.mark.upgrade
 @pytest.mark.skipif("SHARDKV_OLDER_BINARY" not in os.environ, reason="SHARDKV_OLDER_BINARY must name release 0.3.0")
 @pytest.mark.skipif(not Network.is_available(), reason="needs network namespaces")
 def test_a_deposed_primary_passes_no_such_transaction_to_an_older_one() -> None:

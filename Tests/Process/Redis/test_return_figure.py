@@ -24,7 +24,7 @@ KEYS = int(os.environ.get("SHARDKV_TEST_KEYS", "0"))
 SECONDS = int(os.environ.get("SHARDKV_TEST_SECONDS", "60"))
 RATE = int(os.environ.get("SHARDKV_TEST_RATE", "4000"))
 
-pytestmark = pytest.mark.skipif(not KEYS, reason="it measures, and needs SHARDKV_TEST_KEYS")
+pytestmark = [pytest.mark.long, pytest.mark.skipif(not KEYS, reason="it measures, and needs SHARDKV_TEST_KEYS")]
 
 Contents = dict[str, tuple[bytes, int]]
 """Each key's value, and its expiry in milliseconds since 1970, or -1."""

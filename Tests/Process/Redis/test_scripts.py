@@ -230,6 +230,7 @@ def test_script_has_only_the_permissions_of_its_token(cluster: Cluster, client: 
     assert client.mget("mine:a", "theirs") == [b"1", b"secret"]
 
 
+@pytest.mark.core
 def test_read_only_script_cannot_write(client: redis.Redis) -> None:
     for run, header in ((client.eval_ro, ""), (client.eval, "#!lua flags=no-writes\n")):
         assert run(header + "return redis.call('exists', KEYS[1])", 1, "key") == 0
@@ -336,7 +337,6 @@ def test_workers_start_on_demand_are_confined_and_die_with_their_server() -> Non
         eventually("the workers die", lambda: all(map(is_dead, children)))
 
 
-@pytest.mark.long
 def test_endless_scripts_depose_no_primary(cluster: Cluster, client: redis.Redis) -> None:
     primary = client.execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "db0")
     batch = client.pipeline(transaction=False)

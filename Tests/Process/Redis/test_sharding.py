@@ -15,7 +15,6 @@ from servers import connect
 from wire import Wire
 from worker import Worker
 
-pytestmark = pytest.mark.long
 KEYS = 1000
 STEPS = ["preparing", "copying:", "copying the latest", "switching", "deleting"]
 
@@ -76,6 +75,7 @@ def test_a_stalled_run_loses_nothing_and_a_second_one_finishes(cluster: Cluster,
     check_finished(cluster, database)
 
 
+@pytest.mark.core
 def test_a_renamed_collection_moves_and_the_limit_counts_one_layout(cluster: Cluster) -> None:
     client, fields = filled(cluster, 5), {b"%d" % number: b"x" * 100 for number in range(300)}
     client.hset("before", mapping=dict(fields.items()))

@@ -173,7 +173,6 @@ def test_a_subscriber_of_events_is_disconnected_before_a_gap(cluster: Cluster, c
         assert "may have missed messages" in wire.read()
 
 
-@pytest.mark.long
 def test_the_count_follows_nodes_that_fail_and_return(own: Cluster) -> None:
     primary, second, third = primary_first(own)
     client = connect(own, second)

@@ -15,8 +15,6 @@ from imports import HOUR, contents
 from servers import connect
 from way_back import go_back
 
-pytestmark = pytest.mark.long
-
 
 @pytest.fixture(scope="module")
 def site() -> Iterator[Cluster]:
@@ -99,6 +97,7 @@ def test_a_target_that_would_lack_keys_fails(site: Cluster, tmp_path: Path, opti
         export(site, port)
 
 
+@pytest.mark.core
 def test_a_target_with_tls_and_a_password_gets_all_databases(site: Cluster, tmp_path: Path) -> None:
     make_certificates(tmp_path, "old@127.0.0.1")
     ca, certificate, key, tls_port = tmp_path / "ca.pem", tmp_path / "old.pem", tmp_path / "old.key", free_port()

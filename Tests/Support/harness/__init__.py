@@ -11,13 +11,14 @@ from .etcd import Etcd
 from .logs import end_of_log
 from .machines import Machine
 from .network import Network
-from .processes import Process, eventually, flags, free_port, reserved_port
-from .programs import ROOT, TOOLS, HarnessError, call, etcd_program, fetch, install, server_program
+from .processes import WAIT_LIMIT_SECONDS, Process, eventually, flags, free_port, reserved_port
+from .programs import ROOT, TOOLS, HarnessError, call, etcd_program, fetch, install, require_tool, server_program
 from .valkey import export_into_redis, real_redis, redis_program
 
 __all__ = [
     "ROOT",
     "TOOLS",
+    "WAIT_LIMIT_SECONDS",
     "Cluster",
     "Credentials",
     "Etcd",
@@ -42,6 +43,7 @@ __all__ = [
     "preload",
     "real_redis",
     "redis_program",
+    "require_tool",
     "reserved_port",
     "server_program",
 ]

@@ -15,9 +15,9 @@ from typing import Any
 
 from .credentials import Credentials
 from .etcd import Etcd
-from .logs import end_of
+from .logs import end_of, end_of_log
 from .network import Network
-from .processes import Process, Resources, flags, free_port
+from .processes import WAIT_LIMIT_SECONDS, Process, Resources, flags, free_port
 from .programs import HarnessError, call, fetch, server_program
 from .stacks import await_backtrace, describe_threads
 
@@ -269,8 +269,8 @@ class Cluster(Resources):
     def problems(self, kind: str | None = None) -> list[Any]:
         return [problem for problem in self.status()["problems"] if kind in (None, problem["kind"])]
 
-    def wait_ready(self, seconds: int = 300) -> None:
-        """Waits until each shard is served by all its nodes."""
+    def wait_ready(self, seconds: int = WAIT_LIMIT_SECONDS) -> None:
+        """Waits until each shard is served by all its nodes. A timeout reports the cluster's status and logs."""
         with self.launch("status", "--wait-ready", seconds) as status:
             while status.is_running:
                 self.check_running()
@@ -280,4 +280,4 @@ class Cluster(Resources):
                 for name in re.findall(r"(\S+): (?:UNAVAILABLE|DEADLINE_EXCEEDED)", status.errors):
                     if name in self._expected:
                         report += f"{name} {describe_threads(self.nodes[name].process)}\n"
-                raise HarnessError(report)
+                raise HarnessError(report + "\n".join(map(end_of_log, sorted(self.folder.glob("*.log")))))

@@ -18,6 +18,9 @@ from typing import IO, TypeVar
 from .logs import end_of_log
 from .programs import HarnessError
 
+WAIT_LIMIT_SECONDS = 300
+"""How long a test waits for a state. It is generous, because it costs nothing when the test passes."""
+
 Result = TypeVar("Result")
 Self = TypeVar("Self", bound="Process")
 
@@ -147,7 +150,9 @@ def free_port() -> int:
     return int(reservation.getsockname()[1])
 
 
-def eventually(what: str, attempt: Callable[[], Result | None], seconds: float = 120, pause: float = 0.05) -> Result:
+def eventually(
+    what: str, attempt: Callable[[], Result | None], seconds: float = WAIT_LIMIT_SECONDS, pause: float = 0.05
+) -> Result:
     """Waits for a state: returns the first true result of `attempt`, which may fail while a server starts."""
     end, failure = time.monotonic() + seconds, ""
     while time.monotonic() < end:

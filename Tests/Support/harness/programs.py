@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
+import unittest
 import urllib.request
 from collections.abc import Mapping
 from pathlib import Path
@@ -14,6 +16,18 @@ TOOLS = ROOT / ".build/tools"
 
 class HarnessError(Exception):
     """A program is missing or has failed, or something did not happen in time."""
+
+
+class MissingToolError(HarnessError, unittest.SkipTest):
+    """An optional tool is not installed. A test runner reports the test as skipped."""
+
+
+def require_tool(name: str) -> str:
+    """Returns the path of an optional tool. If it is missing, the calling test is skipped, or in CI fails."""
+    if path := shutil.which(name) or shutil.which(name, path=TOOLS / "usr/bin"):
+        return path
+    error = HarnessError if os.environ.get("SHARDKV_STRICT") == "1" else MissingToolError
+    raise error(f"{name} is not installed")
 
 
 def call(

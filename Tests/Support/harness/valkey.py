@@ -10,13 +10,13 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from .processes import Process, eventually, free_port
-from .programs import TOOLS, call, server_program
+from .programs import call, require_tool, server_program
 
 
 def redis_program(name: str, may_be_valkey: bool = True) -> str:
     """Valkey's `server` or `cli` if it is on the PATH, and otherwise that of Redis."""
     valkey = shutil.which(f"valkey-{name}") if may_be_valkey else None
-    return valkey or shutil.which(f"redis-{name}") or str(TOOLS / f"usr/bin/redis-{name}")
+    return valkey or require_tool(f"redis-{name}")
 
 
 @contextmanager

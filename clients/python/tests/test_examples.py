@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 from fakes import patient
-from harness import Cluster, reserved_port
+from harness import WAIT_LIMIT_SECONDS, Cluster, reserved_port
 from servers import BINARY, small_cluster
 
 from shardkv import Client, Do, If
@@ -49,7 +49,7 @@ class Terminal:
         assert self._shell.stdin
         self._shell.stdin.write(f"{command}\necho {DONE}\n".encode())
         self._shell.stdin.flush()
-        end = time.monotonic() + 60
+        end = time.monotonic() + WAIT_LIMIT_SECONDS
         while True:
             lines = self._path.read_text().split("\n")[self._seen : -1]
             if (DONE in lines and len(lines) > len(expected)) or time.monotonic() > end:

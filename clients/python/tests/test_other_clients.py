@@ -10,7 +10,7 @@ from typing import Protocol
 
 import pytest
 from fakes import patient
-from harness import Cluster
+from harness import Cluster, require_tool
 from servers import BINARY, small_cluster
 from test_real_cluster import EVERY_BYTE
 
@@ -78,12 +78,14 @@ def stores(tmp_path: Path) -> Iterator[dict[str, Store]]:
     """The three clients of a cluster of one server."""
     build = tmp_path / "c"
     subprocess.run(
-        ["make", "-C", C_CLIENT, "--silent", f"BUILD={build}", "CFLAGS=-O0", str(build / "bytes")], check=True
+        [require_tool("make"), "-C", C_CLIENT, "--silent", f"BUILD={build}", "CFLAGS=-O0", str(build / "bytes")],
+        check=True,
     )
     with small_cluster(tmp_path, nodes=1) as cluster:
         yield {"python": InPython(cluster), "swift": InSwift(cluster), "c": InC(cluster, build / "bytes", tmp_path)}
 
 
+@pytest.mark.core
 def test_a_value_of_each_client_reads_back_through_each_other_one(stores: dict[str, Store]) -> None:
     for writer, store in stores.items():
         for number, value in enumerate(VALUES):
