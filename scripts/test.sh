@@ -1,12 +1,18 @@
 #!/usr/bin/env bash
 # Runs the tests. Each suite first installs or builds what it lacks.
 #
-#   scripts/test.sh [--quick]            the suite `main`
+#   scripts/test.sh                      the core tier: core unit tests, the specification, and each main feature
+#   scripts/test.sh all                  the CI tier: lint, the core tier, and all other tests that are not long
+#   scripts/test.sh release              the release tier: everything else; it resumes after an interruption
+#   scripts/test.sh TARGET [--filter X]  builds and runs one Swift test target, such as KVShardTests
 #   scripts/test.sh SUITE [ARGUMENT…]    `scripts/test.sh SUITE --help` describes the arguments
 #
+# DURATIONS
+#
+# A TARGET skips its slow tests unless you set SHARDKV_TEST_TIER=all.
+#
 # SUITE         WHAT IT TESTS                                               MINUTES   NEEDS
-# main          lint, units, the specification, each client and port        3
-# slow          all other suites of CI, and the long tests                  35 to 70  release build
+# lint          format, types, shell scripts and generated sources          1
 # python        the Python client                                           3
 # grpc          the gRPC port, with third-party clients                     2         release build
 # go            the Go client and the gRPC recipes, also under faults       8         release build
@@ -26,21 +32,23 @@
 # package       each part of a release, in a fresh root                     3         scripts/package.sh, root
 # containers    docs/containers.md, on a real kubelet and under load        20        scripts/package.sh, root
 #
-# The minutes are rough, for two cores, and without the build. SHARDKV_BINARY=PROGRAM tests that program instead of a
-# release build, except in main, slow, simulate and sanitizers. docs/testing.md explains the suites.
+# The suites' minutes are rough, and exclude the build. SHARDKV_BINARY=PROGRAM tests that program instead of a
+# release build, except in the tiers, simulate and sanitizers. docs/testing.md explains the suites.
 set -euo pipefail
 # shellcheck source=scripts/lib/requirements.sh
 source "$(dirname "$(realpath "$0")")/lib/requirements.sh"
+# shellcheck source=scripts/lib/jobs.sh
+source "$repository/scripts/lib/jobs.sh"
+# shellcheck source=scripts/lib/swift-tests.sh
+source "$repository/scripts/lib/swift-tests.sh"
 
 case ${1:-} in
 -h | --help) help_if_asked "$0" "$1" ;;
-"" | -*) set -- main "$@" ;;
+-*) fail "unknown option $1; see scripts/test.sh --help" ;;
+"") set -- core ;;
 esac
 suite=$1
 shift
-file=$repository/scripts/lib/suites/$suite.sh
-[[ $suite != */* && -f $file ]] || fail "there is no suite '$suite'; scripts/test.sh --help lists them"
-help_if_asked "$file" "$@"
 
 refuse_arguments() { fail "unknown arguments: $*; see scripts/test.sh $suite --help"; }
 
@@ -49,5 +57,15 @@ refuse_arguments() { fail "unknown arguments: $*; see scripts/test.sh $suite --h
 caller=$PWD
 [ -z "${SHARDKV_BINARY:-}" ] || SHARDKV_BINARY=$(realpath -ms "$SHARDKV_BINARY")
 cd "$repository"
-# shellcheck source=/dev/null
-source "$file"
+
+if [[ $suite = *Tests ]]; then
+    grep -qxF "$suite" <(test_targets) || fail "there is no test target '$suite'; choose from $(test_targets | xargs)"
+    help_if_asked scripts/test.sh "$@"
+    test_target "$suite" "$@"
+else
+    file=scripts/lib/suites/$suite.sh
+    [[ $suite != */* && -f $file ]] || fail "there is no suite '$suite'; scripts/test.sh --help lists them"
+    help_if_asked "$file" "$@"
+    # shellcheck source=/dev/null
+    source "$file"
+fi

@@ -14,24 +14,19 @@ concurrency:
 
 jobs:
   test:
-    name: ${{ matrix.command }}
     runs-on: ubuntu-24.04
     container:
       image: swift:6.3-bookworm
       # The tests need a first process that collects ended processes.
       options: --init
-    timeout-minutes: 60
-    strategy:
-      fail-fast: false
-      matrix:
-        command: [scripts/test.sh, scripts/test.sh slow --short]
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
       # The checkout belongs to another user than the container's, so git would refuse it.
       - name: Read the revision
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE" && git rev-parse --verify HEAD
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv python3-dev openssl procps
-      - run: ${{ matrix.command }}
+      - run: .ci/run
 
   client-on-macos:
     name: the Swift client builds on macOS

@@ -1,13 +1,11 @@
 # make            builds build/libshardkv.a and the examples
 # make check      runs the tests; with SHARDKV_BINARY=PROGRAM also those against that server
-# make check-short
-#                 the same without the tests that start a whole cluster
 # make check-sanitizers, make check-valgrind
 #                 the same under AddressSanitizer and UndefinedBehaviorSanitizer, and under valgrind
 # make install    PREFIX [/usr/local] and DESTDIR say where: the library, two headers and a pkg-config file
 # make clean
 #
-# SHARDKV_FUZZ_ITERATIONS=N makes the fuzz tests longer.
+# SHARDKV_FUZZ_ITERATIONS=N makes the fuzz tests longer. SHARDKV_STRICT=1 turns warnings into errors.
 PREFIX ?= /usr/local
 INCLUDEDIR ?= $(PREFIX)/include
 LIBDIR ?= $(PREFIX)/lib
@@ -22,7 +20,7 @@ GENERATED := $(ROOT)/Sources/C/CKeyValueProto
 
 PACKAGES := libprotobuf-c openssl
 override CPPFLAGS += -D_DEFAULT_SOURCE -Isrc -I$(GENERATED)/include $(shell $(PKG_CONFIG) --cflags $(PACKAGES))
-override CFLAGS += -std=c11 -fPIC -Wall -Wextra -Wpedantic -Werror -MMD -MP
+override CFLAGS += -std=c11 -fPIC -Wall -Wextra -Wpedantic $(if $(filter 1,$(SHARDKV_STRICT)),-Werror) -MMD -MP
 LDLIBS := $(shell $(PKG_CONFIG) --libs $(PACKAGES))
 
 EXAMPLES := $(patsubst examples/%.c,$(BUILD)/%,$(wildcard examples/*.c))
@@ -86,17 +84,13 @@ $(BUILD)/vectors.txt: tests/vectors.py $(ROOT)/proto/kv.proto $(wildcard $(ROOT)
 	python3 $< $(ROOT)/proto >$@.next
 	mv $@.next $@
 
-check-short: all $(BUILD)/plugin.so $(TESTS) $(VECTORS)
+check: all $(BUILD)/plugin.so $(TESTS) $(VECTORS)
 	@set -e; for test in $(filter-out %/server_test,$(TESTS)); do $(RUNNER) $$test $(ROOT)/proto $(VECTORS); done
 ifdef SHARDKV_BINARY
 	PYTHONPATH=$(ROOT)/Tests/Support python3 -B tests/with_server.py $(RUNNER) $(BUILD)/server_test
+	EXAMPLES=$(BUILD) PYTHONPATH=$(ROOT)/Tests/Support python3 -B tests/cluster_test.py
 else
 	@echo "the tests with real servers are skipped, because SHARDKV_BINARY is not set"
-endif
-
-check: check-short
-ifdef SHARDKV_BINARY
-	EXAMPLES=$(BUILD) PYTHONPATH=$(ROOT)/Tests/Support python3 -B tests/cluster_test.py
 endif
 
 check-sanitizers:
@@ -118,7 +112,7 @@ install: $(BUILD)/libshardkv.a
 clean:
 	rm -rf $(BUILD)
 
-.PHONY: all check check-short check-sanitizers check-valgrind install clean
+.PHONY: all check check-sanitizers check-valgrind install clean
 .SECONDARY:
 
 -include $(wildcard $(BUILD)/*.d)

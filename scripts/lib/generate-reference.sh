@@ -6,7 +6,7 @@ output=$(realpath -m "${1:-$repository/.build/reference}")
 cd "$repository"
 command -v docc >/dev/null || fail "docc is missing; it comes with the Swift toolchain"
 
-swift build "${debug_options[@]}" --target ShardKV
+swift build "${compiler_options[@]}" --target ShardKV
 products=$(swift build --show-bin-path)
 symbols=$(mktemp -d)
 trap 'rm -rf "$symbols"' EXIT

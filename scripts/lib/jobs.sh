@@ -4,67 +4,111 @@
 # shellcheck source=scripts/lib/failures.sh
 source "$(dirname "${BASH_SOURCE[0]}")/failures.sh"
 
-# More jobs would only make each of them slower, and starve the servers that the tests start.
-max_jobs=4
+# More jobs than cores would starve the servers that the tests start.
+max_jobs=$(nproc)
 progress_seconds=15
-declare -A job_names=() job_starts=()
+# By the job's name: the process of each running job, and of those that count towards max_jobs.
+declare -A running_jobs=() counted_jobs=() job_starts=() job_seconds=()
+ended_jobs=()
 
-# start_job NAME COMMAND… runs a command in the background, as soon as fewer than max_jobs are running.
-start_job() {
-    await_jobs $((max_jobs - 1))
+# start_background_job NAME COMMAND… starts a job at once. It must have a low priority, as max_jobs does not count it.
+# If the script exits first, the command and its children are terminated.
+start_background_job() {
     mkdir -p "$logs"
     echo "== $1"
-    beside "$(log_of "$1")" "${@:2}"
-    job_names[$job]=$1
-    job_starts[$job]=$SECONDS
+    set -m
+    "${@:2}" >"$(log_of "$1")" 2>&1 </dev/null &
+    running_jobs[$1]=$!
+    set +m
+    job_starts[$1]=$SECONDS
+    trap 'kill -- "${running_jobs[@]/#/-}" 2>/dev/null || true' EXIT
 }
 
-# await_jobs [COUNT] reports each job as it ends, until at most COUNT are left. `finish` names those that have failed.
-await_jobs() {
-    local pid status shown=$SECONDS
-    while [ ${#job_names[@]} -gt "${1:-0}" ]; do
-        sleep 0.2
-        for pid in "${!job_names[@]}"; do
-            if kill -0 "$pid" 2>/dev/null; then continue; fi
-            status=0
-            wait "$pid" || status=$?
-            report_job "${job_names[$pid]}" "$status" $((SECONDS - job_starts[$pid]))
-            unset "job_names[$pid]"
-            shown=$SECONDS
-        done
-        if [ $((SECONDS - shown)) -ge "$progress_seconds" ]; then
-            show_progress
-            shown=$SECONDS
-        fi
+# start_job NAME COMMAND… starts a job as soon as fewer than max_jobs are running.
+start_job() {
+    while [ ${#counted_jobs[@]} -ge "$max_jobs" ]; do poll_jobs; done
+    start_background_job "$@"
+    counted_jobs[$1]=${running_jobs[$1]}
+}
+
+# run_job NAME COMMAND… runs a job with only background jobs next to it, and waits for it.
+run_job() {
+    await_jobs
+    start_job "$@"
+    await_jobs
+}
+
+# await_jobs waits for all jobs, except background jobs.
+await_jobs() { while [ ${#counted_jobs[@]} -gt 0 ]; do poll_jobs; done; }
+
+await_job() { while [ -n "${running_jobs[$1]:-}" ]; do poll_jobs; done; }
+
+has_failed() { grep -qxF "$1" <(printf '%s\n' "${failed_steps[@]}"); }
+
+# require_jobs NAME… waits for these jobs, and ends the script if one has failed.
+require_jobs() {
+    local name
+    for name in "$@"; do
+        await_job "$name"
+        if has_failed "$name"; then finish || exit; fi
     done
 }
 
-# report_job NAME STATUS SECONDS
+# poll_jobs reports the jobs that have ended, and from time to time the progress of the others.
+poll_jobs() {
+    local name status
+    sleep 0.2
+    for name in "${!running_jobs[@]}"; do
+        if kill -0 "${running_jobs[$name]}" 2>/dev/null; then continue; fi
+        status=0
+        wait "${running_jobs[$name]}" || status=$?
+        # A test that has crashed may have left servers behind.
+        kill -- "-${running_jobs[$name]}" 2>/dev/null || true
+        unset "running_jobs[$name]" "counted_jobs[$name]"
+        ended_jobs+=("$name")
+        job_seconds[$name]=$((SECONDS - ${job_starts[$name]}))
+        report_job "$name" "$status"
+        last_report=$SECONDS
+    done
+    if [ $((SECONDS - ${last_report:=$SECONDS})) -ge "$progress_seconds" ]; then
+        show_progress
+        last_report=$SECONDS
+    fi
+}
+
+# report_job NAME STATUS
 report_job() {
     if [ "$2" -eq 0 ]; then
-        echo "== $1: $3 s"
-        summary_of "$1"
+        echo "== $1: ${job_seconds[$1]} s"
     else
-        echo "== $1: $3 s, exit code $2; the whole log is $(log_of "$1")"
+        echo "== $1: ${job_seconds[$1]} s, exit code $2; the whole log is $(log_of "$1")"
         without_passed <"$(log_of "$1")"
         failed_steps+=("$1")
     fi
 }
 
-# summary_of NAME prints the closing lines of Swift Testing, pytest, unittest and the C tests.
-summary_of() {
-    local summaries='^(✔|✘) Test run with|^[0-9]+ passed|^Ran [0-9]+ test|^OK( |$)|: [0-9]+ tests passed$'
-    grep -aE "$summaries" "$(log_of "$1")" || true
+# summarize_jobs prints each job's duration and skipped tests, and the closing lines of Swift Testing, pytest, unittest
+# and the C tests. It fails if a job or a step has failed.
+summarize_jobs() {
+    local name count
+    local summaries='^(✔|✘) Test run with|^[0-9]+ (passed|failed|skipped)|^Ran [0-9]+ test|[0-9] tests passed$'
+    printf '\nSummary after %s s\n' $SECONDS
+    for name in "${ended_jobs[@]}"; do
+        count=$(grep -acE '^➜ Test .*SHARDKV_TEST_TIER' "$(log_of "$name")") || count=""
+        echo "-- $name (${job_seconds[$name]} s${count:+; $count of its tests are left to a later tier})"
+        grep -aE "$summaries|^SKIPPED |^➜ " "$(log_of "$name")" | grep -av SHARDKV_TEST_TIER || true
+    done
+    finish
 }
 
 # show_progress prints how far each job is: by the latest count of SwiftPM or pytest, or by the tests that have passed.
 show_progress() {
-    local pid log count line=""
-    for pid in "${!job_names[@]}"; do
-        log=$(log_of "${job_names[$pid]}")
+    local name log count line=""
+    for name in "${!running_jobs[@]}"; do
+        log=$(log_of "$name")
         count=$(grep -aoE '^\[[0-9]+/[0-9]+\]|\[ *[0-9]+%\]$' "$log" | tail -n 1) ||
             count="[$(grep -ac '^✔ Test ' "$log") tests]" || count=""
-        line+="${line:+, }${job_names[$pid]}${count:+ $count}"
+        line+="${line:+; }$name${count:+ $count}"
     done
     echo "   after $SECONDS s: $line"
 }

@@ -2,28 +2,26 @@
 
 repository=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
 
+# CI sets SHARDKV_STRICT=1, which turns compiler warnings and missing optional tools into errors.
+is_strict() { [ "${SHARDKV_STRICT:-}" = 1 ]; }
+
 # All debug builds use these options, because SwiftPM rebuilds everything when they change.
-compiler_options=(-debug-info-format none -Xswiftc -warnings-as-errors)
+compiler_options=(-debug-info-format none)
+if is_strict; then compiler_options+=(-Xswiftc -warnings-as-errors); fi
 # The toolchain's lld links faster than gold. SwiftPM needs an index to find tests, but none of the system's modules.
 compiler_options+=(-Xswiftc -use-ld=lld -Xswiftc -index-ignore-system-modules)
 # Compiling each module in one process saves about a quarter of the CPU time. An edit then recompiles its whole module.
 for option in -wmo -disable-batch-mode -no-emit-module-separately-wmo -num-threads "$(getconf _NPROCESSORS_ONLN)"; do
     compiler_options+=(-Xswiftc "$option")
 done
-# Builds for tests also check each target's imports. That takes some seconds, and changes no compiled file.
-# shellcheck disable=SC2034
-debug_options=("${compiler_options[@]}" --explicit-target-dependency-import-check error)
 # With ADDRESS_SANITIZER defined, the server's own allocators tell the sanitizer which memory is free.
 # shellcheck disable=SC2034
 address_sanitizer_options=(--sanitize address -Xswiftc -DADDRESS_SANITIZER)
 
-# This command runs the tests of the debug build. It starts their executable, because two `swift test` cannot share a
-# build folder. They run one at a time, so that those with deadlines do not wait for a core behind those that compute.
 # shellcheck disable=SC2034
-swift_tests=(env NO_COLOR=1 .build/debug/shardkvPackageTests.xctest --testing-library swift-testing --no-parallel)
-
-slow_test_patterns() { grep '^[^#]' Tests/slow-tests.txt | sed 's/^+ //'; }
-slow_only_test_patterns() { grep '^[^#+]' Tests/slow-tests.txt; }
+pytest=("$repository/.build/python/bin/pytest" --quiet -rsfE)
+# shellcheck disable=SC2034
+grpc_python_path=$repository/.build/tools/grpc-stubs:$repository/examples/grpc
 
 # step NAME prints the duration of the previous step, and begins the next one. Without a name it only ends one.
 step() {
@@ -41,19 +39,6 @@ finish() {
     [ ${#failed_steps[@]} -gt 0 ] || return 0
     printf '== failed: %s\n' "${failed_steps[@]}" >&2
     return 1
-}
-
-# beside LOG COMMAND… runs a command in the background, with its output in a file. `wait "$job"` gives its exit code.
-# If the script exits first, the command and its children are terminated.
-beside() {
-    local log=$1
-    shift
-    set -m
-    "$@" >"$log" 2>&1 </dev/null &
-    job=$!
-    set +m
-    job_groups+=("-$job")
-    trap 'kill -- "${job_groups[@]}" 2>/dev/null || true' EXIT
 }
 
 # when_idle COMMAND… runs a part of a job in the CPU time that all other processes leave. Linux shares the CPU equally
@@ -87,6 +72,22 @@ install_missing() {
     [ ${#missing[@]} -eq 0 ] || install_packages "${missing[@]}"
 }
 
+# install_optional COMMAND:PACKAGE… installs the missing packages if that needs no password. Otherwise it prints a
+# notice and returns 1, or in CI ends the script.
+install_optional() {
+    local requirement missing=()
+    for requirement in "$@"; do
+        command -v "${requirement%%:*}" >/dev/null || missing+=("${requirement#*:}")
+    done
+    [ ${#missing[@]} -gt 0 ] || return 0
+    if [ "$(id -u)" -eq 0 ] || sudo --non-interactive true 2>/dev/null; then
+        (install_packages "${missing[@]}") && return 0
+    fi
+    ! is_strict || fail "install ${missing[*]}; with SHARDKV_STRICT=1 no check is skipped for a missing tool"
+    echo "SKIPPED the checks that need these packages, which could not be installed: ${missing[*]}" >&2
+    return 1
+}
+
 # Debian has two builds of LuaJIT, which conflict. This prints the package with the headers of the one that is in use.
 luajit_package() {
     case $(dpkg-query --show --showformat '${db:Status-Status} ' libluajit2-5.1-2 libluajit2-5.1-common 2>/dev/null) in
@@ -99,8 +100,8 @@ luajit_package() {
 install_packages() {
     command -v apt-get >/dev/null || fail "missing: $*; install what your system calls them"
     echo "installing $*" >&2
-    as_root apt-get update -q >&2
-    as_root apt-get install -q -y --no-remove --no-install-recommends "$@" >&2 ||
+    as_root apt-get update -qq >&2
+    as_root apt-get install -qq -y --no-remove --no-install-recommends "$@" >&2 ||
         fail "cannot install $*; no package was removed. See apt's message above, and install them by hand"
 }
 
@@ -128,7 +129,13 @@ provide() {
     echo "unpacking $* into $tools" >&2
     (
         cd "$tools" || exit
-        apt-get download -q "$@" >&2 || { as_root apt-get update -q >&2 && apt-get download -q "$@" >&2; }
+        if ! apt-get download -qq "$@" 2>/dev/null; then
+            # The system's package lists are missing or stale. Updating private ones needs no root.
+            mkdir -p apt/lists/partial
+            apt=(apt-get -qq -o "Dir::State::Lists=$PWD/apt/lists" -o "Dir::Cache=$PWD/apt")
+            "${apt[@]}" update >&2
+            "${apt[@]}" download "$@" >&2
+        fi
         for package in "$@"; do
             dpkg -x "$package"_*.deb .
             rm "$package"_*.deb
@@ -144,21 +151,22 @@ provide_haproxy() {
     [ -x .build/tools/usr/bin/haproxy ] || ln -sf ../sbin/haproxy .build/tools/usr/bin/haproxy
 }
 
-# provide_python makes the virtual environment .build/python, with the Python client and the tools of its tests.
-provide_python() {
-    command -v python3 >/dev/null || fail "Python is missing; get 3.11 or later"
-    python3 -c 'import sys, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null ||
-        fail "Python 3.11 or later with its module venv is missing; on Debian: apt-get install python3-venv"
-    [ -x .build/python/bin/python ] || python3 -m venv .build/python
-    cmp -s clients/python/pyproject.toml .build/python/installed.toml && return 0
-    .build/python/bin/pip install --quiet --disable-pip-version-check -e 'clients/python[test]'
-    cp clients/python/pyproject.toml .build/python/installed.toml
+install_python() {
+    python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
+    python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' || fail "the tests need Python 3.11 or later"
 }
 
-# provide_redis_py adds redis-py to that environment.
-provide_redis_py() {
-    provide_python
-    .build/python/bin/pip install --quiet --disable-pip-version-check redis==8.2.1
+# provide_python [core] makes the virtual environment .build/python, with the Python client and the pinned packages of
+# Tests/requirements: all of them, or only those of the core tier.
+provide_python() {
+    local tier=${1:-all} inputs=(Tests/requirements/*.txt clients/python/pyproject.toml)
+    local install=(.build/python/bin/pip install --quiet --disable-pip-version-check --no-compile)
+    cat "${inputs[@]}" | cmp -s - ".build/python/installed-$tier" && return 0
+    install_python
+    [ -x .build/python/bin/pip ] || python3 -m venv .build/python
+    "${install[@]}" --requirement "Tests/requirements/$tier.txt"
+    "${install[@]}" --no-build-isolation --editable clients/python
+    cat "${inputs[@]}" >".build/python/installed-$tier"
 }
 
 # provide_redis_server makes Debian's Redis available to the harness. Most tests prefer a Valkey on the PATH.
@@ -169,12 +177,14 @@ provide_redis_server() {
     ln -sf "$(command -v redis-check-rdb)" .build/tools/usr/bin/redis-server
 }
 
-# provide_grpc_python makes the virtual environment .build/tools/grpc-python. gRPC needs another version of protobuf
-# than the one with which the Python client is tested.
-provide_grpc_python() {
-    [ -x .build/tools/grpc-python/bin/python ] || python3 -m venv .build/tools/grpc-python
-    .build/tools/grpc-python/bin/pip install --quiet --disable-pip-version-check \
-        grpcio grpcio-tools grpcio-reflection grpcio-health-checking grpcio-status buf-bin==1.75.0
+# provide_grpc_stubs generates the Python stubs as docs/grpc.md describes. Call provide_python first.
+provide_grpc_stubs() {
+    local stubs=.build/tools/grpc-stubs inputs=(proto/{kv,admin}.proto Tests/requirements/core.txt)
+    cat "${inputs[@]}" | cmp -s - $stubs/python-inputs && return 0
+    mkdir -p $stubs
+    .build/python/bin/python -m grpc_tools.protoc -I proto --python_out=$stubs --grpc_python_out=$stubs \
+        kv.proto admin.proto
+    cat "${inputs[@]}" >$stubs/python-inputs
 }
 
 provide_grpc_ruby() {

@@ -19,7 +19,7 @@ image=$(realpath "${images[-1]}")
 
 install_missing umoci:umoci ip:iproute2 openssl:openssl
 provide_etcd
-provide_redis_py
+provide_python
 tools=$repository/.build/tools/kubernetes
 if [ ! -x "$tools/bin/kubelet" ]; then
     command -v micromamba >/dev/null || fail "micromamba is missing; see --help"

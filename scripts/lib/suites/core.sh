@@ -1,84 +1,53 @@
-# The tests to run often: lint, generated sources, one debug build without warnings, the unit tests, the specification
-# on real processes, and a trial of each client and port. The suite `slow` has the rest, such as Tests/slow-tests.txt.
-# It prints progress, failures and summaries; all output is in .build/test-logs. Only a failed build ends the run early.
+# The core tier: the core's unit tests, the specification on real processes, and an end-to-end test of each main
+# feature. It uses the same debug build as scripts/run-cluster.sh.
 #
-#   scripts/test.sh [--quick]
+#   scripts/test.sh
 #
-# --quick is for use after each edit: lint, generated sources, the build, and the tests that start no processes.
-# SHARDKV_FUZZ_ITERATIONS=N makes the fuzz tests longer.
+# It prints progress, failures, skips and summaries. The full output is in .build/test-logs. A failure of the build
+# or of a unit test ends the run early.
 
-case "$*" in
-"" | --quick) quick=${1:-} ;;
-*) refuse_arguments "$@" ;;
-esac
-# shellcheck source=scripts/lib/jobs.sh
-source scripts/lib/jobs.sh
-export SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000} SHARDKV_SMALL_INPUTS=1
-rm -rf "$logs"
-mkdir -p "$logs"
+[ $# -eq 0 ] || refuse_arguments "$@"
+unit_targets=(KVWireTests KVShardingTests KVClientTests KVShardTests KVNodeTests)
+export SHARDKV_TEST_TIER=core SHARDKV_TEST_SHARDS=4 SHARDKV_BINARY=$PWD/.build/debug/shardkv
 
-# The jobs would each install their own, but only one can use apt at a time, and none can ask for sudo's password.
-provide_tools() {
-    install_missing protoc-c:protobuf-c-compiler protoc:protobuf-compiler shellcheck:shellcheck make:make cc:gcc
-    [ -z "$quick" ] || return 0
-    install_missing openssl:openssl curl:curl pgrep:procps h2load:nghttp2-client
-    provide_etcd
-    provide_redis_py
-    provide_grpc_python
+# core_tests FOLDER runs the Python tests that have the marker `core`.
+core_tests() {
+    local files options=()
+    mapfile -t files < <(grep -l pytest.mark.core "$1"/test_*.py)
+    # A newer Python may deprecate something that the pinned packages use.
+    is_strict || options=(-W default)
+    "${pytest[@]}" -m core "${options[@]}" "${files[@]}"
 }
-step "missing packages"
-# Within a condition the shell would ignore the errors of the function's commands.
-set +e
-(set -e && provide_tools) >"$(log_of packages)" 2>&1
-status=$?
-set -e
-[ $status -eq 0 ] || fail "cannot install the tests' tools: $(cat "$(log_of packages)")"
 
-step "lint"
-check swift format lint --strict --parallel -r --configuration .swift-format Package.swift Sources Tests \
-    examples/swift clients/swift-server/{Package.swift,Sources,Tests}
-check shellcheck -x scripts/*.sh scripts/lib/{,suites/}*.sh .ci/run packaging/shardkv-install Sources/Build/*/*.sh
-
-step "generated sources"
-check scripts/generate.sh --check
+step "system packages"
+install_missing cc:gcc
+install_python
+install_optional make:make git:git curl:curl pgrep:procps redis-check-rdb:redis-tools || true
+if command -v redis-check-rdb >/dev/null; then provide_redis_server; fi
+provide_etcd
 step ""
 
-start_job build swift build --build-tests "${debug_options[@]}"
+start_job build build_tests core SpecificationTests "${unit_targets[@]}"
+start_job "Python packages" provide_python core
+require_jobs build "Python packages"
+provide_grpc_stubs
+
+# The unit tests only compute, so they come first, and take no CPU time from the clusters.
+start_job "unit tests of the node" swift_tests core --filter '^KVNodeTests\.'
+start_job "unit tests of the other core modules" swift_tests core --skip '^(KVNode|Specification)Tests\.'
 await_jobs
-[[ " ${failed_steps[*]} " != *" build "* ]] || finish
+# With a broken core, the tests with processes would only run into their time limits.
+finish
 
-export SHARDKV_BINARY=$PWD/.build/debug/shardkv SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster
-# A debug server on a busy machine cannot carry the reference cluster's 256 shards, so the suite `slow` runs that test.
-tests=("${swift_tests[@]}" --skip "ReferenceClusterTests|$(slow_only_test_patterns | paste -sd '|')")
-with_processes='IntegrationTests|KVRegistryTests'
-specification='ProcessTests/(CommandTests|MapChangeTests|FailureTests)'
-computing='^(SimulationTests|KVStorageTests)\.'
-
-# The tests with processes mostly wait, so the unit tests run in the time that they leave. Their priority is only a
-# little lower: at nice 10 a busy machine would starve them.
-began=$SECONDS
-if [ -z "$quick" ]; then
-    start_job specification "${tests[@]}" --filter "$specification"
-    start_job "Python client" scripts/test.sh python --short
-fi
-start_job "unit tests" nice -n 3 "${tests[@]}" --skip "$with_processes|$computing"
-start_job "simulation and storage" nice -n 3 "${tests[@]}" --filter "$computing"
-if [ -z "$quick" ]; then
-    start_job "other processes" "${tests[@]}" --filter "$with_processes" --skip "$specification"
-    start_job "C client" make -C clients/c --silent check-short
-    start_job "gRPC port" scripts/test.sh grpc --short
-    start_job "Redis port" scripts/test.sh redis --trial
-fi
+start_job specification swift_tests core --filter '^SpecificationTests\.'
+start_job "Redis port, backups and migration" core_tests Tests/Process/Redis
+start_job "README session and clients" core_tests clients/python/tests
+start_job "power cut and rolling restart" core_tests Tests/Process/Recovery
+PYTHONPATH=$grpc_python_path start_job "gRPC stubs" core_tests Tests/Process/GRPC
 await_jobs
-echo "== all tests: $((SECONDS - began)) s"
 
-status=0
-finish || status=1
-# The output ends with the summaries of the Swift tests.
-if [ -z "$quick" ]; then
-    summary_of specification
-    summary_of "other processes"
-fi
-summary_of "simulation and storage"
-summary_of "unit tests"
-[ $status -eq 0 ]
+echo "
+Left to \`scripts/test.sh all\`: lint, the slow tests, the other modules' unit tests, the simulation, fuzzing, the Go
+client, and the remaining tests of the clients, ports and recovery.
+Left to \`scripts/test.sh release\`: the dashboard, installation, upgrades, sanitizers and the long runs."
+summarize_jobs

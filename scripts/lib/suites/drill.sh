@@ -22,7 +22,7 @@
 
 install_missing cc:gcc openssl:openssl
 provide_etcd
-provide_redis_py
+provide_python
 provide_redis_server
 provide_server
 cd "$caller"

@@ -10,7 +10,7 @@
 
 if [ "${1:-}" = --costs ]; then
     provide_etcd
-    provide_redis_py
+    provide_python
     provide_server
     PYTHONPATH=Tests/Support exec .build/python/bin/python -B Tests/Tools/CostFuzz "${@:2}"
 fi

@@ -1,5 +1,5 @@
 # Tests the Go client with `go vet` and the race detector, on real servers and under faults. The Python recipe for gRPC
-# meets the same table of network faults, and those for Ruby and C++ a hung node. It installs Go, and is no part of CI.
+# meets the same table of network faults, and those for Ruby and C++ a hung node. It installs Go.
 #
 #   scripts/test.sh go [OPTION OF PYTEST…]
 #
@@ -9,7 +9,7 @@ provide_go
 provide_etcd
 provide_server
 provide_python
-provide_grpc_python
+provide_grpc_stubs
 provide_grpc_ruby
 provide_grpc_example
 
@@ -27,10 +27,9 @@ for program in "${programs[@]}"; do
     go build -race -o ".build/go/bin/$(basename "$program" .go)" "$program"
 done
 stubs=.build/tools/grpc-stubs
-.build/tools/grpc-python/bin/python -m grpc_tools.protoc -I proto --python_out=$stubs --grpc_python_out=$stubs kv.proto
 protoc -I proto --ruby_out=$stubs --grpc_out=$stubs --plugin=protoc-gen-grpc="$(command -v grpc_ruby_plugin)" kv.proto
 
 step "Go and the recipes, on real servers"
 export GORACE=halt_on_error=1 no_grpc_proxy=kv.example,127.0.0.1
-check .build/python/bin/pytest Tests/Process/Go --quiet "$@"
+check "${pytest[@]}" Tests/Process/Go -o "pythonpath=../Support Recovery" "$@"
 finish

@@ -2,14 +2,13 @@
 # and all nodes restart. No increment may be lost or doubled, no lock may have two owners, and the fault of one node may
 # cause no gap longer than 5 s. It first runs the examples, and the Ruby of docs/grpc.md. Needs root, and five minutes.
 #
-#   scripts/test.sh grpc-faults [--short]
-#
-# --short has one kill and one hang before the restarts.
+#   scripts/test.sh grpc-faults
 
+[ $# -eq 0 ] || refuse_arguments "$@"
 install_missing /usr/sbin/nft:nftables ip:iproute2 make:make cc:gcc
 provide_go
 provide_grpc_ruby
 provide_etcd
 provide_server
-provide_grpc_python
-with_own_network "$PWD/.build/tools/grpc-python/bin/python" Tests/Process/Hosts/grpc_faults.py "$@"
+provide_python
+with_own_network "$PWD/.build/python/bin/python" Tests/Process/Hosts/grpc_faults.py

@@ -31,7 +31,8 @@ if [ ! -d "$folder/redis-py" ]; then (
     cd "$folder"
     python3 -m venv python
     pip=(python/bin/pip --quiet --disable-pip-version-check)
-    "${pip[@]}" install pytest pytest-asyncio pytest-timeout
+    "${pip[@]}" install --constraint "$repository/Tests/requirements/core.txt" \
+        pytest pytest-asyncio pytest-timeout==2.4.0
     "${pip[@]}" download --no-deps --no-binary redis redis==8.2.1
     tar -xf redis-8.2.1.tar.gz
     mv redis-8.2.1 redis-py

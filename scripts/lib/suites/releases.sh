@@ -7,12 +7,11 @@
 # --record adds the files of the present version, as a step of its release.
 
 provide_etcd
-provide_redis_py
-provide_grpc_python
+provide_python
 provide_server
-buf=$PWD/.build/tools/grpc-python/bin/buf
+buf=$PWD/.build/python/bin/buf
 if [ "$*" = --record ]; then
     PYTHONPATH=Tests/Support exec .build/python/bin/python -B Tests/Process/Releases/release.py "$buf"
 fi
 for image in Tests/Process/Releases/*/proto.binpb; do "$buf" breaking proto --against "$image"; done
-.build/python/bin/pytest Tests/Process/Releases --quiet --numprocesses 4 "$@"
+"${pytest[@]}" Tests/Process/Releases --numprocesses 4 "$@"

@@ -23,8 +23,7 @@ esac
 
 install_missing
 provide_etcd
-provide_redis_py
-.build/python/bin/pip install --quiet --disable-pip-version-check grpcio
+provide_python
 
 build() {
     swift build --package-path "$repository" --scratch-path "$scratch" --product shardkv --disable-index-store \

@@ -1,7 +1,7 @@
 # Rolls the reference cluster from the last release to the present program, back, and forward again. The drill's load
 # uses the Python clients of both, at half of the capacity that the run measures first. Nodes are killed and lose their
 # power while their versions are mixed. It fails if a write is lost, a read is stale, or a call of those clients fails
-# outside the faults (docs/testing.md).
+# outside the faults (docs/testing.md). With the last release, it first runs the Redis tests that are marked `upgrade`.
 #
 #   scripts/test.sh upgrade [REVISION] [--programs OLD NEW] [OPTION…]
 #
@@ -52,6 +52,13 @@ version=$("$old" --version)
 [[ $version = *"${commit:0:8}"* ]] || fail "the older program is $version, but the older client that of ${commit:0:8}"
 [ "$("$new" --version)" != "$version" ] || fail "both programs are $version, so there is nothing to upgrade"
 
+if [ "$commit" = $last_release ]; then
+    step "Redis tests with both releases"
+    SHARDKV_BINARY=$new SHARDKV_OLDER_BINARY=$old check scripts/test.sh redis -m upgrade
+fi
+
+step "upgrade and rollback"
 cd "$caller"
-SHARDKV_BINARY=$old exec "$repository/scripts/test.sh" drill \
+SHARDKV_BINARY=$old check "$repository/scripts/test.sh" drill \
     --upgrade-to="$new" --older-client="$tree/clients/python/src" "$@"
+finish

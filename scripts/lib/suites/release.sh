@@ -1,0 +1,93 @@
+# The release tier: every test that `scripts/test.sh all` leaves out. Run it on an otherwise idle machine.
+#
+#   scripts/test.sh release          runs the steps that have not passed yet
+#   scripts/test.sh release STEP…    runs these steps, even if they have passed
+#   scripts/test.sh release --list   shows each step's state and command
+#
+# After an interruption or a failure, run the command again to resume. A step counts as passed until a file in Sources
+# changes, or until you delete .build/release-tier, which also holds the logs.
+# It needs root, git, micromamba and 10 GiB of memory.
+
+steps=(
+    "new-seeds             scripts/test.sh simulate --minutes 60"
+    "fixed-seeds           scripts/test.sh simulate --histories 3000 --seed 1"
+    "rule-mutations        scripts/test.sh simulate --each-rule --histories 5000 --seed 1"
+    "fuzz                  scripts/test.sh fuzz --seconds 300"
+    "fuzz-costs            scripts/test.sh fuzz --costs"
+    "swift                 all_swift_tests"
+    "chaos                 scripts/test.sh chaos --runs 30 --jobs 2"
+    "c-valgrind            c_client_under_valgrind"
+    "recovery              scripts/test.sh recovery -m long"
+    "redis                 env SHARDKV_TEST_KEYS=1000000 scripts/test.sh redis -m long"
+    "valkey                redis_tests_with_valkey"
+    "redis-suites          scripts/test.sh redis-suites"
+    "grpc                  scripts/test.sh grpc -m long"
+    "grpc-faults           scripts/test.sh grpc-faults"
+    "go                    scripts/test.sh go -m long"
+    "drill                 scripts/test.sh drill --followed"
+    "drill-turnover        scripts/test.sh drill --turnover --size 512MiB"
+    "drill-without-disks   scripts/test.sh drill --without-disks"
+    "upgrade               scripts/test.sh upgrade"
+    "sanitizers            scripts/test.sh sanitizers"
+    "page                  scripts/test.sh page"
+    "setup                 scripts/test.sh setup"
+    "package               scripts/package.sh"
+    "containers            scripts/test.sh containers"
+)
+
+# The runner cannot select tests by their trait, so this repeats those of CI. The chaos tests need ablations.
+all_swift_tests() {
+    install_missing cc:gcc openssl:openssl curl:curl pgrep:procps ip:iproute2 /usr/sbin/nft:nftables
+    provide_etcd
+    provide_prometheus
+    SHARDKV_ABLATIONS=1 provide_server
+    build_tests all
+    SHARDKV_TEST_TIER=release swift_tests all
+}
+
+c_client_under_valgrind() {
+    install_missing make:make cc:gcc valgrind:valgrind
+    provide_server
+    SHARDKV_FUZZ_ITERATIONS=300 make -C clients/c --silent check check-valgrind
+}
+
+# CI compares with Debian's Redis, which lacks newer features such as TTLs for hash fields.
+redis_tests_with_valkey() {
+    local folder=$PWD/.build/tools/valkey
+    [ -x "$folder/bin/valkey-server" ] ||
+        micromamba create --quiet --yes --prefix "$folder" --channel conda-forge valkey-server=9.1
+    PATH=$PATH:$folder/bin scripts/test.sh redis -m "not long" --numprocesses 3 --dist loadfile
+}
+
+logs=.build/release-tier/$(seed_of_sources)
+has_passed() { [ -e "$logs/$1.passed" ]; }
+if [ "$*" = --list ]; then
+    for line in "${steps[@]}"; do
+        if has_passed "${line%% *}"; then echo "passed    $line"; else echo "pending   $line"; fi
+    done
+    exit
+fi
+for name in "$@"; do
+    [[ " ${steps[*]%% *} " = *" $name "* ]] || fail "there is no step '$name'; see scripts/test.sh release --list"
+done
+if [ $# -eq 0 ]; then
+    [ "$(id -u)" -eq 0 ] || fail "run the release tier as root; its network faults and containers need that"
+    command -v micromamba >/dev/null || fail "install micromamba; the release tier gets Valkey and Kubernetes with it"
+fi
+
+unset SHARDKV_BINARY
+export SHARDKV_STRICT=1
+for line in "${steps[@]}"; do
+    read -ra words <<<"$line"
+    name=${words[0]}
+    if [ $# -gt 0 ]; then
+        [[ " $* " = *" $name "* ]] || continue
+    elif has_passed "$name"; then
+        echo "== $name: passed in an earlier run"
+        continue
+    fi
+    rm -f "$logs/$name.passed"
+    run_job "$name" "${words[@]:1}"
+    has_failed "$name" || touch "$logs/$name.passed"
+done
+summarize_jobs

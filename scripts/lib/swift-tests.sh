@@ -1,0 +1,29 @@
+# Builds and runs the Swift tests. It needs requirements.sh.
+
+test_targets() { basename -a "$repository"/Tests/{Unit,Process}/*Tests; }
+
+# build_tests NAME [TARGET…] builds the given test targets, or else all tests and tools, for `swift_tests NAME`.
+build_tests() {
+    if [ $# -gt 1 ]; then
+        SHARDKV_TARGETS="${*:2}" swift build --build-tests "${compiler_options[@]}" || return
+    else
+        swift build --build-tests "${compiler_options[@]}" --explicit-target-dependency-import-check error || return
+    fi
+    # SwiftPM links every selection to the same file, so another build could replace it in the middle of a test run.
+    ln -f .build/debug/shardkvPackageTests.xctest ".build/debug/$1.xctest"
+}
+
+# swift_tests NAME [OPTION…] runs the tests of that build, one at a time. It starts their executable directly, because
+# two `swift test` commands cannot share a build folder.
+swift_tests() { NO_COLOR=1 ".build/debug/$1.xctest" --testing-library swift-testing --no-parallel "${@:2}"; }
+export -f swift_tests
+
+# test_target TARGET [OPTION…] builds and runs one test target.
+test_target() {
+    # shellcheck disable=SC2119
+    install_missing
+    [ ! -d "Tests/Process/$1" ] || provide_etcd
+    [ "$1" != IntegrationTests ] || provide_prometheus
+    build_tests target "$1" 2>&1 | sed -u '/is not used by any target$/d; /^remark: Incremental compilation/d'
+    swift_tests target "${@:2}"
+}
