@@ -24,7 +24,9 @@ from targets import MEASURED, Target
 
 
 def bare(nodes: int = 1, shards: int = 8) -> BareCluster:
-    return BareCluster({f"n{number + 1}": [shardkv()] for number in range(nodes)}, shards)
+    """Load shedding is off, because on a busy machine any load is an overload."""
+    program = ["env", "SHARDKV_SERVER_MAX_WAIT=0", shardkv()]
+    return BareCluster({f"n{number + 1}": program for number in range(nodes)}, shards)
 
 
 class GeneratorTests(unittest.TestCase):

@@ -63,12 +63,13 @@ class Counter:
         """Counts each node's instructions, without the cost of connecting and without idle work.
 
         One round of a rare timer costs as much as 2,000 Gets. So each figure is the least of several short runs.
+        They must be short enough to fit between two rounds, even on a slow machine.
         """
-        few, many = 128, requests // 4
+        few, many = 128, min(requests // 4, 10_000)
         load(requests // 10)
         pauses = [self._during(partial(time.sleep, 0.3)) for _ in range(2)]
         short_runs = [self._during(partial(load, few)) for _ in range(2)]
-        long_runs = [self._during(partial(load, many)) for _ in range(4)]
+        long_runs = [self._during(partial(load, many)) for _ in range(requests // many)]
         if not any(long_runs[0][0].values()):
             raise MeasureError("nothing was counted: the server accepts connections without linux_accept4")
 
