@@ -9,6 +9,12 @@ import Testing
         #expect(violations.isEmpty, "\(violations)")
     }
 
+    /// The shard has too few members to commit its deletes for over four leases, and refuses a write right afterwards.
+    @Test func uncommittedDeletesNeedNotFreeMemory() {
+        let violations = SimulatedHistory(Scenario(seed: 2_260_918_678)).run().findings
+        #expect(violations.isEmpty, "\(violations)")
+    }
+
     @Test func aLargerPlannedClusterKeepsThePromises() {
         let violations = SimulatedHistory(Scenario(seed: 5, plannedNodes: 5)).run().findings
         #expect(violations.isEmpty, "\(violations)")

@@ -62,7 +62,7 @@ final class Checkers {
         self[shard].didAppend(entry, by: process)
         // The replica is still locked.
         if entry.isNoOp { cluster.after(0) { [weak self] in self?[shard].checkLeases() } }
-        memory?.didAppend(entry)
+        memory?.didAppend(entry, to: self[shard])
         locks.didAppend(entry, of: shard, by: process)
         lateWrites.didAppend(entry, of: shard)
         lastAppended = (shard, LogTree.Call(client: entry.call.client, number: entry.call.number))

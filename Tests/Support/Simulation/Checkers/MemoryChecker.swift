@@ -1,4 +1,5 @@
 internal import KVCluster
+internal import KVCore
 internal import KVMembership
 internal import KVNode
 import KVShard
@@ -8,7 +9,8 @@ internal import KVWire
 
 /// Checks that a write is refused, or has to wait, for lack of memory only if the live data fills the limit.
 /// A primary learns from messages that a member has room again, so the data may have been deleted two leases ago.
-/// A tombstone keeps its key until the members know its commit, so long keys count for that time after their deletes.
+/// A tombstone keeps its key until the members know its commit, because a failover may still undo the delete. So long
+/// keys count until two leases after their deletes were acknowledged.
 final class MemoryChecker {
     /// What the partly used and the spare slabs of all size classes take, if slabs are tiny.
     static let partlyUsedSlabBytes = 32 << 10
@@ -26,6 +28,7 @@ final class MemoryChecker {
     /// Whether the sessions have padded keys, and the recent deletes of those.
     private let hasLongKeys: Bool
     private var deletes: [(at: UInt64, bytes: Int)] = []
+    private var unacknowledgedDeletes: [(shard: ShardChecker, version: Version, bytes: Int)] = []
 
     /// Returns nil unless the scenario's population sets the nodes' limit.
     init?(_ scenario: Scenario, _ cluster: SimulatedCluster, _ verdict: Verdict, _ shards: [ShardChecker]) {
@@ -38,10 +41,10 @@ final class MemoryChecker {
         hasLongKeys = population.keyBytes > 16
     }
 
-    func didAppend(_ entry: ObservedEntry) {
+    func didAppend(_ entry: ObservedEntry, to shard: ShardChecker) {
         guard hasLongKeys else { return }
         for record in entry.records where record.value == nil && SimulatedPopulation.owns(record.key) {
-            deletes.append((cluster.awake, Self.footprint(ofRecordBytes: record.key.count)))
+            unacknowledgedDeletes.append((shard, entry.version, Self.footprint(ofRecordBytes: record.key.count)))
         }
     }
 
@@ -49,8 +52,7 @@ final class MemoryChecker {
     func noteAnswer(_ result: Result<some Any, RPCError>) {
         verdict.count(.memory)
         let liveBytes = shards.reduce(Self.partlyUsedSlabBytes) { $0 + $1.liveBytes }
-        deletes.removeAll { cluster.awake > $0.at + 2 * cluster.times.lease }
-        if isFull(deletes.reduce(liveBytes) { $0 + $1.bytes }) { fullAt = cluster.awake }
+        if isFull(liveBytes + updateTombstoneBytes()) { fullAt = cluster.awake }
         guard case .failure(let error) = result, isForMemory(error) else { return }
         if let fullAt, cluster.awake <= fullAt + 2 * cluster.times.lease { return }
         let used = cluster.processes.sorted { $0.key < $1.key }.map { name, process in
@@ -59,6 +61,19 @@ final class MemoryChecker {
         let text =
             "the live data needs \(liveBytes) of \(limitBytes) bytes, the nodes use \(used), and: \(error.message)"
         verdict.report(.needlessRefusal, text)
+    }
+
+    /// Forgets old deletes, and returns the memory that the tombstones of the others may still need.
+    private func updateTombstoneBytes() -> Int {
+        for delete in exchange(&unacknowledgedDeletes, with: []) {
+            if delete.version <= delete.shard.newestAcknowledged {
+                deletes.append((cluster.awake, delete.bytes))
+            } else {
+                unacknowledgedDeletes.append(delete)
+            }
+        }
+        deletes.removeAll { cluster.awake > $0.at + 2 * cluster.times.lease }
+        return (deletes.map(\.bytes) + unacknowledgedDeletes.map(\.bytes)).reduce(0, +)
     }
 
     /// The reason NOT_READY does not tell what a write waits for.

@@ -191,6 +191,9 @@ final class ShardChecker {
 
     var liveBytes: Int { tree.liveBytes }
 
+    /// The newest version that a response has shown to be committed.
+    var newestAcknowledged: Version { holderChecker.newestTold }
+
     /// The watched keys in which a watcher's copy differs from the shard after its newest entry.
     func differences(of copy: [[UInt8]: Version], where isWatched: ([UInt8]) -> Bool) -> [String] {
         guard let tip = tree.entries[tree.tip] else { return [] }
