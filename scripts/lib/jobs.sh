@@ -106,7 +106,7 @@ show_progress() {
     local name log count line=""
     for name in "${!running_jobs[@]}"; do
         log=$(log_of "$name")
-        count=$(grep -aoE '^\[[0-9]+/[0-9]+\]|\[ *[0-9]+%\]$' "$log" | tail -n 1) ||
+        count=$(tail -n 3 "$log" | grep -aoE '^\[[0-9]+/[0-9]+\]|\[ *[0-9]+%\]$' | tail -n 1) ||
             count="[$(grep -ac '^✔ Test ' "$log") tests]" || count=""
         line+="${line:+; }$name${count:+ $count}"
     done

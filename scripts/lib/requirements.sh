@@ -42,9 +42,12 @@ finish() {
 }
 
 # when_idle COMMAND… runs a part of a job in the CPU time that all other processes leave. Linux shares the CPU equally
-# among sessions, and each server of a test has its own. So the command needs a session of low priority.
+# among sessions, and each server of a test has its own. So the command needs a session of low priority. The
+# command may be an exported function.
 when_idle() (
-    setsid bash -c '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec nice -n 19 "$@"' bash "$@" <&0 &
+    # shellcheck disable=SC2016
+    setsid nice -n 19 bash -c '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; source "$0"; "$@"' \
+        "$repository/scripts/lib/requirements.sh" "$@" <&0 &
     # This shell's own kill would signal the group in which it has started the command.
     trap 'bash -c "kill -- -$!"' TERM
     wait $!

@@ -291,8 +291,13 @@ def test_nodes_that_disagree_redirect_nobody() -> None:
 
         eventually("no node redirects", lambda: not any(map(redirects, cluster.nodes)))
 
+        def is_cut_off() -> bool:
+            # Such a node closes the connection after its error.
+            with master(cluster, "n1") as wire:
+                return wire.ask("GET b") == ["-CLUSTERDOWN"]
+
         network.cut("n1", [cluster.nodes["n3"].host])
-        eventually("n1 knows that it is cut off", lambda: wires[0].ask("GET b") == ["-CLUSTERDOWN"])
+        eventually("n1 knows that it is cut off", is_cut_off)
         wait_for_masters(cluster, "n2", "n3")
         assert read_slots(wires[0]) == read_slots(wires[1])
 

@@ -187,6 +187,7 @@ def test_an_operator_learns_the_key_of_a_script_that_is_always_killed(small: Clu
         assert eventually("the limiter works again", acquire) == 1
 
 
+@pytest.mark.long
 def test_a_limiter_recovers_after_a_burst(client: redis.Redis) -> None:
     """The clean-up must fit into a script's time, so this needs a release build and a machine that is not busy."""
     script = """

@@ -64,6 +64,7 @@ def test_dbsize_does_not_scan(cluster: Cluster, client: redis.Redis, database: i
     assert scans() == before
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("database", ["ordinary"], indirect=True)
 def test_listing_a_million_keys_drops_no_node(cluster: Cluster, client: redis.Redis) -> None:
     def views() -> list[int]:

@@ -33,11 +33,6 @@ provide_tools() {
     provide_grpc_example
 }
 
-build_all_tests() {
-    renice -n 19 -p $BASHPID
-    build_tests all
-}
-
 # The seed alone decides a history, and nothing that differs between processes, as the order of dictionaries does.
 random_histories() {
     local log
@@ -50,50 +45,53 @@ random_histories() {
     cmp .build/replay-{1,2}.log
 }
 
-# The Swift tests fall into three groups. Those that only compute have no deadlines, and run at the lowest priority.
-computing='^(KV(Client|Cluster|DiskLog|History|Membership|Node|Redis|Shard|Sharding|Storage|Wire)|Simulation)Tests\.'
+# The first two groups of Swift tests have no deadlines, so they can run at the lowest priority.
+computing='^KV(Client|Cluster|DiskLog|History|Membership|Node|Redis|Shard|Sharding|Storage|Wire)Tests\.'
+simulated='^SimulationTests\.'
 with_processes='^(Specification|Integration|KVRegistry|FakeCluster)Tests\.'
 
-# These mostly wait, so three suites run at a time. Each prints its output in one piece.
+# swift_suites COUNT PATTERN runs the matching suites, so many at a time. Each prints its output in one piece.
 # sed turns the ID of a test into a pattern for the tests directly in its suite.
-process_tests() {
+swift_suites() {
     # shellcheck disable=SC2016
-    swift_tests all --list-tests | grep -E "$with_processes" | grep -v /ChaosTests/ |
-        sed -E 's#[^./]*$#[^/]*\\(#' | sort -u | xargs -d '\n' -n 1 -P 3 bash -c '
+    swift_tests all --list-tests | grep -E "$2" | grep -v /ChaosTests/ |
+        sed -E 's#[^./]*$#[^/]*\\(#' | sort -u | xargs -d '\n' -n 1 -P "$1" bash -c '
             output=$(swift_tests all --filter "^$0" 2>&1) || { printf "%s\n" "$output" "== failed: $0"; exit 1; }
             echo "$output"'
 }
+export -f swift_suites
 
 # In a job, sudo could not ask for a password.
 [ "$(id -u)" -eq 0 ] || provide_tools
 start_job "test tools" provide_tools
 start_job "release build" "${build_release[@]}" --product shardkv
-start_background_job "debug build" build_all_tests
+start_background_job "debug build" when_idle build_tests all
 require_jobs "test tools" "release build"
 
 start_background_job "random histories" random_histories
 # To accept a higher count, run: python3 Benchmarks/measure instructions --save
 run_job "instructions per request" python3 Benchmarks/measure instructions
 run_job "measuring tool" python3 Benchmarks/measure test
-run_job recovery scripts/test.sh recovery -m "not long" --numprocesses 10
+run_job recovery scripts/test.sh recovery -m "not long" --numprocesses 6
 require_jobs "debug build"
 
-# shellcheck disable=SC2016
-start_background_job "Swift tests that compute" when_idle bash -c 'swift_tests all --filter "$0"' "$computing"
-run_job "Redis port" scripts/test.sh redis -m "not long" --numprocesses 3 --dist loadfile
+start_background_job "Swift tests that compute" when_idle swift_tests all --filter "$computing"
+start_background_job "simulation tests" when_idle swift_suites "$max_jobs" "$simulated"
+run_job "Redis port" scripts/test.sh redis -m "not long" --numprocesses 2 --dist loadfile
 
 start_job "disaster recovery" scripts/test.sh drill --small
 start_job "C client" make -C clients/c --silent all check-sanitizers
 start_job "formats of the releases" scripts/test.sh releases
 start_job "Go client" scripts/test.sh go -m "not long"
-start_job "other Swift unit tests" swift_tests all --skip "$computing|$with_processes"
+start_job "other Swift unit tests" swift_tests all --skip "$computing|$simulated|$with_processes"
 start_job "gRPC port" scripts/test.sh grpc -m "not long"
-start_job "Swift tests with processes" process_tests
+start_job "Swift tests with processes" swift_suites 3 "$with_processes"
 
 run_job "Python client" scripts/test.sh python
 run_job fuzzing .build/debug/Fuzz --binary "$SHARDKV_BINARY" --seconds 30 --seed "$seed"
 run_job chaos swift_tests all --filter /ChaosTests/
 await_job "Swift tests that compute"
+await_job "simulation tests"
 await_job "random histories"
 
 echo "

@@ -3,7 +3,7 @@
 #
 #   scripts/test.sh recovery [OPTION OF PYTEST…]
 #
-# CI runs it with `-m "not long" --numprocesses 10`. The tests that cut the network are skipped without root.
+# CI runs it with `-m "not long" --numprocesses 6`. The tests that cut the network are skipped without root.
 
 export PATH=$PATH:/usr/sbin
 install_missing cc:gcc openssl:openssl ip:iproute2 nft:nftables redis-cli:redis-tools

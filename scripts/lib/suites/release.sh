@@ -56,7 +56,7 @@ redis_tests_with_valkey() {
     local folder=$PWD/.build/tools/valkey
     [ -x "$folder/bin/valkey-server" ] ||
         micromamba create --quiet --yes --prefix "$folder" --channel conda-forge valkey-server=9.1
-    PATH=$PATH:$folder/bin scripts/test.sh redis -m "not long" --numprocesses 3 --dist loadfile
+    PATH=$PATH:$folder/bin scripts/test.sh redis -m "not long" --numprocesses 2 --dist loadfile
 }
 
 logs=.build/release-tier/$(seed_of_sources)
