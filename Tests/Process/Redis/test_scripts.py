@@ -337,7 +337,13 @@ def test_workers_start_on_demand_are_confined_and_die_with_their_server() -> Non
         eventually("the workers die", lambda: all(map(is_dead, children)))
 
 
-def test_endless_scripts_depose_no_primary(cluster: Cluster, client: redis.Redis) -> None:
+def test_endless_scripts_depose_no_primary(own: Cluster) -> None:
+    def has_planned_primaries() -> bool:
+        return all(shard.get("members", [])[:1] == shard["wanted"][:1] for shard in own.status()["shards"])
+
+    # A ready cluster may still hand shards over to their planned primaries.
+    eventually("the planned primaries lead", has_planned_primaries, pause=0.5)
+    client = connect(own)
     primary = client.execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "db0")
     batch = client.pipeline(transaction=False)
     for _ in range(40):
