@@ -4,7 +4,7 @@
 #   scripts/test.sh                      the core tier: core unit tests, the specification, and each main feature
 #   scripts/test.sh all                  the CI tier: lint, the core tier, and all other tests that are not long
 #   scripts/test.sh release              the release tier: everything else; it resumes after an interruption
-#   scripts/test.sh TARGET [--filter X]  builds and runs one Swift test target, such as KVShardTests
+#   scripts/test.sh TARGET [--filter X]  builds and runs one Swift test target, such as KVReplicaTests
 #   scripts/test.sh SUITE [ARGUMENT…]    `scripts/test.sh SUITE --help` describes the arguments
 #
 # On two 2 GHz cores, including the builds, the core tier takes about 7 minutes in a fresh clone, or 4 after

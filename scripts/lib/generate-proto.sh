@@ -16,9 +16,9 @@ python3 -B scripts/lib/generate-swift "$output" proto/{kv,admin,peer}.proto
 
 for file in Sources/C/CKeyValueProto/{include/kv.pb-c.h,kv.pb-c.c} \
     Sources/C/CClusterProto/{include/{admin,peer}.pb-c.h,{admin,peer}.pb-c.c} \
-    Sources/Cluster/KVCluster/Generated/{ClusterEnums,ClusterMessages,Method+cost}.swift \
-    Sources/Node/KVShard/Generated/{BorrowedMessages,Mutation}.swift \
-    Sources/Node/KVNode/{Requests/Generated/ColdRequest,Runtime/Generated/Method+rules}.swift \
+    Sources/ControlPlane/KVMetadata/Generated/{ClusterEnums,ClusterMessages,Method+cost}.swift \
+    Sources/DataPlane/KVReplica/Generated/{BorrowedMessages,Mutation}.swift \
+    Sources/DataPlane/KVNode/{Requests/Generated/ColdRequest,Runtime/Generated/Method+rules}.swift \
     Sources/Server/KVGRPC/Resources/services.protoset \
     Sources/Shared/KVWire/Generated/{Enums,Messages,Methods}.swift \
     Sources/C/CGRPCProto/{include/{health,standard}.pb-c.h,{health,standard}.pb-c.c}; do

@@ -1,4 +1,4 @@
-package import KVSharding
+package import KVShardMap
 package import KVWire
 
 /// The transport through which the client sends requests. `start` takes a completion handler; `send` and `attempt` are

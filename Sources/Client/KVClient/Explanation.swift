@@ -1,5 +1,5 @@
 internal import KVCore
-internal import KVSharding
+internal import KVShardMap
 package import KVWire
 
 /// Where a key's requests go, and why.

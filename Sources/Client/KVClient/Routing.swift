@@ -1,4 +1,4 @@
-package import KVSharding
+package import KVShardMap
 package import KVWire
 
 /// The client's routing table. A shard's replicas come from the newest view (list of current replicas) that any server

@@ -1,5 +1,5 @@
 internal import KVCore
-package import KVSharding
+package import KVShardMap
 package import KVTLS
 package import KVWire
 

@@ -1,4 +1,4 @@
-internal import KVSharding
+internal import KVShardMap
 package import KVTLS
 package import KVWire
 internal import Synchronization

@@ -1,4 +1,4 @@
-package import KVSharding
+package import KVShardMap
 internal import KVWire
 
 /// The bootstrap addresses that the user gave, such as a forwarded port or a load balancer. Any node may answer at such

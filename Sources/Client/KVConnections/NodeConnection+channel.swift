@@ -1,4 +1,4 @@
-internal import KVSharding
+internal import KVShardMap
 internal import KVTLS
 internal import KVWire
 internal import NIOCore

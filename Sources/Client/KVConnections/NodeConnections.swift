@@ -1,4 +1,4 @@
-package import KVSharding
+package import KVShardMap
 package import KVWire
 package import NIOCore
 internal import Synchronization

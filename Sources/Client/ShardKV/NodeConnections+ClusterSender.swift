@@ -1,6 +1,6 @@
 internal import KVClient
 package import KVConnections
-package import KVSharding
+package import KVShardMap
 package import KVWire
 
 extension NodeConnections: ClusterSender {

@@ -1,5 +1,5 @@
 package import KVConnections
-internal import KVSharding
+internal import KVShardMap
 internal import KVTLS
 package import KVWire
 internal import Logging

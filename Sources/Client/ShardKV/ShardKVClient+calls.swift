@@ -1,4 +1,4 @@
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 
 extension ShardKVClient {

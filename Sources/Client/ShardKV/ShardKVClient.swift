@@ -1,6 +1,6 @@
 package import KVClient
 package import KVConnections
-package import KVSharding
+package import KVShardMap
 internal import KVWire
 public import Logging
 public import NIOCore

@@ -1,4 +1,4 @@
-internal import KVSharding
+internal import KVShardMap
 
 extension ShardMapSource {
     private static let scheme = "shardkv://"

@@ -1,7 +1,7 @@
 import ArgumentParser
 import KVConnections
 import KVOperations
-import KVSharding
+import KVShardMap
 import KVWire
 import ShardKV
 

@@ -1,5 +1,5 @@
 import ArgumentParser
-import KVSharding
+import KVShardMap
 
 extension NodeAddress: ExpressibleByArgument {
     /// Parses `HOST:PORT`. An IPv6 address must be in brackets, as in `[::1]:9000`.

@@ -1,6 +1,6 @@
 import ArgumentParser
 import KVBackup
-import KVCluster
+import KVMetadata
 import KVOperations
 import KVStatus
 import KVWire

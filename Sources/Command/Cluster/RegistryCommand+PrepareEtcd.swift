@@ -1,8 +1,8 @@
 import ArgumentParser
 import Glibc
 import KVOperations
-import KVRegistries
-import KVSharding
+import KVRegistryBackends
+import KVShardMap
 
 extension RegistryCommand {
     struct PrepareEtcd: AsyncParsableCommand {

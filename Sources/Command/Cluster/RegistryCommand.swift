@@ -1,6 +1,6 @@
 import ArgumentParser
 import KVAdmin
-import KVCluster
+import KVMetadata
 import KVOperations
 
 struct RegistryCommand: ParsableCommand {

@@ -1,7 +1,7 @@
 import ArgumentParser
 import KVBackup
 import KVOperations
-import KVShard
+import KVReplica
 import KVStatus
 
 struct BackupCommand: AsyncParsableCommand {

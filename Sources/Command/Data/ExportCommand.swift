@@ -1,7 +1,7 @@
 import ArgumentParser
 import Glibc
 import KVBackup
-import KVImport
+import KVRedisImport
 
 struct ExportCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,8 +1,8 @@
 import ArgumentParser
 import KVAdmin
-import KVCluster
 import KVConnections
 import KVCore
+import KVMetadata
 import KVOperations
 import KVStatus
 

@@ -1,5 +1,5 @@
 import KVAdmin
-import KVCluster
+import KVMetadata
 import KVWire
 
 /// The report of `shardkv recover`: the planned outcome for each shard, and the shards to which it has been applied.

@@ -2,8 +2,8 @@ import ArgumentParser
 import Dispatch
 import Glibc
 import KVBackup
-import KVImport
 import KVOperations
+import KVRedisImport
 import KVStatus
 import KVWire
 

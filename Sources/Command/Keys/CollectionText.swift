@@ -1,5 +1,5 @@
 import KVOperations
-import KVRedis
+import KVRedisCommands
 import ShardKV
 
 /// Formats Redis hashes, sets, lists and sorted sets as text.

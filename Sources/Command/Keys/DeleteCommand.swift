@@ -1,8 +1,8 @@
 import ArgumentParser
 import KVBackup
-import KVCluster
+import KVMetadata
 import KVOperations
-import KVRedis
+import KVRedisCommands
 import KVStatus
 import KVWire
 import ShardKV

@@ -2,7 +2,7 @@ import ArgumentParser
 import KVClient
 import KVCore
 import KVOperations
-import KVSharding
+import KVShardMap
 import KVStatus
 import KVWire
 import ShardKV

@@ -1,6 +1,6 @@
 import ArgumentParser
 import KVPlanner
-import KVSharding
+import KVShardMap
 import KVStatus
 
 extension ShardMapCommand {

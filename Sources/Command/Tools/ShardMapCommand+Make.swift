@@ -1,6 +1,6 @@
 import ArgumentParser
 import KVPlanner
-import KVSharding
+import KVShardMap
 
 extension ShardMapCommand {
     struct Make: ParsableCommand {

@@ -1,8 +1,8 @@
 import ArgumentParser
 import KVAdmin
-import KVCluster
+import KVMetadata
 import KVOperations
-import KVSharding
+import KVShardMap
 
 extension ShardMapCommand {
     struct Get: AsyncParsableCommand {

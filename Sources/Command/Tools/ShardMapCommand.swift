@@ -1,7 +1,7 @@
 import ArgumentParser
-import KVSharding
+import KVShardMap
 
-/// `shardkv shardmap` creates, inspects and publishes shard maps. The logic is in KVCluster.
+/// `shardkv shardmap` creates, inspects and publishes shard maps. The logic is in KVMetadata.
 struct ShardMapCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "shardmap",

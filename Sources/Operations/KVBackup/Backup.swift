@@ -1,8 +1,8 @@
-import KVCluster
 package import KVCore
 package import KVDiskLog
+import KVMetadata
 package import KVOperations
-import KVSharding
+import KVShardMap
 import KVStatus
 import KVWire
 import ShardKV

@@ -1,7 +1,7 @@
 package import KVCore
 package import KVDiskLog
 package import KVOperations
-import KVShard
+import KVReplica
 
 /// Which cluster a backup was taken of, and when.
 package struct BackupLabel: Sendable, CustomStringConvertible {

@@ -1,8 +1,8 @@
 import KVCore
 import KVDiskLog
 import KVOperations
-import KVShard
-import KVSharding
+import KVReplica
+import KVShardMap
 import KVWire
 
 /// Writes a backup in the format of a node's write-ahead log.

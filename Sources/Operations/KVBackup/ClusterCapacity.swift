@@ -1,8 +1,8 @@
-import KVCluster
 package import KVCore
+import KVMetadata
 package import KVOperations
-import KVRedis
-import KVSharding
+import KVRedisCommands
+import KVShardMap
 import KVStatus
 import KVWire
 

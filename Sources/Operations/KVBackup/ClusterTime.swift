@@ -1,8 +1,8 @@
 import KVAdmin
-import KVCluster
 import KVCore
+import KVMetadata
 import KVOperations
-import KVSharding
+import KVShardMap
 import KVWire
 import ShardKV
 

@@ -1,6 +1,6 @@
 import KVCore
 import KVOperations
-import KVRedis
+import KVRedisCommands
 import KVWire
 import ShardKV
 

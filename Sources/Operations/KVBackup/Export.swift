@@ -1,5 +1,5 @@
 import KVOperations
-import KVRedis
+import KVRedisCommands
 import KVStatus
 import KVWire
 

@@ -1,5 +1,5 @@
 import KVAdmin
-package import KVCluster
+package import KVMetadata
 package import KVOperations
 
 /// A backup that is complete on the local disk.

@@ -1,6 +1,6 @@
 import KVCore
 import KVOperations
-import KVSharding
+import KVShardMap
 import KVWire
 import ShardKV
 

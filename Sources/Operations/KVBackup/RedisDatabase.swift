@@ -1,5 +1,5 @@
 package import KVOperations
-import KVRedis
+import KVRedisCommands
 import KVWire
 import ShardKV
 

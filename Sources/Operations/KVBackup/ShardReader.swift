@@ -1,8 +1,8 @@
 import KVAdmin
-import KVCluster
 package import KVCore
+import KVMetadata
 package import KVOperations
-import KVSharding
+import KVShardMap
 package import KVWire
 import ShardKV
 

@@ -1,9 +1,9 @@
 package import KVAdmin
 import KVClient
-import KVCluster
 import KVCore
+import KVMetadata
 package import KVOperations
-package import KVSharding
+package import KVShardMap
 package import KVStatus
 package import KVWire
 package import ShardKV

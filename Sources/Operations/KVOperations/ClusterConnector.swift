@@ -1,6 +1,6 @@
 package import KVAdmin
 import KVConnections
-import KVSharding
+import KVShardMap
 import KVWire
 import Logging
 package import ShardKV

@@ -1,6 +1,6 @@
 import KVClient
-import KVCluster
-package import KVSharding
+import KVMetadata
+package import KVShardMap
 import KVWire
 package import ShardKV
 import Synchronization

@@ -1,6 +1,6 @@
 import KVAdmin
-import KVCluster
-package import KVSharding
+import KVMetadata
+package import KVShardMap
 package import KVStatus
 import KVWire
 package import ShardKV

@@ -1,7 +1,7 @@
 import Glibc
 import KVAdmin
 import KVConnections
-import KVSharding
+import KVShardMap
 import KVWire
 import NIOPosix
 import ShardKV

@@ -1,6 +1,6 @@
 import KVAdmin
-import KVCluster
-import KVSharding
+import KVMetadata
+import KVShardMap
 import KVStatus
 import KVWire
 import ShardKV

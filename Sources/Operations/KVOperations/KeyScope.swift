@@ -1,4 +1,4 @@
-import KVRedis
+import KVRedisCommands
 import KVWire
 package import ShardKV
 

@@ -1,4 +1,4 @@
-package import KVRedis
+package import KVRedisCommands
 package import KVWire
 package import ShardKV
 

@@ -1,6 +1,6 @@
-import KVCluster
 import KVCore
-import KVSharding
+import KVMetadata
+import KVShardMap
 package import KVStatus
 import KVWire
 import ShardKV

@@ -1,5 +1,5 @@
 import Glibc
-import KVCluster
+import KVMetadata
 import KVOperations
 import KVWire
 

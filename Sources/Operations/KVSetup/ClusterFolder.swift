@@ -1,6 +1,6 @@
 import CLinux
 import Glibc
-package import KVCluster
+package import KVMetadata
 import KVOperations
 import KVWire
 

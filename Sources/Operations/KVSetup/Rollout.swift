@@ -1,9 +1,9 @@
 import KVAdmin
-import KVCluster
+import KVMetadata
 import KVOperations
-import KVRegistries
 import KVRegistry
-import KVSharding
+import KVRegistryBackends
+import KVShardMap
 package import KVStatus
 import KVTLS
 import KVWire

@@ -1,6 +1,6 @@
-import KVCluster
+import KVMetadata
 import KVOperations
-import KVSharding
+import KVShardMap
 
 /// The replacement of both CAs and of the cluster's secret, in stages that are installed one after the other. Hosts in
 /// neighbouring stages accept each other, so there is no outage.

@@ -1,5 +1,5 @@
 import KVOperations
-import KVSharding
+import KVShardMap
 import Synchronization
 
 /// An open-loop load generator. It sends Gets and Sets at the configured rates without waiting for earlier answers, and

@@ -1,6 +1,6 @@
 import Histogram
 import KVOperations
-import KVSharding
+import KVShardMap
 import KVStatus
 
 /// The latencies and successes of one kind of request.

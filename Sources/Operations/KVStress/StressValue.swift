@@ -1,4 +1,4 @@
-import KVSharding
+import KVShardMap
 
 /// Generates and verifies the stress tester's values, which have the form `key:run:sequence:filler`. The header
 /// identifies the Set that wrote a value. The filler is derived from the header, so corruption is detected too.

@@ -1,7 +1,7 @@
 internal import CLinux
 internal import Glibc
 internal import KVCore
-internal import KVServing
+internal import KVServerProtocol
 internal import KVTLS
 internal import KVWire
 internal import Logging

@@ -1,7 +1,7 @@
 internal import Glibc
-import KVCluster
 internal import KVCore
-internal import KVServing
+import KVMetadata
+internal import KVServerProtocol
 internal import KVWire
 
 /// A client's connection. One loop owns it and frees its raw memory, so requests need no reference counting.

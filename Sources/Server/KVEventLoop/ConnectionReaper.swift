@@ -1,5 +1,5 @@
 internal import KVCore
-internal import KVServing
+internal import KVServerProtocol
 internal import KVWire
 internal import Synchronization
 

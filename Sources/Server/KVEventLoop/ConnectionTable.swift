@@ -1,4 +1,4 @@
-internal import KVServing
+internal import KVServerProtocol
 internal import KVWire
 
 /// The client connections of one event loop, with insertion, removal and lookup by number in constant time.

@@ -1,4 +1,4 @@
-internal import KVServing
+internal import KVServerProtocol
 internal import KVWire
 
 /// Small requests from several connections, one from each. They are answered together, so that the handler can prefetch

@@ -1,8 +1,8 @@
 internal import CLinux
 internal import Glibc
-package import KVCluster
 internal import KVCore
-package import KVServing
+package import KVMetadata
+package import KVServerProtocol
 internal import KVWire
 package import Logging
 internal import Synchronization

@@ -1,6 +1,6 @@
 internal import Glibc
-internal import KVCluster
 internal import KVCore
+internal import KVMetadata
 
 /// A reading of the clock for a loop's timers. Unlike `MonotonicTime`, it stands still while the machine sleeps.
 struct LoopTime: Instant {

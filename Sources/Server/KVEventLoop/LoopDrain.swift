@@ -1,5 +1,5 @@
 internal import KVCore
-internal import KVServing
+internal import KVServerProtocol
 internal import KVWire
 
 /// An event loop's part in a graceful shutdown: it sends GOAWAY to each client, and keeps answering earlier requests.

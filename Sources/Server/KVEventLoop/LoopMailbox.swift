@@ -1,6 +1,6 @@
 internal import CLinux
 internal import Glibc
-internal import KVServing
+internal import KVServerProtocol
 internal import KVWire
 internal import Synchronization
 

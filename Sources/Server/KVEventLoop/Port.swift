@@ -1,5 +1,5 @@
 package import KVCore
-package import KVServing
+package import KVServerProtocol
 package import KVWire
 
 /// A protocol other than ShardKV's own. It only translates: the loop does the accepting, TLS, limits, scheduling and

@@ -1,6 +1,6 @@
-internal import KVCluster
 internal import KVCore
-internal import KVServing
+internal import KVMetadata
+internal import KVServerProtocol
 internal import KVWire
 internal import Synchronization
 

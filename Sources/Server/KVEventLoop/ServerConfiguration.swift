@@ -1,5 +1,5 @@
 package import KVCore
-package import KVServing
+package import KVServerProtocol
 import KVWire
 
 /// A server's listeners and threads, and the limits and timeouts of its connections.

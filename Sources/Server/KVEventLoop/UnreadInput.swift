@@ -1,6 +1,6 @@
 internal import CLinux
-internal import KVCluster
 internal import KVCore
+internal import KVMetadata
 
 /// Dates the bytes that wait in a connection's socket, by the last time at which they were not there yet.
 struct UnreadInput {

@@ -1,6 +1,6 @@
 internal import KVCore
 internal import KVEventLoop
-internal import KVServing
+internal import KVServerProtocol
 internal import KVWire
 
 /// One call, which is one HTTP/2 stream: from its headers to its trailers. Owned by its connection.

@@ -1,6 +1,6 @@
 internal import KVCore
 internal import KVEventLoop
-internal import KVServing
+internal import KVServerProtocol
 internal import KVWire
 
 /// Translates gRPC calls into native requests for the node's handler, and the handler's RESPONSE frames back into gRPC.

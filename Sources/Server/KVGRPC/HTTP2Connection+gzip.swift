@@ -1,7 +1,7 @@
 internal import CZlib
-internal import KVCluster
 internal import KVEventLoop
-import KVServing
+internal import KVMetadata
+import KVServerProtocol
 internal import KVWire
 
 /// Requests may be compressed with gzip. Answers never are.

@@ -1,9 +1,9 @@
 internal import CNghttp2
 internal import Glibc
-internal import KVCluster
 internal import KVCore
 internal import KVEventLoop
-import KVServing
+internal import KVMetadata
+import KVServerProtocol
 internal import KVWire
 
 /// Handles the streams, headers and data that nghttp2 parses from the received bytes.

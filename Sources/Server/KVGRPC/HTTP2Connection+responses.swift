@@ -1,7 +1,7 @@
 internal import CNghttp2
 internal import KVCore
 internal import KVEventLoop
-internal import KVServing
+internal import KVServerProtocol
 internal import KVWire
 
 /// Sends the calls' responses and trailers through nghttp2.

@@ -1,7 +1,7 @@
 internal import CNghttp2
 internal import KVCore
 internal import KVEventLoop
-internal import KVServing
+internal import KVServerProtocol
 internal import KVWire
 
 /// The server's side of one HTTP/2 connection. It turns received bytes into calls and responses into bytes, and does no

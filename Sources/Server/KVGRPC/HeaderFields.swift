@@ -1,6 +1,6 @@
 internal import CNghttp2
 internal import Glibc
-internal import KVServing
+internal import KVServerProtocol
 internal import KVWire
 
 /// Constant header fields. Their memory is never freed, so nghttp2 need not copy them.

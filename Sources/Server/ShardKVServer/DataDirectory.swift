@@ -1,11 +1,11 @@
 import CLinux
 import Glibc
-import KVCluster
 import KVCore
 import KVDiskLog
 import KVEventLoop
+import KVMetadata
 import KVNode
-import KVSharding
+import KVShardMap
 import KVStorage
 import Logging
 import NIOPosix

@@ -1,6 +1,6 @@
 import KVAdmin
-import KVCluster
 import KVEventLoop
+import KVMetadata
 import KVNode
 import KVRegistry
 import Logging

@@ -1,6 +1,6 @@
-import KVCluster
 import KVCore
-import KVSharding
+import KVMetadata
+import KVShardMap
 
 /// The ACLs from the server's token file, reloaded when the file changes. If it becomes invalid or empty, the last
 /// valid rules stay.

@@ -1,10 +1,10 @@
 import KVAdmin
-import KVCluster
 import KVCore
 import KVEventLoop
+import KVMetadata
 import KVNode
 import KVRegistry
-import KVSharding
+import KVShardMap
 import Logging
 import Synchronization
 

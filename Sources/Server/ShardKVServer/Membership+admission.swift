@@ -1,11 +1,11 @@
 import KVAdmin
-import KVCluster
 import KVConnections
 import KVMembership
+import KVMetadata
 import KVNode
-import KVRegistries
 import KVRegistry
-import KVSharding
+import KVRegistryBackends
+import KVShardMap
 import KVWire
 import NIOPosix
 import Synchronization

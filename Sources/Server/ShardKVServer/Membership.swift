@@ -1,10 +1,10 @@
 import KVAdmin
-import KVCluster
 import KVDiskLog
 import KVEventLoop
-import KVRegistries
+import KVMetadata
 import KVRegistry
-import KVSharding
+import KVRegistryBackends
+import KVShardMap
 
 /// A server's access to its cluster's registry, through which it learns the cluster's identity.
 struct Membership: Sendable {

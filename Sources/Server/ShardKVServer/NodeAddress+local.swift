@@ -1,5 +1,5 @@
 import Glibc
-import KVSharding
+import KVShardMap
 
 extension NodeAddress {
     /// Whether the address belongs to this machine, as tested by binding a socket to it. It is also true if the test is

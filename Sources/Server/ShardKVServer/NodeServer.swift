@@ -1,17 +1,17 @@
 import Glibc
 import KVAdmin
-package import KVCluster
 import KVCore
 import KVDiskLog
 package import KVEventLoop
 package import KVMembership
+package import KVMetadata
 package import KVNode
-package import KVRegistries
+import KVRedisLua
 package import KVRegistry
-import KVScripting
-import KVServing
-import KVShard
-package import KVSharding
+package import KVRegistryBackends
+import KVReplica
+import KVServerProtocol
+package import KVShardMap
 import KVStatus
 import KVWire
 package import Logging

@@ -1,12 +1,12 @@
-import KVCluster
 import KVCore
 import KVEventLoop
+import KVMetadata
 import KVNode
-import KVRedis
+import KVRedisCommands
 import KVRedisPort
-import KVServing
-import KVShard
-package import KVSharding
+import KVReplica
+import KVServerProtocol
+package import KVShardMap
 import KVStorage
 
 /// Where a server offers the Redis protocol.

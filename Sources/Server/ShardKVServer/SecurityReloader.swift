@@ -1,8 +1,8 @@
-import KVCluster
 import KVCore
 import KVEventLoop
+import KVMetadata
 import KVNode
-import KVRegistries
+import KVRegistryBackends
 import KVStatus
 import KVTLS
 import Logging

@@ -1,14 +1,14 @@
 import KVAdmin
-import KVCluster
 import KVConnections
 import KVCore
 import KVEventLoop
 import KVMembership
+import KVMetadata
 import KVNode
 import KVPlanner
-import KVRegistries
 import KVRegistry
-import KVSharding
+import KVRegistryBackends
+import KVShardMap
 import KVTLS
 import KVWire
 import NIOCore

@@ -1,6 +1,6 @@
-import KVCluster
 import KVEventLoop
-package import KVSharding
+import KVMetadata
+package import KVShardMap
 package import KVTLS
 
 /// A server's TLS credentials and ACLs, and the listeners that follow from them.

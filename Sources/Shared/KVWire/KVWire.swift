@@ -3,4 +3,4 @@
 // code.
 //
 // Start with `FrameHeader`. The message types in Generated/ come from proto/kv.proto. The server's half of the protocol
-// is in KVCluster.
+// is in KVMetadata.

@@ -1,5 +1,5 @@
 import Foundation
-import KVCluster
+import KVMetadata
 import KVWire
 import Synchronization
 import TestCluster

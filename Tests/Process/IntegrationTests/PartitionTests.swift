@@ -1,6 +1,6 @@
 import ClusterFixtures
 import Foundation
-import KVCluster
+import KVMetadata
 import KVWire
 import Synchronization
 import TestCluster

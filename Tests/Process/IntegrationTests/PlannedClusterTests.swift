@@ -1,6 +1,6 @@
 import ClusterFixtures
 import Foundation
-import KVSharding
+import KVShardMap
 import KVWire
 import ShardKV
 import TestCluster

@@ -2,7 +2,7 @@ import Foundation
 import KVRegistry
 import Testing
 
-@testable import KVRegistries
+@testable import KVRegistryBackends
 
 struct DirectoryRegistryTests {
     private let folder = TemporaryFolder()

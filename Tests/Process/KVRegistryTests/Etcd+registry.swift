@@ -3,7 +3,7 @@ import KVRegistry
 import TestCluster
 import Testing
 
-@testable import KVRegistries
+@testable import KVRegistryBackends
 
 extension Etcd {
     /// A member that does not flush its disk, and restarts quickly.

@@ -1,7 +1,7 @@
 import KVRegistry
 import Testing
 
-@testable import KVRegistries
+@testable import KVRegistryBackends
 
 /// Which members get a request, and when.
 struct EtcdCallTests {

@@ -6,7 +6,7 @@ import TestCluster
 import TestTiers
 import Testing
 
-@testable import KVRegistries
+@testable import KVRegistryBackends
 
 /// A real etcd, and what may become of it.
 @Suite(.requiresEtcd, .slow, .serialized) struct EtcdRegistryTests {

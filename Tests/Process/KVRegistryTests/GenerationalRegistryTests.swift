@@ -1,6 +1,6 @@
 import Foundation
-import KVRegistries
 import KVRegistry
+import KVRegistryBackends
 import Testing
 
 @Suite struct GenerationalRegistryTests {

@@ -4,7 +4,7 @@ import NIOHTTP1
 import TestCluster
 import Testing
 
-@testable import KVRegistries
+@testable import KVRegistryBackends
 
 struct HTTPConnectionTests {
     private struct UnknownCA: Error {}

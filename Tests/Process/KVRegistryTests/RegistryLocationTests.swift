@@ -1,8 +1,8 @@
 import Foundation
-import KVCluster
-import KVRegistries
+import KVMetadata
 import KVRegistry
-import KVSharding
+import KVRegistryBackends
+import KVShardMap
 import Testing
 
 /// Servers of one machine, each with a map file.

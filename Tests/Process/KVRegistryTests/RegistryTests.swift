@@ -1,5 +1,5 @@
-import KVRegistries
 import KVRegistry
+import KVRegistryBackends
 import TestCluster
 import TestTiers
 import Testing

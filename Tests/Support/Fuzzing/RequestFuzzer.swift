@@ -3,7 +3,7 @@ internal import CKeyValueProto
 internal import CProtobufC
 internal import KVCore
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 package import KVWire
 
 /// Makes requests that no client of ours sends: with numbers at the edges of their types, and with fields that are

@@ -1,5 +1,5 @@
 internal import Glibc
-package import KVSharding
+package import KVShardMap
 
 /// What keys and values a load has.
 package struct Contents: Sendable {

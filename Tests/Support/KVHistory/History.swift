@@ -1,4 +1,4 @@
-internal import KVSharding
+internal import KVShardMap
 
 /// What was done to a cluster, and what was seen of it. The order within each list means nothing.
 package struct History: Sendable {

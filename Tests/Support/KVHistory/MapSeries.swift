@@ -1,4 +1,4 @@
-package import KVSharding
+package import KVShardMap
 
 /// The maps of a run, one after the other: the owners of shard i at i - 1. Their epochs are 1, 2, …
 package struct MapSeries: Sendable {

@@ -1,4 +1,4 @@
-package import KVSharding
+package import KVShardMap
 
 extension SeededRandom {
     /// Another sequence of the same seed, which does not move when this one's use changes.

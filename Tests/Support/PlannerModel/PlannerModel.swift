@@ -1,6 +1,6 @@
-import KVCluster
+import KVMetadata
 package import KVPlanner
-package import KVSharding
+package import KVShardMap
 
 /// A cluster that does at once what its map wants, as far as its nodes answer.
 package struct PlannerModel {

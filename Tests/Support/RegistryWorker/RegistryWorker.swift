@@ -1,6 +1,6 @@
 internal import Glibc
-internal import KVRegistries
 internal import KVRegistry
+internal import KVRegistryBackends
 
 /// Counts up the values of a few keys beside other processes, each step a compare-and-set:
 ///

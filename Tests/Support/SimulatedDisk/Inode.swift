@@ -1,4 +1,4 @@
-import KVSharding
+import KVShardMap
 
 /// A file's contents: as they are read, and as a power cut would leave them.
 struct Inode {

@@ -1,5 +1,5 @@
 package import KVDiskLog
-import KVSharding
+import KVShardMap
 import Synchronization
 
 /// A disk in memory that does what real ones do at their worst: a power cut keeps any part of what was not flushed, in

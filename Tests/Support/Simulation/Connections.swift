@@ -1,7 +1,7 @@
-internal import KVCluster
 internal import KVCore
 internal import KVMembership
-internal import KVServing
+internal import KVMetadata
+internal import KVServerProtocol
 internal import KVWire
 
 /// The connections between nodes. As in the server's `LoopDialer`, each `TrafficClass` has its own, which the first

@@ -1,4 +1,4 @@
-internal import KVCluster
+internal import KVMetadata
 
 /// How wrong the clocks of one simulated machine are.
 package struct MachineClock: Sendable, Hashable {

@@ -1,4 +1,4 @@
-import KVCluster
+import KVMetadata
 package import KVWire
 
 /// One direction between two processes.

@@ -1,6 +1,6 @@
-package import KVCluster
 internal import KVHistory
-internal import KVSharding
+package import KVMetadata
+internal import KVShardMap
 
 extension Scenario {
     /// A cluster whose planner places the shards.

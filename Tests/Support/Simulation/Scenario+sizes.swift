@@ -1,8 +1,8 @@
 internal import KVHistory
 internal import KVRegistry
-import KVServing
-import KVShard
-internal import KVSharding
+import KVReplica
+import KVServerProtocol
+internal import KVShardMap
 internal import KVStorage
 
 extension Scenario {

@@ -1,7 +1,7 @@
 package import KVHistory
 package import KVMembership
 import KVNode
-package import KVSharding
+package import KVShardMap
 
 /// What a history is about: all of it follows from the seed. Each history draws its own subset of the faults, so
 /// that what only happens where something else does not is found too.

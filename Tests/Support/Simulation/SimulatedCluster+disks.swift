@@ -1,7 +1,7 @@
 internal import KVDiskLog
 internal import KVHistory
 internal import KVNode
-internal import KVSharding
+internal import KVShardMap
 internal import SimulatedDisk
 
 /// Machines with disks: processes that read theirs, and power cuts.

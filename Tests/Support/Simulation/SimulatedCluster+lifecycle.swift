@@ -1,11 +1,11 @@
 internal import KVAdmin
-internal import KVCluster
 internal import KVDiskLog
 internal import KVMembership
+internal import KVMetadata
 internal import KVNode
 internal import KVRegistry
-import KVShard
-internal import KVSharding
+import KVReplica
+internal import KVShardMap
 internal import KVStatus
 internal import KVWire
 internal import SimulatedDisk

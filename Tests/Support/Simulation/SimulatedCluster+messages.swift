@@ -1,10 +1,10 @@
 internal import KVClient
-internal import KVCluster
 internal import KVCore
 internal import KVHistory
 internal import KVMembership
+internal import KVMetadata
 internal import KVNode
-internal import KVSharding
+internal import KVShardMap
 package import KVWire
 
 /// Messages between processes, and what the network does to them.

@@ -1,8 +1,8 @@
-internal import KVCluster
 import KVMembership
+internal import KVMetadata
 internal import KVNode
 package import KVRegistry
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 
 /// What operators do by mistake: they start a node twice, restore an old registry, and let two clusters meet.

@@ -1,9 +1,9 @@
 internal import KVAdmin
-package import KVCluster
 internal import KVMembership
+package import KVMetadata
 import KVPlanner
 internal import KVRegistry
-internal import KVSharding
+internal import KVShardMap
 
 /// What an operator sees of a planned cluster, and does to it.
 extension SimulatedCluster {

@@ -1,7 +1,7 @@
-package import KVCluster
+package import KVMetadata
 internal import KVNode
 package import KVRegistry
-internal import KVSharding
+internal import KVShardMap
 package import KVWire
 
 /// A registry that is lost for good, and its rebuild (R19).

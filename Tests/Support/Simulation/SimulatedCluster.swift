@@ -1,13 +1,13 @@
 internal import KVAdmin
-package import KVCluster
 package import KVCore
 internal import KVDiskLog
 package import KVHistory
 package import KVMembership
+package import KVMetadata
 import KVNode
 internal import KVRegistry
-import KVShard
-package import KVSharding
+import KVReplica
+package import KVShardMap
 internal import KVStatus
 internal import KVStorage
 internal import KVWire

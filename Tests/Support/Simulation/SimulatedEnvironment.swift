@@ -1,12 +1,12 @@
 internal import KVAdmin
-internal import KVCluster
 internal import KVCore
 internal import KVHistory
+internal import KVMetadata
 internal import KVNode
 internal import KVPlanner
 internal import KVRegistry
-import KVShard
-internal import KVSharding
+import KVReplica
+internal import KVShardMap
 internal import KVWire
 
 /// What one simulated process sees of the world; nothing once it has ended.

@@ -2,7 +2,7 @@ internal import KVCore
 internal import KVHistory
 internal import KVMembership
 internal import KVNode
-internal import KVSharding
+internal import KVShardMap
 internal import KVStorage
 internal import KVWire
 

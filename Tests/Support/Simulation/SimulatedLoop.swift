@@ -1,11 +1,11 @@
-internal import KVCluster
 internal import KVCore
 internal import KVEventLoop
 internal import KVHistory
+internal import KVMetadata
 internal import KVNode
-import KVServing
-import KVShard
-internal import KVSharding
+import KVReplica
+import KVServerProtocol
+internal import KVShardMap
 internal import KVWire
 
 /// The far end of a connection to a port with a protocol of its own. It also sees what the port asks of its node.

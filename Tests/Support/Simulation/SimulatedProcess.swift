@@ -1,14 +1,14 @@
-package import KVCluster
 package import KVCore
 internal import KVDiskLog
 internal import KVMembership
+package import KVMetadata
 package import KVNode
-internal import KVRedis
+internal import KVRedisCommands
 internal import KVRedisPort
 internal import KVRegistry
-import KVServing
-import KVShard
-internal import KVSharding
+import KVReplica
+import KVServerProtocol
+internal import KVShardMap
 internal import KVStorage
 package import KVWire
 internal import Synchronization

@@ -1,7 +1,7 @@
 internal import KVCore
 internal import KVDiskLog
 internal import KVNode
-import KVShard
+import KVReplica
 internal import SimulatedDisk
 
 /// The directories in which one machine has quarantined copies.

@@ -1,11 +1,11 @@
-internal import KVCluster
 internal import KVCore
+internal import KVMetadata
 internal import KVNode
-internal import KVRedis
+internal import KVRedisCommands
 internal import KVRedisPort
-import KVServing
-import KVShard
-internal import KVSharding
+import KVReplica
+import KVServerProtocol
+internal import KVShardMap
 internal import KVStorage
 
 /// What the Redis port of a simulated process knows of its node. Every node has such a port.

@@ -1,4 +1,4 @@
-internal import KVRedis
+internal import KVRedisCommands
 internal import KVWire
 
 /// Stands in for Lua's process. It knows a few scripts, by the first word of their source. Each takes Redis commands as

@@ -1,4 +1,4 @@
-internal import KVCluster
+internal import KVMetadata
 
 /// The tokens of a simulated cluster that has an access list. The sender named `hostile` has that token.
 package enum SimulatedToken: String {

@@ -1,8 +1,8 @@
-internal import KVCluster
 internal import KVCore
 internal import KVDiskLog
+internal import KVMetadata
 internal import KVNode
-internal import KVSharding
+internal import KVShardMap
 internal import KVStorage
 internal import SimulatedDisk
 

@@ -1,6 +1,6 @@
 internal import Foundation
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 
 /// The verdict on a run.
 struct ChaosReport {

@@ -14,7 +14,7 @@
 // when the machine sleeps. All servers of a cluster share that file, so their clocks skip at the same moment.
 //
 // The journal outlives the process, so a kill loses nothing. For a power cut the runner applies it. The library
-// replaces the calls that Sources/Node/KVDiskLog/FileDisk.swift makes; a new call there needs a replacement here.
+// replaces the calls that Sources/DataPlane/KVDiskLog/FileDisk.swift makes; a new call there needs a replacement here.
 #define _GNU_SOURCE
 #include <dirent.h>
 #include <dlfcn.h>

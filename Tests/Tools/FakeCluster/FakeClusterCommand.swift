@@ -1,6 +1,6 @@
 import ArgumentParser
 import Foundation
-import KVSharding
+import KVShardMap
 
 @main
 struct FakeClusterCommand: ParsableCommand {

@@ -1,4 +1,4 @@
-import KVServing
+import KVServerProtocol
 import KVWire
 
 /// A frame as a node sends it.

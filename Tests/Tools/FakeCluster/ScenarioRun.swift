@@ -1,6 +1,6 @@
 import Glibc
 import KVCore
-import KVSharding
+import KVShardMap
 import KVWire
 import NIOCore
 import NIOPosix

@@ -1,9 +1,9 @@
 internal import Foundation
 internal import Fuzzing
-internal import KVCluster
-internal import KVRegistries
+internal import KVMetadata
 internal import KVRegistry
-internal import KVSharding
+internal import KVRegistryBackends
+internal import KVShardMap
 internal import KVWire
 internal import Synchronization
 internal import TestCluster

@@ -1,5 +1,5 @@
-internal import KVCluster
-internal import KVSharding
+internal import KVMetadata
+internal import KVShardMap
 internal import KVWire
 
 /// A connection on which any request can be sent. It reads while it writes, as a client has to.

@@ -1,5 +1,5 @@
 internal import Foundation
-internal import KVCluster
+internal import KVMetadata
 internal import KVTLS
 internal import KVWire
 internal import TestCluster

@@ -1,6 +1,6 @@
 internal import Foundation
 internal import Fuzzing
-internal import KVRedis
+internal import KVRedisCommands
 
 /// RESP: every command of the table with odd arguments, hostile scripts, and broken frames.
 struct RedisLanguage: Language {

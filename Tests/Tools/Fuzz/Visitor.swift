@@ -1,6 +1,6 @@
 internal import Foundation
 internal import Fuzzing
-internal import KVCluster
+internal import KVMetadata
 internal import KVTLS
 internal import KVWire
 internal import TestCluster

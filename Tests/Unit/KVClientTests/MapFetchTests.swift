@@ -1,5 +1,5 @@
 import KVClient
-import KVSharding
+import KVShardMap
 import KVWire
 import Testing
 

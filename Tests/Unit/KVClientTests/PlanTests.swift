@@ -1,5 +1,5 @@
 import KVCore
-import KVSharding
+import KVShardMap
 import KVWire
 import Testing
 

@@ -1,6 +1,6 @@
 import KVClient
 import KVCore
-import KVSharding
+import KVShardMap
 import KVWire
 import Synchronization
 import Testing

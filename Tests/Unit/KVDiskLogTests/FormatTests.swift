@@ -1,7 +1,7 @@
 import CLinux
 import KVCore
 import KVHistory
-import KVSharding
+import KVShardMap
 import SimulatedDisk
 import Testing
 

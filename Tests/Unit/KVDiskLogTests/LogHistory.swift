@@ -1,7 +1,7 @@
 import KVCore
 import KVDiskLog
 import KVHistory
-import KVSharding
+import KVShardMap
 import SimulatedDisk
 
 /// A node's shards and its log through several lives on a disk at its worst. After each life, every shard must be

@@ -1,6 +1,6 @@
 import KVCore
 import KVEventLoop
-import KVServing
+import KVServerProtocol
 import KVWire
 import Synchronization
 import Testing

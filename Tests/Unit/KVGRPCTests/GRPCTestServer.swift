@@ -1,13 +1,13 @@
 import Glibc
-import KVCluster
 import KVCore
-import KVServing
+import KVMetadata
+import KVServerProtocol
 import KVWire
 import Logging
 import Synchronization
 
-@testable import KVGRPC
 @testable import KVEventLoop
+@testable import KVGRPC
 
 /// Answers a Get with its key as the value. The key `big` and a number has so many bytes; `late` is answered when the
 /// test says so; `elsewhere` is not hosted here, and `shed` is shed. Fails Sets as overloaded, answers Deletes with

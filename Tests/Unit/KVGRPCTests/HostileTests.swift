@@ -1,6 +1,6 @@
 import Glibc
 import KVEventLoop
-import KVSharding
+import KVShardMap
 import KVWire
 import Testing
 

@@ -5,8 +5,8 @@ import Synchronization
 import TestCluster
 import Testing
 
-@testable import KVGRPC
 @testable import KVEventLoop
+@testable import KVGRPC
 
 struct SecurityTests {
     private static let certificates = Result { try TestCertificates(["n1@127.0.0.1"]) }

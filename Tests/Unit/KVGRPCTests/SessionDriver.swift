@@ -1,7 +1,7 @@
 import KVCore
 import KVEventLoop
 import KVGRPC
-import KVServing
+import KVServerProtocol
 import KVWire
 
 /// A gRPC session without a socket, at a clock that stands still. The test plays its event loop.

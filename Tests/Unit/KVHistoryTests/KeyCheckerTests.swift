@@ -1,5 +1,5 @@
 import KVHistory
-import KVSharding
+import KVShardMap
 import TestTiers
 import Testing
 

@@ -1,5 +1,5 @@
 import KVHistory
-import KVSharding
+import KVShardMap
 
 /// Small histories of one key: first as a real register would answer, then perhaps with one thing changed.
 struct RandomOperations {

@@ -1,6 +1,6 @@
-import KVCluster
 import KVCore
-import KVSharding
+import KVMetadata
+import KVShardMap
 import Testing
 
 @testable import KVMembership

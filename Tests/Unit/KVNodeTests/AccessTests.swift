@@ -1,8 +1,8 @@
-import KVCluster
 import KVCore
 import KVHistory
-import KVServing
-import KVSharding
+import KVMetadata
+import KVServerProtocol
+import KVShardMap
 import KVWire
 import Testing
 

@@ -1,7 +1,7 @@
-import KVCluster
 import KVCore
 import KVHistory
-import KVSharding
+import KVMetadata
+import KVShardMap
 import KVWire
 import Testing
 

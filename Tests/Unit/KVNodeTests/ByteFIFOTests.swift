@@ -1,9 +1,9 @@
 import KVHistory
-import KVSharding
+import KVShardMap
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 @Suite struct ByteFIFOTests {
     /// Each byte is made from its position.

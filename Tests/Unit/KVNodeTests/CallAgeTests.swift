@@ -1,5 +1,5 @@
 import KVCore
-import KVServing
+import KVServerProtocol
 import KVWire
 import Testing
 

@@ -1,13 +1,13 @@
-import KVCluster
 import KVCore
 import KVHistory
 import KVMembership
-import KVSharding
+import KVMetadata
+import KVShardMap
 import KVWire
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// Three nodes with tokens. n1 is the primary, so a request at n2 reaches it in an envelope.
 @Suite struct CallerTests {

@@ -2,7 +2,7 @@ import KVCore
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 @Suite struct ClockVoteTests {
     private var vote = ClockVote(node: "n1", own: 0, lifetime: 3000)

@@ -1,11 +1,11 @@
-import KVHistory
 import KVCore
+import KVHistory
 import KVMembership
 import KVWire
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// A durable entry commits once it is in the memory of all replicas, and on all disks but one. Every answer waits for
 /// that.

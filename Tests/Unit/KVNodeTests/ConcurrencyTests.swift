@@ -1,13 +1,13 @@
-import KVCluster
 import KVCore
-import KVServing
-import KVSharding
+import KVMetadata
+import KVServerProtocol
+import KVShardMap
 import KVStorage
 import KVWire
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 @Suite struct ConcurrencyTests {
     /// A shard comes and goes under two threads that use it: nobody reads a store that was freed, and each request is

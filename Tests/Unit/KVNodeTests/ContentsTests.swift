@@ -1,5 +1,5 @@
-import KVCluster
 import KVCore
+import KVMetadata
 import KVWire
 import Testing
 

@@ -1,15 +1,15 @@
-import KVCluster
 import KVCore
 import KVHistory
 import KVMembership
-import KVRedis
+import KVMetadata
+import KVRedisCommands
 import KVStatus
 import KVStorage
 import KVWire
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// A full Redis database, or a full node, refuses only new data.
 struct DatabaseBudgetTests {

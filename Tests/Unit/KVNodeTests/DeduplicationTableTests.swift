@@ -1,11 +1,11 @@
 import KVCore
 import KVHistory
-import KVSharding
+import KVShardMap
 import KVWire
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// What a table knows of a call, as a value.
 private enum ClusterState: Equatable {

@@ -1,13 +1,13 @@
-import KVCluster
 import KVCore
 import KVDiskLog
-import KVSharding
+import KVMetadata
+import KVShardMap
 import KVWire
 import SimulatedDisk
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// The answers of durable writes wait for the disks.
 @Suite struct DurableTests {

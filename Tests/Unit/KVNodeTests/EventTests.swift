@@ -1,6 +1,6 @@
-import KVCluster
 import KVCore
 import KVMembership
+import KVMetadata
 import Testing
 
 @testable import KVStatus

@@ -1,12 +1,12 @@
-import KVCluster
 import KVCore
 import KVMembership
-import KVServing
+import KVMetadata
+import KVServerProtocol
 import KVWire
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// A replica takes requests without a view to the primary. The tests play that primary where they need no real one.
 @Suite struct ForwarderTests {

@@ -1,5 +1,5 @@
-import KVCluster
 import KVCore
+import KVMetadata
 import KVStatus
 import KVStorage
 import KVWire
@@ -7,7 +7,7 @@ import Synchronization
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// One budget bounds all that a node holds.
 @Suite struct MemoryBudgetTests {

@@ -1,15 +1,15 @@
-import KVCluster
 import KVCore
 import KVDiskLog
 import KVMembership
-import KVSharding
+import KVMetadata
+import KVShardMap
 import KVStorage
 import KVWire
 import SimulatedDisk
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// What a start finds on the disk is what the node had in memory, with the same position.
 @Suite struct PositionTests {

@@ -4,7 +4,7 @@ import KVWire
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// How a follower answers a replicating client's copy of a write (S10).
 @Suite struct ReceiptTests {

@@ -1,16 +1,16 @@
-import KVCluster
 import KVCore
 import KVDiskLog
 import KVMembership
-import KVRedis
-import KVSharding
+import KVMetadata
+import KVRedisCommands
+import KVShardMap
 import KVStorage
 import KVWire
 import SimulatedDisk
 import Synchronization
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 extension Ablations {
     /// Disables one rule, or none.

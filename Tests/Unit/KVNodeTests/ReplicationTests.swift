@@ -1,6 +1,6 @@
-import KVCluster
 import KVCore
-import KVServing
+import KVMetadata
+import KVServerProtocol
 import KVStorage
 import KVWire
 import Synchronization
@@ -8,7 +8,7 @@ import Testing
 
 @testable import KVMembership
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// The primary orders, the replicas apply, and answers wait for the commit (S1 to S9).
 @Suite struct ReplicationTests {

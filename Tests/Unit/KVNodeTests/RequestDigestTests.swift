@@ -1,11 +1,11 @@
 import CProtobufC
 import KVCore
-import KVServing
+import KVServerProtocol
 import KVWire
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// Takes the fields of all writes from protobuf-c's descriptors, so a new field or write is tested too.
 struct RequestDigestTests {

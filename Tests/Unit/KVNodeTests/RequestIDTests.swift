@@ -1,11 +1,11 @@
-import KVCluster
 import KVCore
 import KVMembership
+import KVMetadata
 import KVWire
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// S5 for callers that identify their writes by `request_id`.
 struct RequestIDTests {

@@ -1,12 +1,12 @@
-import KVCluster
 import KVCore
-import KVSharding
+import KVMetadata
+import KVShardMap
 import KVStorage
 import KVWire
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 @Suite struct RequestTests {
     private func code(_ body: () throws -> Any) -> (StatusCode, Reason)? {

@@ -1,5 +1,5 @@
 import KVCore
-import KVShard
+import KVReplica
 import KVStorage
 import KVWire
 import Synchronization

@@ -1,6 +1,6 @@
 import KVCore
 import KVHistory
-import KVRedis
+import KVRedisCommands
 import KVWire
 import Testing
 

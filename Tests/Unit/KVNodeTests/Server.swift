@@ -1,17 +1,17 @@
-import KVCluster
 import KVCore
 import KVDiskLog
 import KVMembership
-import KVRedis
+import KVMetadata
+import KVRedisCommands
 import KVRegistry
-import KVServing
-import KVSharding
+import KVServerProtocol
+import KVShardMap
 import KVStorage
 import KVWire
 import Synchronization
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// One node behind one connection, in memory: frames in, frames out. By default it is n1 of a map in which n2, which is
 /// not there, owns what `owned` leaves.

@@ -1,15 +1,15 @@
-import KVCluster
 import KVCore
 import KVDiskLog
 import KVMembership
-import KVSharding
+import KVMetadata
+import KVShardMap
 import KVStorage
 import KVWire
 import SimulatedDisk
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// A value travels once: Touches replicate deadlines, and results refer to the table (S1, S5, S8).
 @Suite struct SessionTests {

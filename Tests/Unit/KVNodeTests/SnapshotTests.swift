@@ -1,13 +1,13 @@
 import KVCore
 import KVHistory
-import KVSharding
+import KVShardMap
 import KVStorage
 import KVWire
 import Synchronization
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// GetShardContents with `snapshot`, as a backup uses it.
 @Suite struct SnapshotTests {

@@ -1,12 +1,12 @@
-import KVCluster
 import KVCore
-import KVRedis
-import KVSharding
+import KVMetadata
+import KVRedisCommands
+import KVShardMap
 import Synchronization
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// The reports from a node with subscribers to a node that executes PUBLISH.
 @Suite final class SubscriberDirectoryTests: Sendable {

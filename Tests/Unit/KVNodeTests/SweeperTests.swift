@@ -3,7 +3,7 @@ import KVStorage
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 @Suite struct SweeperTests {
     /// A pass over an empty store of so many stripes takes some 200 slices.

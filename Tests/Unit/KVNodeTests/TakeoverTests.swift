@@ -4,7 +4,7 @@ import Synchronization
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// Writes that reach n2 before it has taken over as the primary.
 @Suite struct TakeoverTests {

@@ -1,6 +1,6 @@
-import KVCluster
 import KVCore
-import KVServing
+import KVMetadata
+import KVServerProtocol
 import KVWire
 import Testing
 

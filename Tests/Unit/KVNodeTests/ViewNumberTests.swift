@@ -1,12 +1,12 @@
-import KVCluster
 import KVCore
+import KVMetadata
 import KVRegistry
-import KVSharding
+import KVShardMap
 import KVWire
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// The numbers of views keep versions growing (docs/replication.md, "Versions").
 @Suite struct ViewNumberTests {

@@ -1,14 +1,14 @@
-import KVCluster
 import KVCore
 import KVHistory
 import KVMembership
-import KVSharding
+import KVMetadata
+import KVShardMap
 import KVWire
 import Synchronization
 import Testing
 
 @testable import KVNode
-@testable import KVShard
+@testable import KVReplica
 
 /// A caller that sends its cursor back.
 private final class Watch {

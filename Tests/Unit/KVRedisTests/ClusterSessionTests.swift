@@ -1,6 +1,6 @@
-import KVCluster
 import KVEventLoop
-import KVServing
+import KVMetadata
+import KVServerProtocol
 import KVWire
 import Testing
 

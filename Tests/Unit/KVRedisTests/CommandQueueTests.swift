@@ -1,6 +1,6 @@
 import KVCore
 import KVEventLoop
-import KVRedis
+import KVRedisCommands
 import Testing
 
 @testable import KVRedisPort

@@ -1,5 +1,5 @@
 import Foundation
-import KVRedis
+import KVRedisCommands
 import TestCluster
 import Testing
 

@@ -1,4 +1,4 @@
-import KVRedis
+import KVRedisCommands
 import KVWire
 
 /// An interpreter with a keyspace in memory and a clock that the test sets.

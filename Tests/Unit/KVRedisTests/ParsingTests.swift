@@ -1,5 +1,5 @@
-import KVRedis
-import KVSharding
+import KVRedisCommands
+import KVShardMap
 import Testing
 
 struct ParsingTests {

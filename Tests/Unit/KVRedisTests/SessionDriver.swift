@@ -1,8 +1,8 @@
-import KVCluster
 import KVCore
 import KVEventLoop
-import KVRedis
-import KVServing
+import KVMetadata
+import KVRedisCommands
+import KVServerProtocol
 import KVWire
 import Synchronization
 

@@ -1,5 +1,5 @@
-import KVCluster
-import KVSharding
+import KVMetadata
+import KVShardMap
 import Testing
 
 @testable import KVRedisPort

@@ -1,6 +1,6 @@
 import COpenSSL
-import TestCluster
 @testable import KVTLS
+import TestCluster
 
 /// A client and a server that hand each other what they send.
 final class TLSPair {

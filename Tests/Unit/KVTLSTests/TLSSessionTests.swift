@@ -1,8 +1,8 @@
 import COpenSSL
 import Foundation
+@testable import KVTLS
 import TestCluster
 import Testing
-@testable import KVTLS
 
 @Suite(.serialized)
 struct TLSSessionTests {

@@ -1,6 +1,6 @@
 import Dispatch
 import KVCore
-import KVServing
+import KVServerProtocol
 import KVWire
 import Testing
 

@@ -1,6 +1,6 @@
 import ConformanceVectors
 import KVCore
-import KVServing
+import KVServerProtocol
 import Testing
 
 @testable import KVWire

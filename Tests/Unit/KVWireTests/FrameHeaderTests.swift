@@ -1,4 +1,4 @@
-import KVServing
+import KVServerProtocol
 import KVWire
 import Testing
 

@@ -1,8 +1,8 @@
 import CClusterProto
 import CKeyValueProto
-import KVCluster
 import KVCore
-import KVServing
+import KVMetadata
+import KVServerProtocol
 import Testing
 
 @testable import KVWire

@@ -1,7 +1,7 @@
 import CKeyValueProto
 import Foundation
 import KVCore
-import KVServing
+import KVServerProtocol
 import TestCluster
 import Testing
 

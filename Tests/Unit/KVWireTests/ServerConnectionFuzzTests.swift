@@ -2,7 +2,7 @@ import Foundation
 import KVCore
 import Testing
 
-@testable import KVCluster
+@testable import KVMetadata
 @testable import KVWire
 
 /// Bytes from anybody: whatever they are, the connection survives them or ends with GOAWAY, and all that it sends

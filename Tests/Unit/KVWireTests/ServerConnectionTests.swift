@@ -2,8 +2,8 @@ import KVCore
 import TestTiers
 import Testing
 
-@testable import KVCluster
-@testable import KVServing
+@testable import KVMetadata
+@testable import KVServerProtocol
 @testable import KVWire
 
 struct ServerConnectionTests {

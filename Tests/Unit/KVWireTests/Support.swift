@@ -1,6 +1,6 @@
 import CKeyValueProto
 import KVCore
-import KVServing
+import KVServerProtocol
 import Testing
 
 @testable import KVWire

@@ -1,6 +1,6 @@
 import ConformanceVectors
-import KVCluster
 import KVCore
+import KVMetadata
 import KVWire
 
 /// Our messages, made from the fields that a vector names.

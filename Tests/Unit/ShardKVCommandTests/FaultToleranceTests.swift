@@ -1,5 +1,5 @@
 import KVNode
-import KVSharding
+import KVShardMap
 import KVStatus
 import ShardKVServer
 import Testing

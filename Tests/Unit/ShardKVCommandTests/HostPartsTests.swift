@@ -2,7 +2,7 @@ import ArgumentParser
 import Foundation
 import KVCore
 import KVDiskLog
-import KVSharding
+import KVShardMap
 import Testing
 
 @testable import KVBackup

@@ -1,5 +1,5 @@
 import Foundation
-import KVCluster
+import KVMetadata
 import KVNode
 import KVStatus
 import KVWire

@@ -1,7 +1,7 @@
 import Dispatch
-import KVCluster
+import KVMetadata
 import KVNode
-import KVServing
+import KVServerProtocol
 import KVStatus
 import KVWire
 import Synchronization

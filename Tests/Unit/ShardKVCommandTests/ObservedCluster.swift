@@ -1,6 +1,6 @@
-import KVCluster
+import KVMetadata
 import KVNode
-import KVSharding
+import KVShardMap
 import KVStatus
 import KVWire
 import ShardKVServer

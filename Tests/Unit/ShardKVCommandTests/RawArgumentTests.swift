@@ -1,4 +1,4 @@
-import KVSharding
+import KVShardMap
 import Testing
 
 @testable import ShardKVCommand

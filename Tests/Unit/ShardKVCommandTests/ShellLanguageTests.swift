@@ -1,5 +1,5 @@
 import KVOperations
-import KVSharding
+import KVShardMap
 import ShardKV
 import Testing
 

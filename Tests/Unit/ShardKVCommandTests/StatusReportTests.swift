@@ -1,7 +1,7 @@
-import KVCluster
+import KVMetadata
 import KVNode
 import KVOperations
-import KVSharding
+import KVShardMap
 import KVWire
 import ShardKVServer
 import Testing

@@ -1,4 +1,4 @@
-import KVCluster
+import KVMetadata
 import KVNode
 import KVStatus
 import KVWire

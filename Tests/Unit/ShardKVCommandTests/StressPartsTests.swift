@@ -1,4 +1,4 @@
-import KVSharding
+import KVShardMap
 import ShardKVServer
 import Testing
 

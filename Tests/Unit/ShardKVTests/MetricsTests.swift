@@ -1,7 +1,7 @@
 import CoreMetrics
 import KVClient
 import KVCore
-import KVSharding
+import KVShardMap
 import KVWire
 import MetricsTestKit
 import Synchronization

@@ -1,6 +1,6 @@
 import Foundation
 import KVCore
-import KVSharding
+import KVShardMap
 import KVWire
 import Logging
 import ServiceLifecycle

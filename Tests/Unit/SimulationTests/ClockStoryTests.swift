@@ -1,6 +1,6 @@
 import KVCore
 import KVNode
-import KVSharding
+import KVShardMap
 import KVStatus
 import KVWire
 import Simulation

@@ -1,6 +1,6 @@
 import KVMembership
 import KVNode
-import KVSharding
+import KVShardMap
 import KVStatus
 import Simulation
 import Testing

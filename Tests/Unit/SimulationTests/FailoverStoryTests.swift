@@ -1,7 +1,7 @@
-import KVCluster
 import KVMembership
+import KVMetadata
 import KVNode
-import KVSharding
+import KVShardMap
 import KVWire
 import Simulation
 import TestTiers

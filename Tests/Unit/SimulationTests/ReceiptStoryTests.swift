@@ -2,7 +2,7 @@ import KVClient
 import KVCore
 import KVMembership
 import KVNode
-import KVSharding
+import KVShardMap
 import KVWire
 import Simulation
 import Testing

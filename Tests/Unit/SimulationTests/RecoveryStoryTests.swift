@@ -1,9 +1,9 @@
-import KVCluster
 import KVCore
 import KVMembership
+import KVMetadata
 import KVNode
 import KVRegistry
-import KVSharding
+import KVShardMap
 import KVStatus
 import KVWire
 import Simulation

@@ -1,8 +1,8 @@
-import KVCluster
 import KVCore
+import KVMetadata
 import KVNode
-import KVShard
-import KVSharding
+import KVReplica
+import KVShardMap
 import KVStatus
 import KVWire
 import Simulation

@@ -1,7 +1,7 @@
-import KVCluster
 import KVCore
+import KVMetadata
 import KVRegistry
-import KVSharding
+import KVShardMap
 import KVWire
 import Simulation
 import TestTiers

@@ -1,8 +1,8 @@
-import KVCluster
 import KVCore
 import KVMembership
+import KVMetadata
 import KVNode
-import KVSharding
+import KVShardMap
 import KVWire
 import Simulation
 import Testing

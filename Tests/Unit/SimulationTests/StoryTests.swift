@@ -1,6 +1,6 @@
-import KVCluster
 import KVCore
 import KVMembership
+import KVMetadata
 import KVNode
 import KVWire
 import Simulation

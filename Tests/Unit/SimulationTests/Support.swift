@@ -1,6 +1,6 @@
-import KVCluster
 import KVCore
-import KVSharding
+import KVMetadata
+import KVShardMap
 import KVWire
 import Simulation
 import Testing

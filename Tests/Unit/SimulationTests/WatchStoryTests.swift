@@ -1,10 +1,10 @@
-import KVCluster
 import KVCore
 import KVMembership
+import KVMetadata
 import KVNode
-import KVRedis
-import KVShard
-import KVSharding
+import KVRedisCommands
+import KVReplica
+import KVShardMap
 import KVWire
 import Simulation
 import TestTiers

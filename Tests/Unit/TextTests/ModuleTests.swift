@@ -22,7 +22,7 @@ struct ModuleTests {
     @Test func theClientImportsOnlyWhatIsShared() throws {
         let modules = try Repository.swiftModules()
         let forbidden = Self.modules(outside: ["Client", "Shared"], of: modules).union(["CClusterProto"])
-        try #require(forbidden.contains("KVCluster"))
+        try #require(forbidden.contains("KVMetadata"))
         for (path, text) in try Self.sources(in: "Sources/Client") + Self.sources(in: "Sources/Shared") {
             #expect(forbidden.intersection(try Self.imports(of: text)) == [], "\(path)")
         }
@@ -61,13 +61,13 @@ struct ModuleTests {
         #expect(Set(parsers.map { URL(filePath: $0.path).lastPathComponent }) == expected, "call a function instead")
     }
 
-    /// The compiler keeps KVShard below KVNode. This test does the same for the two layers within KVNode.
+    /// The compiler keeps KVReplica below KVNode. This test does the same for the two layers within KVNode.
     @Test func theNodesRuntimeNamesNoTypeOfItsRequests() throws {
         let declaration = #"^(?:package |final )*(?:struct|class|enum|protocol|typealias) (\w+)"#
-        let requests = try Self.sources(in: "Sources/Node/KVNode/Requests")
+        let requests = try Self.sources(in: "Sources/DataPlane/KVNode/Requests")
         let types = Set(try requests.flatMap { try Repository.matches(of: declaration, in: $0.text) })
         try #require(types.isSuperset(of: ["Node", "LoopContext"]))
-        for (path, text) in try Self.sources(in: "Sources/Node/KVNode") where !path.contains("/Requests/") {
+        for (path, text) in try Self.sources(in: "Sources/DataPlane/KVNode") where !path.contains("/Requests/") {
             #expect(types.intersection(try Self.typeNames(in: text)) == [], "\(path)")
         }
     }
@@ -76,7 +76,7 @@ struct ModuleTests {
     @Test func onlyTheCommitGateAndItsPartsCanReachAConnection() throws {
         let means: Set = ["ReplyChannel", "ResponseFrames", "ReplyAddress", "LateAnswers", "LongAnswer", "HeldAnswers"]
         let wiring = ["Node", "NodeHandler", "LoopContext", "LoopInboxes", "Forwarder", "LoadObserver"]
-        for (path, text) in try Self.sources(in: "Sources/Node/KVNode") where !path.contains("/Replies/") {
+        for (path, text) in try Self.sources(in: "Sources/DataPlane/KVNode") where !path.contains("/Replies/") {
             let exempted = try Repository.matches(
                 of: #"^(?:\w+ )*(?:extension|protocol) (\S+):.*UngatedResponse"#,
                 in: text
@@ -92,7 +92,7 @@ struct ModuleTests {
     @Test func noServiceReadsRecordsBehindItsReplica() throws {
         let scanners = ["/Pages/", "/Waiting/", "/Maintenance/", "/Status/", "/Node"]
         let access = #"(?<!log)(?<!log\?)\.records\b|dependencyOfEmptyPage"#
-        let folder = "Sources/Node/KVNode/Requests"
+        let folder = "Sources/DataPlane/KVNode/Requests"
         for (path, text) in try Self.sources(in: folder) {
             if scanners.contains(where: { path.hasPrefix(folder + $0) }) { continue }
             #expect(try Repository.matches(of: access, in: text) == [], "\(path): use ReadService.read")
@@ -112,7 +112,7 @@ struct ModuleTests {
         }
         print("A user of the client compiles \(lines) lines of Swift from this package.")
         #expect(seen.contains("KVCore"))
-        #expect(lines <= 15_000, "move what only servers and operators use to KVCluster")
+        #expect(lines <= 15_000, "move what only servers and operators use to KVMetadata")
     }
 
     private static func modules(outside groups: [String], of modules: [String: String]) -> Set<String> {

@@ -44,11 +44,11 @@ def server_files(calls, types):
     parts = [statement for statement in types.values() if any(statement in call.parts for call in hot)]
     return {
         "Method+cost": [["public import KVWire"], method_costs(calls)],
-        "Method+rules": [imports("KVCluster", "KVWire"), method_permissions(calls), method_dispatch(calls)],
-        "ColdRequest": [imports("KVCluster", "KVWire"), *cold_requests(calls, types)],
-        "Mutation": [imports("KVServing", "KVWire", access="package"), mutation(calls, types)],
+        "Method+rules": [imports("KVMetadata", "KVWire"), method_permissions(calls), method_dispatch(calls)],
+        "ColdRequest": [imports("KVMetadata", "KVWire"), *cold_requests(calls, types)],
+        "Mutation": [imports("KVServerProtocol", "KVWire", access="package"), mutation(calls, types)],
         "BorrowedMessages": [
-            imports("CClusterProto", "CKeyValueProto", "KVCluster", "KVCore", "KVServing", "KVWire", access="package"),
+            imports("CClusterProto", "CKeyValueProto", "KVMetadata", "KVCore", "KVServerProtocol", "KVWire", access="package"),
             imports("CProtobufC"),
             *(borrowed(statement, hot, types) for statement in parts),
             response_builder(types),
@@ -62,7 +62,7 @@ def main(folder, *protos):
     calls = calls_of(file, types)
     requests = {call.request.path: request_conformance(call) for call in reversed(calls)}
     files = {"Methods": [methods(calls)], **server_files(calls, types)}
-    # KVWire has the types of the first file, and KVCluster the others, so that clients do not compile those.
+    # KVWire has the types of the first file, and KVMetadata the others, so that clients do not compile those.
     for prefix, imports in IMPORTS.items():
         paths = [path for path in types if path not in NOT_GENERATED and (path in client_types) == (not prefix)]
         own = [types[path] for path in paths]

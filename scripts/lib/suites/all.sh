@@ -46,7 +46,7 @@ random_histories() {
 }
 
 # The first two groups of Swift tests have no deadlines, so they can run at the lowest priority.
-computing='^KV(Client|Cluster|DiskLog|History|Membership|Node|Redis|Shard|Sharding|Storage|Wire)Tests\.'
+computing='^KV(Client|DiskLog|History|Membership|Metadata|Node|Redis|Replica|ShardMap|Storage|Wire)Tests\.'
 simulated='^SimulationTests\.'
 with_processes='^(Specification|Integration|KVRegistry|FakeCluster)Tests\.'
 

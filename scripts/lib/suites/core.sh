@@ -7,7 +7,7 @@
 # or of a unit test ends the run early.
 
 [ $# -eq 0 ] || refuse_arguments "$@"
-unit_targets=(KVWireTests KVShardingTests KVClientTests KVShardTests KVNodeTests)
+unit_targets=(KVWireTests KVShardMapTests KVClientTests KVReplicaTests KVNodeTests)
 export SHARDKV_TEST_TIER=core SHARDKV_TEST_SHARDS=4 SHARDKV_BINARY=$PWD/.build/debug/shardkv
 
 # core_tests FOLDER runs the Python tests that have the marker `core`.

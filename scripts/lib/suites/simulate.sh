@@ -19,7 +19,7 @@
 # seed, and the exit code is 1. The first one is then shrunk for at most T seconds, to a trace of its necessary faults
 # and calls, which --replay runs. --result adds a row to a Markdown file.
 #
-# --coverage comes first. It prints the share of the executable lines of KVRedis, KVRedisPort and KVAdmin that the
+# --coverage comes first. It prints the share of the executable lines of KVRedisCommands, KVRedisPort and KVAdmin that the
 # histories have run. In .build/coverage, files.txt has the share of each file, and lines.txt the count of each line.
 
 revision=$(revision)
@@ -32,7 +32,7 @@ if [ "${1:-}" != --coverage ]; then
 fi
 
 shift
-export SHARDKV_COVERAGE="KVRedis KVRedisPort KVAdmin"
+export SHARDKV_COVERAGE="KVRedisCommands KVRedisPort KVAdmin"
 folder=$repository/.build/coverage
 simulate=$(release_build Simulate)
 cd "$caller"

@@ -1,10 +1,10 @@
 import ArgumentParser
 import KVAdmin
-import KVCluster
+import KVMetadata
 import KVOperations
-import KVRegistries
 import KVRegistry
-import KVSharding
+import KVRegistryBackends
+import KVShardMap
 import KVWire
 import ShardKV
 

@@ -1,11 +1,11 @@
 import ArgumentParser
 import Glibc
 import KVAdmin
-import KVCluster
 import KVConnections
+import KVMetadata
 import KVOperations
 import KVRegistry
-import KVSharding
+import KVShardMap
 import KVStatus
 import KVWire
 import NIOPosix

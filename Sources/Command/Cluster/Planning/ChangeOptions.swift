@@ -1,9 +1,9 @@
 import ArgumentParser
 import KVAdmin
-import KVCluster
+import KVMetadata
 import KVOperations
 import KVPlanner
-import KVSharding
+import KVShardMap
 import KVStatus
 
 /// The options of the commands that move shards, and their output in a cluster that follows a map file.

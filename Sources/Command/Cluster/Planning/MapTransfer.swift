@@ -1,6 +1,6 @@
-import KVCluster
+import KVMetadata
 import KVPlanner
-import KVSharding
+import KVShardMap
 import KVStatus
 import KVWire
 

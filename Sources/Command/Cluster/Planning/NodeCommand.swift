@@ -1,8 +1,8 @@
 import ArgumentParser
 import KVAdmin
-import KVCluster
+import KVMetadata
 import KVOperations
-import KVSharding
+import KVShardMap
 import KVStatus
 
 struct NodeCommand: ParsableCommand {

@@ -1,9 +1,9 @@
 import ArgumentParser
 import KVAdmin
-import KVCluster
+import KVMetadata
 import KVOperations
 import KVPlanner
-import KVSharding
+import KVShardMap
 import KVWire
 
 struct PlanCommand: AsyncParsableCommand {

@@ -1,9 +1,9 @@
 import ArgumentParser
 import KVAdmin
-import KVCluster
 import KVCore
+import KVMetadata
 import KVOperations
-import KVSharding
+import KVShardMap
 import KVWire
 
 /// The options of the placement policy that `shardkv init` and `shardkv policy` share.

@@ -1,6 +1,6 @@
 import ArgumentParser
-import KVRegistries
 import KVRegistry
+import KVRegistryBackends
 import KVTLS
 import NIOCore
 

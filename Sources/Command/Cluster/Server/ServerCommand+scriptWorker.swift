@@ -1,4 +1,4 @@
-import KVScripting
+import KVRedisLua
 
 extension ServerCommand {
     /// Never returns if a server has started this process to run its Lua scripts.

@@ -1,13 +1,13 @@
 public import ArgumentParser
 import Glibc
-import KVCluster
 import KVCore
 import KVEventLoop
+import KVMetadata
 import KVNode
 import KVOperations
-import KVRegistries
 import KVRegistry
-import KVSharding
+import KVRegistryBackends
+import KVShardMap
 public import Logging
 import ShardKV
 import ShardKVServer

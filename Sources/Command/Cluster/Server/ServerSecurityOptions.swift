@@ -1,6 +1,6 @@
 import ArgumentParser
-import KVCluster
-import KVSharding
+import KVMetadata
+import KVShardMap
 import KVTLS
 package import ShardKVServer
 

@@ -1,7 +1,7 @@
 import ArgumentParser
 import KVAdmin
-import KVCluster
 import KVDiskLog
+import KVMetadata
 import KVOperations
 import KVStatus
 

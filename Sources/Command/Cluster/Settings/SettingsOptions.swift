@@ -1,7 +1,7 @@
 import ArgumentParser
-import KVCluster
 import KVCore
-import KVSharding
+import KVMetadata
+import KVShardMap
 
 extension ClusterSettings.Durability: ExpressibleByArgument {
     package static var allValueStrings: [String] { [durable.rawValue, memory.rawValue] }

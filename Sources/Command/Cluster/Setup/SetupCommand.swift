@@ -1,8 +1,8 @@
 import ArgumentParser
-import KVCluster
+import KVMetadata
 import KVOperations
 import KVSetup
-import KVSharding
+import KVShardMap
 import KVStatus
 
 struct SetupCommand: ParsableCommand {

@@ -1,6 +1,6 @@
 import ArgumentParser
 import KVOperations
-import KVSharding
+import KVShardMap
 import KVStatus
 import ShardKV
 

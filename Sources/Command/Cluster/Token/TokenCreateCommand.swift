@@ -1,7 +1,7 @@
 import ArgumentParser
-import KVCluster
+import KVMetadata
 import KVOperations
-import KVSharding
+import KVShardMap
 import KVWire
 
 struct TokenCreateCommand: ParsableCommand {

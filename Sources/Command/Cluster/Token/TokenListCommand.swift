@@ -1,5 +1,5 @@
 import ArgumentParser
-import KVCluster
+import KVMetadata
 import KVOperations
 
 struct TokenListCommand: AsyncParsableCommand {

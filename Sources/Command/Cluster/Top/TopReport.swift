@@ -1,6 +1,6 @@
-import KVCluster
+import KVMetadata
 import KVOperations
-import KVRedis
+import KVRedisCommands
 import KVWire
 import ShardKV
 

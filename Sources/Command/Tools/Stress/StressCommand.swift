@@ -1,8 +1,8 @@
 public import ArgumentParser
 import Glibc
-import KVCluster
+import KVMetadata
 import KVOperations
-import KVSharding
+import KVShardMap
 import KVStatus
 import KVStress
 import KVWire

@@ -1,5 +1,5 @@
 import KVCore
-import KVRedis
+import KVRedisCommands
 import KVWire
 
 /// Finds out from an archive's records which of its Redis databases were sharded.

@@ -1,4 +1,4 @@
-import KVRedis
+import KVRedisCommands
 import KVWire
 
 /// Identifies the root and the pages of a large Redis collection in a whole cluster.

@@ -2,7 +2,7 @@ import Dispatch
 import KVCore
 import KVDiskLog
 import KVOperations
-import KVRedis
+import KVRedisCommands
 
 extension RecordArchive {
     struct Batch: Sendable {

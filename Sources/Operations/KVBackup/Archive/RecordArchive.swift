@@ -1,9 +1,9 @@
 import KVCore
 import KVDiskLog
 import KVOperations
-import KVRedis
-import KVShard
-import KVSharding
+import KVRedisCommands
+import KVReplica
+import KVShardMap
 
 /// Reads the records of a set of data directories and backups, for `shardkv restore` and `export`.
 struct RecordArchive: Sendable {

@@ -1,9 +1,9 @@
-import KVCluster
 package import KVCore
 package import KVDiskLog
 package import KVMembership
+import KVMetadata
 import KVOperations
-package import KVSharding
+package import KVShardMap
 
 /// A full backup, and for each shard the unbroken series of rounds that continue it (rule A3 of docs/changes.md).
 /// Times are in milliseconds since 1970.

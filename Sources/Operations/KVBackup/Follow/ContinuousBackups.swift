@@ -1,10 +1,10 @@
 import KVAdmin
-import KVCluster
 import KVCore
 import KVDiskLog
 import KVMembership
+import KVMetadata
 package import KVOperations
-import KVSharding
+import KVShardMap
 import KVStatus
 import KVWire
 import ShardKV

@@ -2,7 +2,7 @@ import Dispatch
 import KVCore
 import KVDiskLog
 import KVOperations
-import KVShard
+import KVReplica
 import Synchronization
 
 /// Runs the command of `--copy` for each file of a series. Rounds are copied in their order, and so are full backups,

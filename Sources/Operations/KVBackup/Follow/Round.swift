@@ -1,7 +1,7 @@
 package import KVCore
 package import KVDiskLog
 import KVOperations
-import KVShard
+import KVReplica
 
 /// The summary of a file with the changes of all shards since the previous one (rule A1 of docs/changes.md). Times
 /// are the cluster's, in milliseconds since 1970.

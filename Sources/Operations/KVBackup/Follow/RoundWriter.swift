@@ -1,8 +1,8 @@
 import KVCore
 import KVDiskLog
 package import KVOperations
-import KVRedis
-import KVSharding
+import KVRedisCommands
+import KVShardMap
 import KVWire
 import Synchronization
 

@@ -1,9 +1,9 @@
 import KVAdmin
-import KVCluster
 import KVCore
+import KVMetadata
 package import KVOperations
-import KVRedis
-import KVSharding
+import KVRedisCommands
+import KVShardMap
 import KVWire
 import ShardKV
 

@@ -1,7 +1,7 @@
 import KVAdmin
 import KVOperations
-import KVRedis
-import KVSharding
+import KVRedisCommands
+import KVShardMap
 import KVWire
 import ShardKV
 import Synchronization

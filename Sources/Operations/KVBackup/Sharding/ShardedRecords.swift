@@ -1,4 +1,4 @@
-import KVRedis
+import KVRedisCommands
 import KVWire
 
 /// A record's new value, or its deletion.

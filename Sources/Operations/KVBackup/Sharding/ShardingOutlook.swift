@@ -1,7 +1,7 @@
-package import KVCluster
+package import KVMetadata
 import KVOperations
-import KVRedis
-import KVSharding
+import KVRedisCommands
+import KVShardMap
 import KVStatus
 import KVWire
 import ShardKV

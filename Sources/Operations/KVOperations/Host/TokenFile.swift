@@ -1,6 +1,6 @@
 import Glibc
-package import KVCluster
-import KVSharding
+package import KVMetadata
+import KVShardMap
 import KVTLS
 
 /// Edits the servers' tokens file (their ACL), and preserves the lines that it does not change.

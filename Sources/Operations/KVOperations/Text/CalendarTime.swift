@@ -1,6 +1,6 @@
 import Glibc
-import KVCluster
 import KVCore
+import KVMetadata
 
 /// A point in time as people read it, in UTC.
 package struct CalendarTime: Sendable {

@@ -1,7 +1,7 @@
 internal import CLinux
 internal import Glibc
-internal import KVCluster
 internal import KVCore
+internal import KVMetadata
 internal import KVTLS
 internal import KVWire
 

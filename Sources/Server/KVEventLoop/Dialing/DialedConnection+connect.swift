@@ -1,7 +1,7 @@
 internal import CLinux
 internal import Glibc
-internal import KVCluster
-import KVServing
+internal import KVMetadata
+import KVServerProtocol
 internal import KVTLS
 internal import KVWire
 

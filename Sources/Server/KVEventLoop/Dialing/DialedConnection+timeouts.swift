@@ -1,7 +1,7 @@
 internal import CLinux
-internal import KVCluster
 internal import KVCore
-import KVServing
+internal import KVMetadata
+import KVServerProtocol
 internal import KVWire
 
 /// Enforces the timeouts of the requests and of the connection itself.

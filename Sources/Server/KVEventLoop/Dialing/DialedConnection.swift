@@ -1,9 +1,9 @@
 internal import CLinux
 internal import Glibc
-internal import KVCluster
 internal import KVCore
-internal import KVServing
-internal import KVSharding
+internal import KVMetadata
+internal import KVServerProtocol
+internal import KVShardMap
 internal import KVWire
 
 /// An outgoing connection from one event loop to another node. Reading is never paused. No request is sent before the

@@ -1,6 +1,6 @@
 internal import KVCore
-internal import KVServing
-internal import KVSharding
+internal import KVServerProtocol
+internal import KVShardMap
 internal import KVWire
 
 /// One loop's connections to one other node.

@@ -1,7 +1,7 @@
 internal import Glibc
-package import KVCluster
 internal import KVCore
-package import KVSharding
+package import KVMetadata
+package import KVShardMap
 package import KVTLS
 package import KVWire
 internal import Synchronization

@@ -1,6 +1,6 @@
 internal import CLinux
 internal import Glibc
-internal import KVSharding
+internal import KVShardMap
 internal import Synchronization
 
 /// Finds the socket addresses of a host. A name is resolved on a thread of its own, because that blocks.

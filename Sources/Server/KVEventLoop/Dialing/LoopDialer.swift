@@ -1,8 +1,8 @@
 internal import Glibc
-import KVCluster
 internal import KVCore
-internal import KVServing
-internal import KVSharding
+import KVMetadata
+internal import KVServerProtocol
+internal import KVShardMap
 internal import KVWire
 internal import Synchronization
 

@@ -1,5 +1,5 @@
 import KVCore
-import KVServing
+import KVServerProtocol
 import KVWire
 
 /// Decides which of one caller's requests to refuse, by how long they have waited in that caller's queue. It does no

@@ -1,9 +1,9 @@
 import Dispatch
 import Glibc
-import KVCluster
+import KVMetadata
 import KVNode
-import KVRegistries
-package import KVSharding
+import KVRegistryBackends
+package import KVShardMap
 import KVStatus
 import KVWire
 package import Logging

@@ -1,10 +1,10 @@
 import Dispatch
 import Glibc
-import KVCluster
 import KVCore
+import KVMetadata
 import KVNode
-import KVShard
-import KVSharding
+import KVReplica
+import KVShardMap
 import KVStatus
 import KVWire
 import Synchronization

@@ -1,4 +1,4 @@
-import KVServing
+import KVServerProtocol
 
 /// Metrics in Prometheus' text format, version 0.0.4.
 struct MetricsText {

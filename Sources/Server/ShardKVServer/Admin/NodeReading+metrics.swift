@@ -1,8 +1,8 @@
-import KVCluster
 import KVDiskLog
+import KVMetadata
 import KVNode
-import KVScripting
-import KVSharding
+import KVRedisLua
+import KVShardMap
 import KVStatus
 import KVTLS
 import KVWire

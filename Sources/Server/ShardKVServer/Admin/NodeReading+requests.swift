@@ -1,4 +1,4 @@
-import KVServing
+import KVServerProtocol
 
 extension NodeReading {
     /// Calls, errors and latency by port and command, and the work that they cause.

@@ -1,9 +1,9 @@
-import KVCluster
 import KVDiskLog
+import KVMetadata
 import KVNode
-import KVScripting
-import KVServing
-import KVSharding
+import KVRedisLua
+import KVServerProtocol
+import KVShardMap
 import KVStatus
 import KVTLS
 import KVWire

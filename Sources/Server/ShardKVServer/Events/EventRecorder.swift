@@ -1,8 +1,8 @@
-import KVCluster
 import KVCore
 import KVMembership
+import KVMetadata
 import KVNode
-import KVServing
+import KVServerProtocol
 import KVStatus
 import Synchronization
 

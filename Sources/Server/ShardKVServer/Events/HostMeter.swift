@@ -1,7 +1,7 @@
 import Dispatch
 import Glibc
-import KVCluster
-import KVServing
+import KVMetadata
+import KVServerProtocol
 import Synchronization
 
 /// Measures a node's disk and event loops between two samples.

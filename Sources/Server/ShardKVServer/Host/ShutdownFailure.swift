@@ -1,4 +1,4 @@
-import KVCluster
+import KVMetadata
 import KVNode
 
 /// The server has shut down, but some of its records were neither written to disk nor handed over.

@@ -1,6 +1,6 @@
-import KVCluster
 import KVCore
 import KVEventLoop
+import KVMetadata
 
 /// Divides `--max-memory` between the records and the reserve: the part of the node's `MemoryBudget` that is kept for
 /// other uses, such as the buffers of requests.

@@ -1,7 +1,7 @@
 import CLinux
 import KVEventLoop
 import KVNode
-import KVShard
+import KVReplica
 import Synchronization
 
 /// Keeps the memory limits of records and connections up to date as the settings and the usage change.

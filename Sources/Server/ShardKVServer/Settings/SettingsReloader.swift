@@ -1,11 +1,11 @@
 import KVAdmin
-import KVCluster
 import KVCore
 import KVDiskLog
+import KVMetadata
 import KVNode
 import KVRegistry
-import KVShard
-import KVSharding
+import KVReplica
+import KVShardMap
 import KVStatus
 import KVWire
 import Logging

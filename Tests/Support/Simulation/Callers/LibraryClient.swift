@@ -1,6 +1,6 @@
 internal import KVCore
 internal import KVHistory
-package import KVSharding
+package import KVShardMap
 package import KVWire
 
 #if ABLATIONS

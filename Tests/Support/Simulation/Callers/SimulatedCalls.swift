@@ -2,8 +2,8 @@ internal import KVClient
 internal import KVCore
 internal import KVHistory
 internal import KVNode
-import KVShard
-internal import KVSharding
+import KVReplica
+internal import KVShardMap
 internal import KVWire
 
 extension Scenario {

@@ -1,6 +1,6 @@
 internal import KVCore
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 
 /// What the callers of all clients do, one call after the other each, and what they saw.

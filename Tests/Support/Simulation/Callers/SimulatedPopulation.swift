@@ -1,6 +1,6 @@
 internal import KVCore
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 
 /// Writes the sessions of a `Scenario.Population`, and replaces them with new keys. No key is written twice, so no

@@ -1,5 +1,5 @@
 internal import KVClient
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 
 /// What the client asks goes over the simulated network, as from a machine of its name.

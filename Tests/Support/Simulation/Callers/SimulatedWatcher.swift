@@ -2,8 +2,8 @@ internal import KVCore
 internal import KVHistory
 internal import KVMembership
 internal import KVNode
-import KVShard
-internal import KVSharding
+import KVReplica
+internal import KVShardMap
 internal import KVWire
 
 /// Keeps a copy of the load's keys, or of one of them, as a generated stub would: it only sends its cursor back.

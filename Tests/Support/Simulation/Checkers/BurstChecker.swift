@@ -1,5 +1,5 @@
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 
 /// Writes more requests to one connection at once than a batch holds, in a healthy cluster. Each must be executed once,

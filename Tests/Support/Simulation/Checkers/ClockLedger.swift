@@ -1,7 +1,7 @@
-internal import KVCluster
 internal import KVHistory
 internal import KVMembership
-internal import KVSharding
+internal import KVMetadata
+internal import KVShardMap
 
 /// Decides how late the values of a cluster with disks may expire ("Clocks" in docs/consistency.md). It goes by the
 /// clocks that were set and the heartbeats that were delivered, and asks no server.

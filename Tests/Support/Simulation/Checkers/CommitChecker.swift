@@ -1,7 +1,7 @@
-internal import KVCluster
 internal import KVCore
+internal import KVMetadata
 internal import KVNode
-internal import KVSharding
+internal import KVShardMap
 
 /// Checks that an entry is committed soon after enough members have flushed it (S3), also if no other write follows. It
 /// needs only a primary that reaches those members, and so applies under more faults than `ProgressChecker` does.

@@ -1,9 +1,9 @@
-internal import KVCluster
 internal import KVCore
 internal import KVDiskLog
 internal import KVHistory
+internal import KVMetadata
 internal import KVNode
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 
 /// Checks a cluster whose faults have ended: within some leases every call succeeds, and in the end all replicas are

@@ -1,9 +1,9 @@
-internal import KVCluster
 internal import KVCore
 internal import KVHistory
 internal import KVMembership
+internal import KVMetadata
 internal import KVNode
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 
 /// Gives a node of a healthy cluster an empty disk, and stalls it after each quarter of the records that it copies.

@@ -1,5 +1,5 @@
 internal import KVCore
-internal import KVSharding
+internal import KVShardMap
 internal import SimulatedDisk
 
 /// Checks at the moment of an answer that its value would survive the power cut of all hosts and the loss of a disk. It

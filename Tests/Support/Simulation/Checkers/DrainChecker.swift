@@ -1,6 +1,6 @@
-internal import KVCluster
 internal import KVMembership
-internal import KVSharding
+internal import KVMetadata
+internal import KVShardMap
 internal import KVWire
 
 /// Stops a node of a healthy cluster. It must soon have left all its shards, and answer the watch that waits there. A

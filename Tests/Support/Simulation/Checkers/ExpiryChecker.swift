@@ -1,7 +1,7 @@
 internal import KVCore
 internal import KVHistory
 internal import KVMembership
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 
 /// Checks in a healthy cluster that a watch of one key reports its expiry at once, and a watch of a prefix within a few

@@ -1,6 +1,6 @@
-internal import KVCluster
 internal import KVCore
-internal import KVSharding
+internal import KVMetadata
+internal import KVShardMap
 internal import SimulatedDisk
 
 /// Checks R18 for one shard, at every answer and every view: each entry that a caller has been told of was flushed by

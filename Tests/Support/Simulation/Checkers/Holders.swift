@@ -1,6 +1,6 @@
-internal import KVCluster
+internal import KVMetadata
 internal import KVNode
-internal import KVSharding
+internal import KVShardMap
 internal import SimulatedDisk
 
 /// Follows which machines have the acknowledged writes of one shard: its members, and its earlier ones until they may

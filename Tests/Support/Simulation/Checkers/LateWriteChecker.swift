@@ -1,7 +1,7 @@
-internal import KVCluster
 internal import KVCore
+internal import KVMetadata
 internal import KVNode
-import KVShard
+import KVReplica
 internal import KVWire
 
 /// Checks that no primary appends a write more than 5 s after its timeout has passed (S11).

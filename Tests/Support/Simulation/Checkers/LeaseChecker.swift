@@ -1,7 +1,7 @@
-internal import KVCluster
 internal import KVCore
+internal import KVMetadata
 internal import KVNode
-internal import KVSharding
+internal import KVShardMap
 
 /// Checks the leases of one shard at every view, grant and AppendEntries request. A stale read would also need a write
 /// and a reader at the right moments.

@@ -1,7 +1,7 @@
-internal import KVCluster
 internal import KVCore
 internal import KVHistory
-internal import KVSharding
+internal import KVMetadata
+internal import KVShardMap
 internal import KVWire
 
 /// Checks in a healthy cluster that a lock goes to a waiter as soon as it is free. A server that forgot to wake one

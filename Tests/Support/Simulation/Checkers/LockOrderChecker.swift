@@ -1,6 +1,6 @@
 internal import KVCore
 internal import KVNode
-import KVShard
+import KVReplica
 internal import KVWire
 
 /// Checks that waiters get the lock in the order of their tickets: no primary grants it while a request with an earlier

@@ -1,8 +1,8 @@
 internal import KVCore
 internal import KVHistory
 internal import KVNode
-internal import KVRedis
-import KVShard
+internal import KVRedisCommands
+import KVReplica
 internal import KVWire
 
 /// Every entry that any primary of one shard has appended, committed or not, with the shard's contents after it.

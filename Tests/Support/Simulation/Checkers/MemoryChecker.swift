@@ -1,9 +1,9 @@
-internal import KVCluster
 internal import KVCore
 internal import KVMembership
+internal import KVMetadata
 internal import KVNode
-import KVShard
-internal import KVSharding
+import KVReplica
+internal import KVShardMap
 internal import KVStorage
 internal import KVWire
 

@@ -1,6 +1,6 @@
 internal import KVHistory
 internal import KVMembership
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 
 /// A checker's own calls in a cluster whose faults have ended. It asks any node, as a generated stub does.

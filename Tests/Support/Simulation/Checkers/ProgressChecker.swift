@@ -1,7 +1,7 @@
-internal import KVCluster
 internal import KVCore
 internal import KVHistory
-internal import KVSharding
+internal import KVMetadata
+internal import KVShardMap
 internal import KVWire
 
 /// Checks that the healthy members of a shard stay members and answer calls, while the ledger promises that.

@@ -1,7 +1,7 @@
-internal import KVCluster
 internal import KVCore
 internal import KVMembership
-internal import KVSharding
+internal import KVMetadata
+internal import KVShardMap
 internal import SimulatedDisk
 
 /// A recovery in which a holder's disk has been replaced by its snapshot, and every disk with the newest answered write

@@ -1,10 +1,10 @@
-internal import KVCluster
 internal import KVCore
 internal import KVHistory
 internal import KVMembership
+internal import KVMetadata
 internal import KVNode
-import KVShard
-internal import KVSharding
+import KVReplica
+internal import KVShardMap
 internal import KVWire
 
 /// Checks one shard against the entries that its primaries have appended, and the answers that they have given:

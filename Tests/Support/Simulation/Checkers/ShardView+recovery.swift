@@ -1,5 +1,5 @@
-internal import KVCluster
-internal import KVSharding
+internal import KVMetadata
+internal import KVShardMap
 
 /// What a view says of the writes that a recovery may have lost, from the least to the most.
 enum ReportedLoss: Comparable {

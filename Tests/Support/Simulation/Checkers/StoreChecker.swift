@@ -1,7 +1,7 @@
-internal import KVCluster
 internal import KVCore
+internal import KVMetadata
 internal import KVNode
-import KVShard
+import KVReplica
 internal import KVWire
 
 /// Checks that the tables of all members agree with their own records. The other checkers read tables by scans, and

@@ -1,6 +1,6 @@
 internal import KVHistory
 internal import KVMembership
-internal import KVSharding
+internal import KVShardMap
 
 /// Checks in a healthy cluster that PUBLISH counts a subscription at any node from its confirmation until that of its
 /// end, or until shortly after its connection has closed (F4).

@@ -1,8 +1,8 @@
-internal import KVCluster
 internal import KVCore
 internal import KVMembership
+internal import KVMetadata
 internal import KVNode
-internal import KVSharding
+internal import KVShardMap
 
 /// Checks that a shard waits at most three leases for replicas that may still answer reads. `LeaseChecker` checks that
 /// it waits long enough.

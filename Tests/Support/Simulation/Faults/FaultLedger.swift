@@ -1,6 +1,6 @@
-internal import KVCluster
 internal import KVMembership
-internal import KVSharding
+internal import KVMetadata
+internal import KVShardMap
 internal import SimulatedDisk
 
 /// Records the faults that were injected, and derives from them which promises of docs/consistency.md apply. It asks no

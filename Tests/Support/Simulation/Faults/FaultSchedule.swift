@@ -1,5 +1,5 @@
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 
 /// Decides when the faults of a history begin and end, and which nodes they hit. It enters each in the ledger.
 final class FaultSchedule {

@@ -1,5 +1,5 @@
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 
 /// Injects the faults that a scenario has drawn, each at its own rate, until it heals them all.
 final class Faults {

@@ -1,8 +1,8 @@
-internal import KVCluster
 internal import KVCore
 internal import KVHistory
+internal import KVMetadata
 internal import KVRegistry
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 
 /// Callers that try to exceed their permissions.

@@ -1,6 +1,6 @@
-internal import KVCluster
 internal import KVHistory
-internal import KVSharding
+internal import KVMetadata
+internal import KVShardMap
 internal import SimulatedDisk
 
 /// Faults of the hardware: power, disks and wall clocks.

@@ -1,6 +1,6 @@
 internal import KVCore
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 
 /// Links that fail, between nodes and to clients and the registry. Faults may overlap on a link.

@@ -1,6 +1,6 @@
 internal import KVHistory
 internal import KVNode
-internal import KVSharding
+internal import KVShardMap
 
 /// Processes that crash, stop, pause or run short of time and memory.
 struct ProcessFaults {

@@ -1,10 +1,10 @@
 internal import KVBackup
-internal import KVCluster
 internal import KVCore
 internal import KVDiskLog
 internal import KVMembership
+internal import KVMetadata
 internal import KVOperations
-internal import KVSharding
+internal import KVShardMap
 package import KVWire
 internal import SimulatedDisk
 

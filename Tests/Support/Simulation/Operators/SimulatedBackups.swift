@@ -1,11 +1,11 @@
 internal import KVAdmin
 internal import KVBackup
-internal import KVCluster
 internal import KVCore
 internal import KVDiskLog
 internal import KVHistory
+internal import KVMetadata
 internal import KVOperations
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 internal import SimulatedDisk
 

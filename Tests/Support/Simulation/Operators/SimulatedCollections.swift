@@ -2,7 +2,7 @@ internal import KVBackup
 internal import KVDiskLog
 internal import KVHistory
 internal import KVOperations
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 internal import ShardKV
 

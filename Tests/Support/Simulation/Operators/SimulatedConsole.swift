@@ -1,8 +1,8 @@
 internal import KVAdmin
-internal import KVCluster
 internal import KVHistory
 internal import KVMembership
-internal import KVSharding
+internal import KVMetadata
+internal import KVShardMap
 internal import KVStatus
 internal import KVWire
 

@@ -1,10 +1,10 @@
 internal import KVAdmin
-internal import KVCluster
 internal import KVCore
 internal import KVHistory
+internal import KVMetadata
 internal import KVNode
 internal import KVRegistry
-internal import KVSharding
+internal import KVShardMap
 internal import KVStatus
 internal import KVWire
 

@@ -1,7 +1,7 @@
 internal import KVAdmin
-internal import KVCluster
 internal import KVHistory
-internal import KVSharding
+internal import KVMetadata
+internal import KVShardMap
 internal import KVStatus
 internal import KVWire
 

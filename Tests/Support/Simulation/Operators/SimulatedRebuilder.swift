@@ -2,7 +2,7 @@ internal import KVAdmin
 internal import KVHistory
 internal import KVNode
 internal import KVRegistry
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 
 /// Loses the registry, and then runs `shardkv registry rebuild` until that succeeds. All other faults go on meanwhile.

@@ -4,7 +4,7 @@ internal import KVClient
 internal import KVHistory
 internal import KVMembership
 internal import KVOperations
-internal import KVSharding
+internal import KVShardMap
 internal import KVStatus
 internal import KVWire
 internal import ShardKV

@@ -1,4 +1,4 @@
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 
 /// The random streams of the simulated world: the delays of links, disks, timers and the registry.

@@ -1,4 +1,4 @@
-internal import KVSharding
+internal import KVShardMap
 
 /// Starts the faults and calls of a history, and records them as a `Trace`. When it replays one, it starts only those
 /// that are listed.

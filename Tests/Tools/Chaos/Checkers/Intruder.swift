@@ -3,7 +3,7 @@ internal import KVClient
 internal import KVConnections
 internal import KVCore
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 internal import ShardKV
 internal import TestCluster

@@ -1,8 +1,8 @@
-internal import KVCluster
 internal import KVHistory
-internal import KVRegistries
+internal import KVMetadata
 internal import KVRegistry
-internal import KVSharding
+internal import KVRegistryBackends
+internal import KVShardMap
 internal import Synchronization
 
 /// Reads every view in the registry. Healthy nodes must stay members, and a shard may lose its records only if they

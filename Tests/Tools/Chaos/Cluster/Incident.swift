@@ -1,6 +1,6 @@
 internal import Foundation
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 internal import ShardKV
 internal import TestCluster
 

@@ -1,6 +1,6 @@
 internal import Foundation
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 internal import TestCluster
 
 /// The clocks and the disk of a node. Tests/Tools/ChaosPreload/machine.c is the part in the server, and explains the

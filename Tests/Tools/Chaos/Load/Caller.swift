@@ -1,5 +1,5 @@
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 internal import ShardKV
 
 /// Makes one call after the other.

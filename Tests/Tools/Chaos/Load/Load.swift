@@ -1,5 +1,5 @@
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 internal import ShardKV
 
 /// All callers of one round.

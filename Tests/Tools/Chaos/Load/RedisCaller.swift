@@ -1,7 +1,7 @@
 internal import Foundation
 internal import KVHistory
-internal import KVRedis
-internal import KVSharding
+internal import KVRedisCommands
+internal import KVShardMap
 internal import KVWire
 
 /// Sends one command after the other to the Redis ports, on keys that native callers use too. It never retries.

@@ -1,5 +1,5 @@
 internal import Foundation
-internal import KVRedis
+internal import KVRedisCommands
 internal import KVTLS
 internal import KVWire
 internal import TestCluster

@@ -1,5 +1,5 @@
 internal import Foundation
-internal import KVRedis
+internal import KVRedisCommands
 internal import Synchronization
 
 /// A program that stays connected to a Redis port through all rounds. It sends a script once with EVAL, and from then

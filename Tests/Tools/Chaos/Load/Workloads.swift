@@ -1,5 +1,5 @@
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 internal import ShardKV
 

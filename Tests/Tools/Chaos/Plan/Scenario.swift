@@ -1,5 +1,5 @@
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 
 /// The cluster of a run. The defaults are the reference cluster.
 struct Shape: CustomStringConvertible {

@@ -1,6 +1,6 @@
 import KVConnections
 import KVCore
-import KVSharding
+import KVShardMap
 import KVWire
 import NIOPosix
 import Testing

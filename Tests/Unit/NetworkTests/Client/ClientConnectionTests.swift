@@ -1,7 +1,7 @@
 import KVConnections
 import KVCore
-import KVServing
-import KVSharding
+import KVServerProtocol
+import KVShardMap
 import KVWire
 import NIOCore
 import NIOPosix

@@ -1,8 +1,8 @@
 import Glibc
-import KVCluster
 import KVCore
-import KVServing
-import KVSharding
+import KVMetadata
+import KVServerProtocol
+import KVShardMap
 import KVTLS
 import KVWire
 import Logging

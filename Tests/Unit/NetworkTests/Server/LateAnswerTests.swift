@@ -1,7 +1,7 @@
 import Glibc
-import KVCluster
 import KVCore
-import KVServing
+import KVMetadata
+import KVServerProtocol
 import KVWire
 import Logging
 import Synchronization

@@ -1,6 +1,6 @@
 import Glibc
-import KVCluster
 import KVCore
+import KVMetadata
 import KVWire
 import Synchronization
 import Testing

@@ -1,5 +1,5 @@
 import KVCore
-import KVSharding
+import KVShardMap
 import KVTLS
 import KVWire
 import Logging
@@ -8,8 +8,8 @@ import Synchronization
 import TestCluster
 import Testing
 
-@testable import KVEventLoop
 @testable import KVConnections
+@testable import KVEventLoop
 
 @Suite(.serialized)
 struct ServerTLSTests {

@@ -1,5 +1,5 @@
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 
 /// The callers that use only the Redis port. Each kind has a database of its own.
 final class RedisCallers {

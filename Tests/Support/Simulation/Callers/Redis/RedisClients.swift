@@ -1,6 +1,6 @@
 internal import KVAdmin
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 
 /// What the callers of the Redis port share: their way to connect, and what they have found wrong.
 final class RedisClients {

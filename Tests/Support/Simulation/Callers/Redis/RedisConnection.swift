@@ -1,8 +1,8 @@
 internal import KVCore
 internal import KVHistory
-internal import KVRedis
+internal import KVRedisCommands
 internal import KVRedisPort
-internal import KVSharding
+internal import KVShardMap
 internal import KVWire
 
 /// A connection to the Redis port of one process, over the simulated network. Like TCP it keeps the order of its

@@ -1,7 +1,7 @@
 internal import KVHistory
 internal import KVNode
-import KVShard
-internal import KVSharding
+import KVReplica
+internal import KVShardMap
 
 /// The only caller of one Redis database. It sends pipelines, transactions, scripts and scans, and compares each reply
 /// with a `RedisModel`. That knows the data exactly, because the caller moves on to new keys after any doubt.

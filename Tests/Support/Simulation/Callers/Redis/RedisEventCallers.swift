@@ -1,5 +1,5 @@
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 
 /// A writer that takes each key through the commands of one type, and a subscriber of the keys' events. The subscriber
 /// must hear exactly the events of Redis, in their order, or be disconnected before a gap.

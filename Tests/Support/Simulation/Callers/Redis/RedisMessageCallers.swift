@@ -1,5 +1,5 @@
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 
 /// A publisher of numbered messages, which also deletes keys and lets them expire, and a subscriber of both. The
 /// subscriber must get each message once and in order, and hear of each deletion, or be disconnected before a gap.

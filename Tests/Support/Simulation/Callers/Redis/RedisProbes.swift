@@ -1,7 +1,7 @@
 internal import KVAdmin
-internal import KVCluster
 internal import KVHistory
-internal import KVSharding
+internal import KVMetadata
+internal import KVShardMap
 
 /// Checks in the healed cluster what the Redis port promises only without faults. A history has one of these probes.
 final class RedisProbes {

@@ -1,5 +1,5 @@
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 
 /// A producer that pushes numbered jobs onto a list, and consumers that wait for them with BLPOP. Each job must be
 /// popped once, in its order, and not stay in the list while a consumer waits.

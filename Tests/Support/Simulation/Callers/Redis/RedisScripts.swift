@@ -1,6 +1,6 @@
 internal import KVHistory
-internal import KVRedis
-internal import KVSharding
+internal import KVRedisCommands
+internal import KVShardMap
 
 /// Draws calls of the scripts that `SimulatedScriptRunner` knows, and tracks which of those a database must have. A
 /// script that EVAL or SCRIPT LOAD has stored must stay until SCRIPT FLUSH, also if days pass.

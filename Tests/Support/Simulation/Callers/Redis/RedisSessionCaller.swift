@@ -1,5 +1,5 @@
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 
 /// Sends a pipeline of commands about the connection itself, each time on a new one. A counter in each database shows
 /// where its data commands have run, and how often.

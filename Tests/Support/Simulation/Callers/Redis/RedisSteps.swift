@@ -1,5 +1,5 @@
 internal import KVHistory
-internal import KVSharding
+internal import KVShardMap
 
 /// Draws Redis commands for a few keys, each with its meaning. The letter of a key tells its type. The nodes have tiny
 /// pages, so most collections are trees of several levels.

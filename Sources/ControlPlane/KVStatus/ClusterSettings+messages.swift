@@ -1,0 +1,76 @@
+import KVCore
+package import KVMetadata
+import KVShardMap
+import KVWire
+
+extension DurabilityLevel {
+    fileprivate init(setting: ClusterSettings.Durability?) {
+        switch setting {
+        case nil: self = .sameLevel
+        case .memory: self = .memory
+        case .logged: self = .logged
+        case .durable: self = .durable
+        }
+    }
+
+    /// The corresponding cluster setting, or nil if the level is unspecified.
+    package var setting: ClusterSettings.Durability? {
+        ClusterSettings.Durability.allCases.first { DurabilityLevel(setting: $0) == self }
+    }
+}
+
+extension DatabaseLimit {
+    fileprivate static func list(_ limits: [Int: Int]) -> [DatabaseLimit] {
+        limits.sorted { $0.key < $1.key }.map { DatabaseLimit(database: $0.key, bytes: $0.value) }
+    }
+}
+
+extension SettingsReport {
+    package init(_ settings: ClusterSettings, revision: UInt64) {
+        self.init(
+            durability: DurabilityLevel(setting: settings.durability),
+            maxKeyBytes: settings.limits.maxKeyBytes,
+            maxValueBytes: settings.limits.maxValueBytes,
+            revision: revision,
+            lastBackupMilliseconds: settings.lastBackupMilliseconds ?? 0,
+            format: settings.format,
+            databaseLimits: DatabaseLimit.list(settings.databaseLimits),
+            protectedDatabases: settings.protectedDatabases,
+            continuousBackups: settings.hasContinuousBackups
+        )
+    }
+
+    package func limit(ofDatabase database: Int) -> Int? { databaseLimits.first { $0.database == database }?.bytes }
+
+    package var levelName: String { durability.setting?.rawValue ?? "unknown" }
+}
+
+extension ChangeSettingsRequest {
+    package init(change: SettingsChange) {
+        self.init(
+            durability: DurabilityLevel(setting: change.durability),
+            maxKeyBytes: change.maxKeyBytes ?? 0,
+            maxValueBytes: change.maxValueBytes ?? 0,
+            format: change.format ?? 0,
+            databaseLimits: DatabaseLimit.list(change.databaseLimits),
+            protect: change.protect,
+            unprotect: change.unprotect,
+            continuousBackupsEnded: change.hasContinuousBackups == false
+        )
+    }
+
+    package var change: SettingsChange {
+        var change = SettingsChange(
+            durability: durability.setting,
+            maxKeyBytes: maxKeyBytes == 0 ? nil : maxKeyBytes,
+            maxValueBytes: maxValueBytes == 0 ? nil : maxValueBytes,
+            format: format == 0 ? nil : format
+        )
+        change.lastBackupMilliseconds = lastBackupMilliseconds == 0 ? nil : lastBackupMilliseconds
+        for limit in databaseLimits { change.databaseLimits[limit.database] = limit.bytes }
+        change.protect = protect
+        change.unprotect = unprotect
+        if continuousBackups || continuousBackupsEnded { change.hasContinuousBackups = continuousBackups }
+        return change
+    }
+}

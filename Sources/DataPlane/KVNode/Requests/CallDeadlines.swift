@@ -1,0 +1,124 @@
+import KVCore
+import KVMembership
+import KVReplica
+import KVServerProtocol
+import KVWire
+
+/// Works out how much time the calls of one event loop have left, so that no write is executed long after its caller
+/// has given up (rule S11 of docs/replication.md).
+///
+/// A call's timeout counts from the arrival of its bytes. That misses the time for which they could not arrive, or lay
+/// deep in a pipeline while the process stood still. So around `Absences`, a write counts as being as old as it may be.
+final class CallDeadlines {
+    /// Tells from the arrivals on one connection which bytes cannot be old. TCP keeps their order, so once any have got
+    /// through, all that were waiting follow within some round trips.
+    private struct Progress {
+        /// All bytes that were sent before this time have arrived.
+        private(set) var caughtUpAt = MonotonicTime.zero
+        private var heardAt: MonotonicTime?
+        /// When the loop last left bytes in the socket. Its own slowness may then hold the old ones back.
+        var backlogAt = MonotonicTime.zero
+
+        /// Returns when the bytes that came together with these began to arrive.
+        mutating func note(arrival: MonotonicTime) -> MonotonicTime {
+            if let heardAt, arrival < max(heardAt, backlogAt) + catchUpMilliseconds {
+                return min(arrival, heardAt + catchUpMilliseconds)
+            }
+            caughtUpAt = exchange(&heardAt, with: arrival) ?? .zero
+            return arrival
+        }
+    }
+
+    private static var catchUpMilliseconds: UInt64 { 500 }
+    /// By how much a write that only may be old can exceed its timeout. It covers the lag of `Progress`.
+    private static var graceMilliseconds: UInt64 { 1000 }
+    /// Even an idle loop runs once a second.
+    private static var stallMilliseconds: UInt64 { 2000 }
+
+    private let node: Node
+    private let access: AccessControl
+    private var network = AbsenceLog.Contents()
+    @exclusivity(unchecked) private var revision = 0
+    /// When this loop stood still. Its whole machine may have, so these are absences too.
+    private var stalls = Absences()
+    @exclusivity(unchecked) private var ranAt: MonotonicTime
+    @exclusivity(unchecked) private var hasAbsences = false
+    private var connections: [UInt64: Progress] = [:]
+
+    init(_ loop: LoopContext) {
+        node = loop.node
+        access = loop.access
+        ranAt = node.environment.now
+    }
+
+    /// Call it before each batch, and in each pass of the loop.
+    @inline(__always)
+    func advance(to now: MonotonicTime) { if now > ranAt { refresh(now: now) } }
+
+    @inline(never)
+    private func refresh(now: MonotonicTime) {
+        let last = exchange(&ranAt, with: now)
+        let hasStalled = now > last + Self.stallMilliseconds
+        guard hasAbsences || hasStalled || revision != node.absences.revision else { return }
+        if hasStalled { stalls.update(silentSince: last, now: now) }
+        stalls.update(silentSince: nil, now: now)
+        if exchange(&revision, with: node.absences.revision) != revision { network = node.absences.contents }
+        hasAbsences = (!stalls.isEmpty || network != AbsenceLog.Contents()) && !node.ablations.contains(.absences)
+        if !hasAbsences { connections = [:] }
+    }
+
+    func noteBacklog(of connection: UInt64) {
+        if hasAbsences { connections[connection, default: Progress()].backlogAt = ranAt }
+    }
+
+    func forget(_ connection: UInt64) { connections[connection] = nil }
+
+    /// Shortens a request's timeout by its age, and marks it if it is too old to write.
+    @inline(__always)
+    func apply(to request: inout NodeRequest, now: StopwatchTime) {
+        if hasAbsences || now.nanoseconds(since: request.call.startedAt) >= 1_000_000 { shorten(&request, now: now) }
+    }
+
+    @inline(never)
+    private func shorten(_ request: inout NodeRequest, now: StopwatchTime) {
+        let call = request.call
+        guard call.arrivedAt != ClientCall.undated, !request.method.isForMembers, !node.ablations.contains(.writeAge)
+        else { return }
+        var limit = NodeRequest.defaultTimeout
+        if call.timeoutMilliseconds > 0 {
+            limit = UInt64(call.timeoutMilliseconds)
+            request.setTimeLeft(limit - min(limit, call.waitedMilliseconds(now: now)))
+        }
+        guard hasAbsences, case let delay = delay(of: call, now: now), delay > Self.graceMilliseconds,
+            request.method.writeRequest != nil
+        else { return }
+        let left = limit - min(limit, delay - Self.graceMilliseconds)
+        // A Run that only reads keeps its time.
+        if left == 0 {
+            // Its caller may be there after all. Its retry should then find a connection that has caught up.
+            if !request.hasExpired, call.port != .peer {
+                request.refusalDelayMilliseconds = UInt16(min(Self.catchUpMilliseconds + 50, limit * 3 / 4))
+            }
+            request.hasExpired = true
+        } else if left < request.timeoutMilliseconds || request.timeoutMilliseconds == 0 {
+            request.setTimeLeft(left)
+        }
+    }
+
+    /// For how many milliseconds absences may have held a call up.
+    private func delay(of call: ClientCall, now stopwatch: StopwatchTime) -> UInt64 {
+        let path = call.port == .peer ? network.peers[access.node(of: call.connection)] ?? Absences() : network.own
+        if path.isEmpty, stalls.isEmpty { return 0 }
+        var arrivedAt = ranAt.earlier(by: stopwatch.nanoseconds(since: call.arrivedAt) / 1_000_000)
+        // While another node's heartbeats are late, so may all its bytes be.
+        if call.port != .peer || !path.isOngoing {
+            arrivedAt = connections[call.connection, default: Progress()].note(arrival: arrivedAt)
+        }
+        let caughtUpAt = connections[call.connection]?.caughtUpAt ?? .zero
+        let sentAfter = min(arrivedAt, max(caughtUpAt, access.acceptedAt(call.connection)))
+        return max(
+            path.delay(sentAfter: sentAfter, arrivedAt: arrivedAt, now: ranAt),
+            stalls.delay(sentAfter: sentAfter, arrivedAt: arrivedAt, now: ranAt)
+        )
+    }
+}

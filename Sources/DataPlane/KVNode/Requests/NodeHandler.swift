@@ -1,0 +1,378 @@
+package import KVCore
+import KVDiskLog
+import KVMembership
+import KVMetadata
+import KVReplica
+package import KVServerProtocol
+import KVShardMap
+package import KVWire
+
+/// Answers the requests of one event loop, by dispatching each to the service for its method.
+///
+/// Gets, writes and AppendEntries requests are the hot path: `BatchDecoder` decodes them in batches, and they
+/// allocate nothing. `ColdService` answers all other methods. At the end of each pass (iteration) of the loop, the
+/// handler sends new entries (writes) to the other replicas. It also sends the held answers whose writes are now
+/// committed.
+package final class NodeHandler: RequestHandler {
+    /// A simple request below this size takes too little time to be worth a reading of the clock.
+    private static var smallPayloadBytes: Int { 64 << 10 }
+
+    let node: Node
+    let loop: LoopContext
+    let access: AccessControl
+    let gate: CommitGate
+    let reads: ReadService
+    let router: RequestRouter
+    let waiting: LazyWaitingRoom
+
+    private let channel: ReplyChannel
+    private let deadlines: CallDeadlines
+    private let decoder: BatchDecoder
+    private let takeovers: TakeoverQueue
+    private let locks: LockService
+    private let runs: RunService
+    /// Nil on a node without a disk.
+    private let flushes: FlushWatch?
+    private let receiver: ReplicationReceiver
+    /// Replicates the node's writes. It is nil on all event loops but the first.
+    private let sender: ReplicationSender?
+    private let commitQuestions: CommitQuestions
+    private let maintenance: LoopMaintenance
+    @exclusivity(unchecked) private var observer: LoadObserver
+    @exclusivity(unchecked) private var lastPassAt: MonotonicTime
+
+    // Copied from the parts above, to save each request an indirection.
+    private let commands: UnsafePointer<Command>
+    private let decodedRequests: UnsafePointer<NodeRequest>
+    package let meter: CallMeter
+    private let counts: RequestCounts
+    private let needsTokens: Bool
+    private let lease: UInt64
+
+    init(node: Node, answers: any LateAnswers, rules: AccessRules?) {
+        self.node = node
+        lease = node.times.lease
+        lastPassAt = node.environment.now
+        (meter, counts) = node.info.makeMeters()
+        channel = ReplyChannel(answers: answers, meter: meter, sharedMeter: node.info.sharedMeter)
+        loop = LoopContext(node, channel: channel, counts: counts, rules: rules)
+        access = loop.access
+        needsTokens = loop.needsTokens
+        waiting = LazyWaitingRoom(loop)
+        router = RequestRouter(loop, waiting: waiting)
+        takeovers = TakeoverQueue(loop, router: router)
+        let runExecutor = RunExecutor(node.redis, node.table)
+        gate = CommitGate(loop, router: router, takeovers: takeovers, runs: runExecutor, channel: channel)
+        deadlines = CallDeadlines(loop)
+        decoder = BatchDecoder(loop, deadlines: deadlines)
+        commands = decoder.decoded
+        decodedRequests = decoder.decodedRequests
+        reads = ReadService(gate: gate, locator: KeyLocator(loop.table))
+        locks = LockService(loop, gate: gate, router: router, waiting: waiting)
+        runs = RunService(loop, executor: runExecutor, gate: gate)
+        flushes = FlushWatch(loop)
+        receiver = ReplicationReceiver(loop, flushes: flushes)
+        sender = loop.index == 0 ? ReplicationSender(loop) : nil
+        commitQuestions = CommitQuestions(loop)
+        maintenance = LoopMaintenance(loop, gate: gate)
+        let seed = node.context.secretNumber(for: "samples of loop \(loop.index)")
+        observer = LoadObserver(loop, runs: runExecutor, seed: seed)
+    }
+
+    // MARK: Requests
+
+    package var lateCount: Int { channel.lateCount }
+    package var lateBytes: Int { channel.lateBytes }
+
+    package func handle(
+        _ requests: UnsafeBufferPointer<RequestFrame>,
+        now: MonotonicTime,
+        outputLimit: Int,
+        output: OutputBuffer
+    ) -> Int {
+        loop.beginBatch()
+        defer { loop.endBatch() }
+        let begunAt = beginBatch(now: now)
+        let count = decoder.decode(requests, now: begunAt)
+        var answered = 0
+        repeat {
+            dispatch(
+                answered,
+                Exchange(request: decodedRequests + answered, now: now, output: output),
+                begunAt: begunAt
+            )
+            answered += 1
+        } while answered < count && output.count &+ lateBytes < outputLimit
+        return answered
+    }
+
+    package func handleEach(
+        _ requests: UnsafeBufferPointer<RequestFrame>,
+        now: MonotonicTime,
+        output: OutputBuffer,
+        answered: (_ index: Int, _ lateBytes: Int) -> Void
+    ) {
+        loop.beginBatch()
+        defer { loop.endBatch() }
+        let begunAt = beginBatch(now: now)
+        var first = 0
+        while first < requests.count {
+            let count = decoder.decode(UnsafeBufferPointer(rebasing: requests[first...]), now: begunAt)
+            for index in 0..<count {
+                channel.lateBytes = 0
+                dispatch(index, Exchange(request: decodedRequests + index, now: now, output: output), begunAt: begunAt)
+                answered(first + index, lateBytes)
+            }
+            first += count
+        }
+    }
+
+    package func begin(_ frame: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
+        var request = access.identify(frame).request
+        let begunAt = beginBatch(now: now)
+        deadlines.apply(to: &request, now: begunAt)
+        return withUnsafePointer(to: request) { request in
+            let exchange = Exchange(request: request, now: now, output: output)
+            let start = output.count
+            let rest = loop.withStores { beginCold(exchange) }
+            record(exchange, .cold, from: start, begunAt: begunAt)
+            return rest
+        }
+    }
+
+    @inline(__always)
+    private func beginBatch(now: MonotonicTime) -> StopwatchTime {
+        channel.lateBytes = 0
+        deadlines.advance(to: now)
+        return meter.now
+    }
+
+    /// Tells the metrics, the samples and the slow log of a request that has just been handled.
+    /// - Parameter start: where its response begins in the output, unless that is deferred.
+    @inline(__always)
+    private func record(
+        _ exchange: Exchange,
+        _ command: @autoclosure () -> Command,
+        from start: Int,
+        begunAt: StopwatchTime
+    ) {
+        let request = exchange.request
+        var endedAt = begunAt
+        if !request.pointee.method.isSimple || request.pointee.payload.count >= Self.smallPayloadBytes {
+            endedAt = meter.now
+            observer.noteExecution(
+                of: request,
+                command(),
+                nanoseconds: endedAt.nanoseconds(since: begunAt),
+                now: exchange.now
+            )
+        }
+        observer.note(request, command(), begunAt: begunAt, now: exchange.now)
+        switch request.pointee.call.port {
+        case .native:
+            if needsTokens { access.count(calls: 1, on: request.pointee.connection) }
+            channel.endCall(exchange, from: start, now: endedAt)
+        case .redis, .peer: counts.countInternal(request.pointee.method)
+        case .grpc: break
+        }
+    }
+
+    /// Executes one decoded command. Services return a refusal instead of writing the error response themselves, so
+    /// that the error message is built while no lock is held.
+    @inline(__always)
+    private func dispatch(_ index: Int, _ exchange: Exchange, begunAt: StopwatchTime) {
+        var start = channel.output(of: exchange).count
+        let refusal: Refusal?
+        switch commands[index] {
+        case .get(let get, let target): refusal = reads.read(get, at: target, exchange)
+        case .write(.lock(let lock), let target): refusal = locks.lock(lock.request, at: target, exchange)
+        case .write(.touch(let touch), let target) where touch.hasSlack:
+            refusal = reads.touch(touch, at: target, exchange)
+        case .write(let mutation, let target):
+            refusal = gate.execute(mutation, at: target.place, of: target.shard, exchange)
+        case .replicate(let mutation, let shard):
+            gate.serveReceipt(for: mutation, of: shard, exchange)
+            refusal = nil
+        case .run: refusal = runs.run(exchange)
+        case .appendEntries(let request): refusal = receiver.receive(request, exchange)
+        case .refused(let found): refusal = found
+        case .elsewhere(_, let shard): refusal = .notHosted(shard: shard)
+        case .denied:
+            deny(exchange)
+            refusal = nil
+        case .layoutDenied:
+            denyLayout(exchange)
+            refusal = nil
+        case .cold:
+            // A response that is built in steps cannot yield to other requests inside a batch, so run all its steps
+            // now.
+            let rest = beginCold(exchange)
+            while rest?.step(now: exchange.now, output: channel.output(of: exchange)) == false {}
+            // A response in steps has counted its call.
+            if rest != nil { start = .max }
+            refusal = nil
+        }
+        if let refusal { router.refuse(refusal, exchange) }
+        let command = commands + index
+        record(exchange, command.pointee, from: start, begunAt: begunAt)
+    }
+
+    /// Executes a write that has waited for its primary to take over.
+    private func resumeWrite(_ exchange: Exchange) {
+        let refusal = loop.withStores { () -> Refusal? in
+            switch decoder.decode(authorized: exchange.request.pointee) {
+            case .write(let mutation, let target): gate.execute(mutation, at: target.place, of: target.shard, exchange)
+            case .run: runs.run(exchange)
+            case .elsewhere(_, let shard): .notHosted(shard: shard)
+            case .refused(let found): found
+            case .get, .replicate, .appendEntries, .denied, .layoutDenied, .cold:
+                preconditionFailure("only writes wait for takeovers")
+            }
+        }
+        if let refusal { router.refuse(refusal, exchange) }
+    }
+
+    @inline(never)
+    private func deny(_ exchange: Exchange) {
+        let error = access.denial(of: exchange.request.pointee.method, on: exchange.request.pointee.connection)
+        loop.responder.fail(error, exchange)
+    }
+
+    @inline(never)
+    private func denyLayout(_ exchange: Exchange) {
+        loop.responder.fail(access.audited(LayoutWrites.refusal, on: exchange.request.pointee.connection), exchange)
+    }
+
+    @inline(never)
+    private func beginCold(_ exchange: Exchange) -> LongReply? {
+        let request = exchange.request.pointee
+        do throws(RPCError) {
+            guard let method = ColdMethod(request.method) else {
+                throw Refusal.unknownMethod.error(method: request.method, node: node)
+            }
+            let decoded = try access.admit(request) { () throws(RPCError) in
+                try method.request(from: request.payload, loop.settings.storedLimits)
+            }
+            return try ColdService(handler: self, exchange: exchange).answer(decoded)
+        } catch {
+            loop.responder.fail(error, exchange)
+            return nil
+        }
+    }
+
+    // MARK: Passes of the event loop
+
+    package func beginPass(now: MonotonicTime) {
+        channel.frames.beginPass()
+        // After a pause of the process, requests may come before the timers, and must not go by a time that has
+        // drifted.
+        if now > lastPassAt + lease { node.membership.updateClock() }
+        lastPassAt = now
+        deadlines.advance(to: now)
+        // When the ACL changes, end all waits, so that their callers retry and are checked against the new one.
+        if needsTokens, access.followRules() { waiting.existing?.endWaits(isDraining: false) }
+    }
+
+    package func charge(nanoseconds: UInt64, to connection: UInt64) {
+        observer.charge(nanoseconds: nanoseconds, to: connection)
+    }
+
+    package var lastViewChange: StopwatchTime { node.directory.lastViewChange }
+
+    package func endPass(now: MonotonicTime) -> Int {
+        flushes?.advance(now: now)
+        waiting.existing?.run(now: now)
+        if takeovers.hasReady { takeovers.runReady(now: now, resumeWrite) }
+        gate.checkDeadlines(now: now)
+        let stopwatch = gate.dueAt == .max ? .zero : meter.now
+        loop.visitDueShards { visit($0, now: now, stopwatch: stopwatch) }
+        commitQuestions.send()
+        if let log = node.context.log, log.records.isBusy, log.records.state == .healthy { log.flushSoon() }
+        var dueAt = min(flushes?.request(now: now) ?? .max, sender?.send(now: now) ?? .max, gate.dueAt)
+        if let room = waiting.existing { dueAt = min(dueAt, room.dueAt) }
+        if loop.hasDueShards || takeovers.hasReady { return 0 }
+        return dueAt == .max ? .max : Int(dueAt.milliseconds(since: now))
+    }
+
+    /// Collects the shard's new entries for sending, and releases the answers and watchers that waited for its commit.
+    private func visit(_ shard: Int, now: MonotonicTime, stopwatch: StopwatchTime) {
+        let isHolding = gate.isHolding(for: shard)
+        let progress = loop.withReplica(shard) { replica in
+            replica.noteVisit(by: loop.loopBit)
+            if isHolding { replica.notifyOfProgress(loop.loopBit) }
+            if isHolding, !replica.role.isPrimary { commitQuestions.ask(for: &replica) }
+            // Only the loop that sends the entries asks for their flush, so that they share it as they share a message.
+            if sender != nil, replica.role.isPrimary, replica.needsFlush { flushes?.follow(&replica) }
+            sender?.collect(from: &replica, now: now)
+            return replica.progress
+        }
+        gate.release(shard, by: progress, now: now, stopwatch: stopwatch) {
+            waiting.existing?.schedule(number: $0)
+        } observe: {
+            observer.note($0, now: now)
+        }
+    }
+
+    package func maintain(now: MonotonicTime) -> Int {
+        observer.maintain(now: now)
+        return maintenance.maintain(now: now)
+    }
+
+    // MARK: Connections
+
+    package func hello(connection: UInt64, now: MonotonicTime) -> Hello {
+        ClusterService(loop).hello(connection: connection, now: now)
+    }
+
+    package func accepted(connection: UInt64, from host: String, ageMilliseconds: UInt64 = 0) {
+        router.connectionBegan(connection)
+        access.update(connection) { credentials in
+            credentials.host = host
+            credentials.acceptedAt = node.environment.now.earlier(by: ageMilliseconds)
+        }
+    }
+
+    package func hasBacklog(connection: UInt64) { deadlines.noteBacklog(of: connection) }
+
+    /// A certificate with a node's name proves membership of the cluster, just as the cluster's secret does. The node
+    /// must have registered, because an administrator can put any name into the shard map.
+    package func identified(connection: UInt64, names: [String]) {
+        let nodes = node.addresses
+        let isOfNode = names.contains { name in
+            guard nodes[name] != nil else { return false }
+            return name == node.name || node.membership.read { $0.registeredPeers?.contains(name) == true }
+        }
+        access.update(connection) { credentials in
+            credentials.certificateNames = names
+            if isOfNode { credentials.isMember = true }
+        }
+    }
+
+    package func isMember(connection: UInt64) -> Bool { access.isMember(connection) }
+
+    package func isAnonymous(connection: UInt64) -> Bool { needsTokens && !access.isKnown(connection) }
+
+    package func account(of connection: UInt64) -> Account? { access.account(of: connection) }
+
+    package var accessRevision: UInt64 { access.revision }
+
+    package var authenticator: (any Authenticator)? { needsTokens ? access : nil }
+
+    package func cancel(_ requestID: UInt32, of connection: UInt64) {
+        waiting.existing?.cancel(requestID, of: connection)
+    }
+
+    package func stoppedSending(connection: UInt64) {
+        waiting.existing?.cancelAll(of: connection)
+        router.connectionStoppedSending(connection)
+    }
+
+    package func ended(connection: UInt64) {
+        access.forget(connection)
+        deadlines.forget(connection)
+        waiting.existing?.cancelAll(of: connection)
+        router.connectionEnded(connection)
+    }
+
+    package func beginDraining() { waiting.room.endWaits(isDraining: true) }
+}

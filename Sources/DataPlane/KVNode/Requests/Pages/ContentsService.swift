@@ -1,0 +1,171 @@
+import KVCore
+import KVMembership
+import KVReplica
+import KVServerProtocol
+import KVStorage
+import KVWire
+import Synchronization
+
+/// Answers GetShardContents, which returns a shard in pages: to clients, to backups and to joining replicas. Rules such
+/// as S6 are those of docs/replication.md.
+struct ContentsService {
+    private let loop: LoopContext
+    private let gate: CommitGate
+    private let router: RequestRouter
+    private var node: Node { loop.node }
+
+    init(_ loop: LoopContext, gate: CommitGate, router: RequestRouter) {
+        self.gate = gate
+        self.loop = loop
+        self.router = router
+    }
+
+    /// Returns the object that writes the page in steps, or nil if the request is answered or forwarded.
+    func contents(_ request: GetShardContentsRequest, _ exchange: Exchange) throws(RPCError) -> LongReply? {
+        let frame = exchange.request.pointee
+        let now = exchange.now
+        let shard = request.shard
+        let maxBytes = ContentsAnswer.maxBytes(for: request, loop)
+        func refusal(_ refusal: Refusal) -> RPCError { refusal.error(method: .getShardContents, node: node) }
+        guard node.isShard(shard) else {
+            guard frame.isRouted else { throw refusal(.notHosted(shard: shard)) }
+            throw RPCError(.invalidArgument, "there is no shard \(shard); the map has 1…\(node.shardCount)")
+        }
+        if request.copy != nil, loop.access.verdict(on: .appendEntries, of: frame.connection) != .allowed {
+            throw loop.access.denial(ofNonMember: frame.connection, "\(frame.method.name) with the field copy")
+        }
+        guard request.since.isNone || request.snapshot && !request.staleAllowed else {
+            throw RPCError(.invalidArgument, "since needs snapshot, and cannot be combined with stale_allowed")
+        }
+        let (store, empty, view, role) = loop.withReplica(shard) {
+            ($0.records, $0.dependencyOfEmptyPage(for: request), $0.view, $0.role)
+        }
+        var dependency = empty
+        if let copy = request.copy {
+            // The source of a copy must be in sync, and must already know the view (replica list) that added the
+            // joining replica. Otherwise it could lack writes that were never sent to that replica (R9).
+            guard role.isMember, view >= copy.view, !node.replicas.deadlines.isCorrecting(shard) else {
+                throw node.directory.notReady(shard)
+            }
+        } else if let proof = confirm(request, isRouted: frame.isRouted, now: now) {
+            dependency.include(proof)
+        } else {
+            guard frame.isRouted else {
+                throw store == nil ? refusal(.notHosted(shard: shard)) : node.directory.notReady(shard)
+            }
+            let answerBytes =
+                request.maxPageBytes == 0 ? maxBytes : min(request.maxPageBytes, ContentsAnswer.maxPageBytes)
+            if let other = router.forward(frame, of: shard, answerBytes: answerBytes, now: now) {
+                throw refusal(other)
+            }
+            return nil
+        }
+        guard let store else { throw node.directory.notReady(shard) }
+        if request.snapshot, request.copy == nil {
+            let token = try token(request.pageToken)
+            let page = try SnapshotAnswer(
+                loop,
+                request,
+                token: token,
+                owner: frame.caller.id,
+                after: dependency,
+                now: now
+            )
+            return gate.begin(page, exchange)
+        }
+        let cursor = try cursor(request.pageToken, of: shard, replicaID: dependency.replicaID)
+        if request.copy?.part == .digests || request.copy?.part == .calls {
+            answerWithoutRecords(request, cursor: cursor, after: dependency, exchange)
+            return nil
+        }
+        if request.maxPageBytes == 0 && store.statistics.liveBytes > maxBytes {
+            throw .shardTooLarge(shard, limit: maxBytes)
+        }
+        let expires = role.isPrimary && !request.staleAllowed
+        let page = ContentsAnswer(
+            loop,
+            request,
+            store: store,
+            dependency: dependency,
+            from: cursor,
+            expiresValues: expires
+        )
+        return gate.begin(page, exchange)
+    }
+
+    /// Returns a version that a client's page must wait for besides its records, or nil if this replica must forward or
+    /// refuse the request (S6).
+    private func confirm(_ request: GetShardContentsRequest, isRouted: Bool, now: MonotonicTime) -> Version? {
+        loop.withReplica(request.shard) { replica in
+            // A page token is valid only at the replica that issued it. So requests that nodes may forward (routed
+            // ones) are always answered by the primary.
+            guard !isRouted || replica.role.isPrimary else { return nil }
+            return request.staleAllowed && replica.role.isMember
+                ? Version.none : replica.confirmPage(now: now)
+        }
+    }
+
+    /// Answers with the digests (hashes by which replicas compare their records), or with one part of the deduplication
+    /// table. For the deduplication table, the cursor's `stripe` is the index of the part, and its `position` is the
+    /// number of parts.
+    private func answerWithoutRecords(
+        _ request: GetShardContentsRequest,
+        cursor: ScanCursor,
+        after dependency: Dependency,
+        _ exchange: Exchange
+    ) {
+        let replicaID = dependency.replicaID
+        var dependency = dependency
+        var response = GetShardContentsResponse()
+        let last = loop.withReplica(request.shard) { replica in
+            if request.copy?.part == .digests {
+                response.digests = replica.records?.allDigests ?? []
+                return replica.last
+            }
+            let count = cursor.position > 0 ? Int(clamping: cursor.position) : replica.callPageCount
+            response.calls = replica.callPage(Int(cursor.stripe), of: count)
+            if Int(cursor.stripe) + 1 < count {
+                let next = ScanCursor(stripe: cursor.stripe &+ 1, position: UInt64(count))
+                response.nextPageToken = PageToken(incarnation: node.process, store: replicaID, cursor: next).bytes
+            }
+            return replica.last
+        }
+        dependency.include(last)
+        gate.send(response, after: dependency, exchange)
+    }
+
+    /// The position at which the requested page starts.
+    private func cursor(_ pageToken: [UInt8], of shard: Int, replicaID: UInt64) throws(RPCError) -> ScanCursor {
+        guard let token = try token(pageToken) else { return .start }
+        guard token.incarnation == node.process && token.store == replicaID else { throw .stalePage(of: shard) }
+        return token.cursor
+    }
+
+    /// Parses a page token. Returns nil for the empty token of the first page.
+    private func token(_ bytes: [UInt8]) throws(RPCError) -> PageToken? {
+        if bytes.isEmpty { return nil }
+        guard let token = PageToken(bytes) else {
+            throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page")
+        }
+        return token
+    }
+}
+
+extension RPCError {
+    static func shardTooLarge(_ shard: Int, limit: Int) -> RPCError {
+        RPCError(
+            .resourceExhausted,
+            "shard \(shard) is larger than a response can be "
+                + "(\(limit) bytes): ask for it in pages (max_page_bytes)",
+            reason: .tooLarge
+        )
+    }
+
+    static func stalePage(of shard: Int) -> RPCError {
+        RPCError(
+            .failedPrecondition,
+            "the page token is from an earlier copy of shard \(shard): start over without it",
+            reason: .stalePage
+        )
+    }
+}

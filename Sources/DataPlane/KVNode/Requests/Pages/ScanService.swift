@@ -1,0 +1,88 @@
+import KVCore
+import KVMembership
+import KVMetadata
+import KVRedisCommands
+import KVReplica
+import KVServerProtocol
+import KVStorage
+import KVWire
+
+/// Starts a page of a Scan on this node, or forwards the request to the primary of the page's shard.
+struct ScanService {
+    private let loop: LoopContext
+    private let router: RequestRouter
+    private var node: Node { loop.node }
+
+    init(_ loop: LoopContext, router: RequestRouter) {
+        self.loop = loop
+        self.router = router
+    }
+
+    /// Returns the object that writes the page in steps, or nil if the request was forwarded or answered.
+    func scan(_ request: ScanRequest, _ frame: NodeRequest, now: MonotonicTime) throws(RPCError) -> ScanAnswer? {
+        var request = request
+        let shards = try loop.shards(of: request.prefix, isPrefix: true, for: .scan)
+        let numeric = NumericCursor(for: request, shards: shards, of: node.shardCount)
+        let given = numeric?.decode(request.pageToken) ?? ScanToken(request.pageToken)
+        guard var token = request.pageToken.isEmpty ? ScanToken(shard: shards.lowerBound) : given,
+            shards.contains(token.shard)
+        else {
+            throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page, with its prefix")
+        }
+        if exchange(&request.beginsDeletion, with: false) { auditDeletion(of: request.prefix, frame) }
+        guard let shard = (token.shard...shards.upperBound).first(where: { !node.directory.isUnassigned($0) }) else {
+            loop.responder.deferReply(to: frame).sendEndOfScan()
+            return nil
+        }
+        if shard != token.shard { token = ScanToken(shard: shard, isForwarded: token.isForwarded) }
+        let asked = request.maxPageBytes == 0 ? 256 << 10 : request.maxPageBytes
+        request.maxPageBytes = min(asked, ContentsAnswer.maxPageBytes)
+        if let place = scanPlace(numeric?.redeem(token) ?? token, now: now) {
+            return ScanAnswer(loop, service: self, request, for: frame.caller, at: place, shards: shards, now: now)
+        }
+        if token.isForwarded { throw node.directory.notReady(token.shard) }
+        guard node.forwarder.hasRoom(for: request.maxPageBytes, of: frame.caller) else { throw Overload.error }
+        token.isForwarded = true
+        request.pageToken = numeric?.encode(token) ?? token.bytes
+        let origin = loop.responder.origin(
+            of: frame,
+            shard: token.shard,
+            answerBytes: request.maxPageBytes,
+            connection: router.liveness(of: frame.connection),
+            now: now
+        )
+        node.forwarder.read(request, for: origin)
+        return nil
+    }
+
+    /// Logs where a caller deletes keys, if it may. The prefix stays out of the log, because it can be a whole key.
+    private func auditDeletion(of prefix: [UInt8], _ frame: NodeRequest) {
+        let sharded = DatabaseTag.database(ofSlotPrefix: prefix)
+        guard (sharded.map(RecordSpace.aclPrefix) ?? prefix).withUnsafeBytes(frame.caller.mayWrite(record:)) else {
+            return
+        }
+        var keys = prefix.isEmpty ? "all keys" : "keys by prefix"
+        if let database = sharded ?? RedisPartition(ofRecord: prefix)?.database {
+            if prefix == RecordSpace.aclPrefix(of: database) { keys = "all keys" }
+            keys += " in database \(database)"
+        }
+        loop.access.audit(.change, frame, "began to delete \(keys)")
+    }
+
+    /// Where the token's page starts in the local replica, or nil if this node cannot answer.
+    ///
+    /// Only the primary answers, because only it can expire values. A cursor is valid only in the hash table that it
+    /// came from, so a token from another table restarts the shard.
+    func scanPlace(_ token: ScanToken, now: MonotonicTime) -> ScanAnswer.Place? {
+        loop.withReplica(token.shard) { replica in
+            guard let store = replica.records, replica.role.isPrimary,
+                let proof = replica.confirmPage(now: now)
+            else { return nil }
+            let isOwn = token.isOfTable(process: node.process, replicaID: replica.replicaID)
+            let cursor = isOwn ? token.page?.cursor : nil
+            var dependency = replica.dependencyOfEmptyPage(rule: .holdPage)
+            dependency.include(proof)
+            return .init(shard: token.shard, store: store, dependency: dependency, cursor: cursor ?? .start)
+        }
+    }
+}

@@ -1,0 +1,397 @@
+import KVCore
+import KVMembership
+import KVRedisCommands
+import KVReplica
+import KVServerProtocol
+import KVWire
+
+/// The only way by which a reply leaves a shard, for one event loop. It holds each reply until the version on which it
+/// depends is committed (rule S4 of docs/replication.md), and forwards what only the primary can answer.
+///
+/// A service has no access to a connection. It gives the gate a reply together with its `Dependency`.
+final class CommitGate {
+    /// What the gate must know of a request in order to hold or forward it.
+    struct Call {
+        let shard: Int
+        /// The key under which `shardkv top` lists the request if it is slow.
+        let key: UnsafeRawBufferPointer
+        /// Whether the request goes to the primary if this replica cannot answer it. Otherwise it is refused.
+        let mayForward: Bool
+        /// Whether the request could have a call id, but has none. The gate then assigns one, so that it can retry the
+        /// call at the next primary if the local replica is dropped during the wait (S5).
+        var needsID = false
+        /// For a write, which waits for a primary that is taking over: the view that its caller has named.
+        var writeView: UInt64?
+    }
+
+    /// How often held answers are checked for expired deadlines, in milliseconds.
+    private static var deadlineCheckPeriod: UInt64 { 100 }
+
+    private let loop: LoopContext
+    private let node: Node
+    private let router: RequestRouter
+    private let channel: ReplyChannel
+    private let receipts: ReceiptQueue
+    private let takeovers: TakeoverQueue
+    private let runs: RunExecutor
+    private let held = UnsafeMutablePointer<HeldAnswers>.allocate(capacity: 1)
+    /// For each shard, the numbers of the watchers whose changes wait.
+    @exclusivity(unchecked) private var watchers: [Int: [(number: Int, dependency: Dependency)]] = [:]
+    @exclusivity(unchecked) private var deadlineCheckAt = MonotonicTime.zero
+
+    // Copied from the parts above, to save each request an indirection.
+    private let table: ShardTable
+    private let answers: any LateAnswers
+    private let longestCall: UInt64
+
+    init(_ loop: LoopContext, router: RequestRouter, takeovers: TakeoverQueue, runs: RunExecutor, channel: ReplyChannel)
+    {
+        self.loop = loop
+        node = loop.node
+        self.router = router
+        self.takeovers = takeovers
+        self.runs = runs
+        self.channel = channel
+        receipts = ReceiptQueue(loop, channel: channel)
+        table = loop.table
+        answers = channel.answers
+        longestCall = node.times.longestCall
+        let client = node.context.secretNumber(for: "calls of loop \(loop.index)")
+        held.initialize(to: HeldAnswers(shardCount: node.shardCount, client: client, budget: node.budget))
+    }
+
+    deinit { held.deinitialize(count: 1).deallocate() }
+
+    // MARK: Reads and writes
+
+    /// Answers a Get without the shard's lock, if its record is committed. Returns whether it did.
+    @inline(__always)
+    func serveIfCommitted(_ get: GetRequest.Borrowed, at target: Target, _ exchange: Exchange) -> Bool {
+        table.readCommitted(get, at: target, now: exchange.now, reply: channel.reply(to: exchange))
+    }
+
+    /// Runs `body` under the shard's lock, and then sends, holds or forwards the request, as its outcome demands.
+    /// - Returns: a refusal with which the caller must answer, or nil if the gate has taken over.
+    @inline(__always)
+    func serve(_ call: Call, _ exchange: Exchange, _ body: (inout ShardReplica, borrowing Reply) -> Outcome) -> Refusal?
+    {
+        serve(call, exchange) { replica, reply, _ in body(&replica, reply) }
+    }
+
+    /// Serves a write. Unlike a read, it needs its id before it executes, and must know by then whether there is memory
+    /// to hold its reply.
+    func execute(_ mutation: Mutation, at place: KeyPlace, of shard: Int, _ exchange: Exchange) -> Refusal? {
+        var write = Write(mutation, owner: exchange.request.pointee.callOwner)
+        write.heldBytes =
+            held.pointee.bytes(of: shard, .write) + (write.hasAssignedID ? exchange.request.pointee.payload.count : 0)
+        write.uncommittedBytes = held.pointee.loggedBytes
+        let mayForward = write.view == View.Number.none || exchange.request.pointee.isRouted
+        let call = Call(shard: shard, key: mutation.key, mayForward: mayForward, writeView: write.view)
+        return serve(call, exchange) { replica, reply, notes in
+            if write.hasAssignedID {
+                write.call = held.pointee.assignID(of: shard, .write, began: replica.newCallTime(now: exchange.now))
+            }
+            let before = replica.appendedBytes
+            let outcome = replica.execute(
+                mutation,
+                at: place,
+                as: write,
+                now: exchange.now,
+                reply: reply
+            )
+            notes.loggedBytes = replica.appendedBytes - before
+            if write.hasAssignedID, case .reply = outcome { notes.assignedID = write.call }
+            return outcome
+        }
+    }
+
+    /// What is kept with a held reply, besides its request.
+    private struct Notes {
+        var key = UnsafeRawBufferPointer(start: nil, count: 0)
+        var assignedID = CallID.none
+        var loggedBytes = 0
+    }
+
+    @inline(__always)
+    private func serve(
+        _ call: Call,
+        _ exchange: Exchange,
+        _ body: (inout ShardReplica, borrowing Reply, inout Notes) -> Outcome
+    ) -> Refusal? {
+        let start = channel.output(of: exchange).count
+        var notes = Notes(key: call.key)
+        var mustWait = false
+        var ofRefusal: Dependency?
+        let outcome = loop.withReplica(call.shard) { replica in
+            let outcome = body(&replica, channel.reply(to: exchange), &notes)
+            if case .refuse(let refusal) = outcome, refusal.dependsOnRecords {
+                ofRefusal = replica.dependencyOnAllRecords
+            }
+            if case .needsPrimary = outcome, let view = call.writeView {
+                mustWait = takeovers.expectsTakeover(of: &replica, view: view)
+            }
+            guard case .reply(let dependency) = outcome else { return outcome }
+            mustWait = replica.mustWait(for: dependency, notifying: loop.loopBit)
+            if mustWait, call.needsID, let need = dependency.need {
+                notes.assignedID = held.pointee.assignID(
+                    of: call.shard,
+                    need,
+                    began: replica.newCallTime(now: exchange.now)
+                )
+            }
+            return outcome
+        }
+        switch outcome {
+        case .reply(let dependency): return mustWait ? hold(from: start, until: dependency, notes, exchange) : nil
+        case .refuse(let refusal):
+            channel.output(of: exchange).truncate(to: start)
+            return refuse(refusal, after: ofRefusal, of: call.shard, exchange)
+        case .needsPrimary(let answerBytes):
+            channel.output(of: exchange).truncate(to: start)
+            if mustWait, let view = call.writeView,
+                takeovers.add(exchange.request.pointee, view: view, of: call.shard, now: exchange.now)
+            {
+                return nil
+            }
+            guard call.mayForward else { return .wrongView(shard: call.shard) }
+            return router.forward(exchange.request.pointee, of: call.shard, answerBytes: answerBytes, now: exchange.now)
+        }
+    }
+
+    @inline(never)
+    private func refuse(_ refusal: Refusal, after dependency: Dependency?, of shard: Int, _ exchange: Exchange)
+        -> Refusal?
+    {
+        let request = exchange.request.pointee
+        var refusal = refusal
+        if mayRegainMemory(after: refusal, of: shard, now: exchange.now) { refusal = .awaitsMemory(shard: shard) }
+        switch refusal {
+        case .notReady, .awaitsMemory:
+            // The forwarder retries a write on behalf of a caller that leaves routing to the node.
+            guard request.isRouted, request.method.writeRequest != nil else { break }
+            return router.forward(request, of: shard, now: exchange.now)
+        default: break
+        }
+        guard let dependency else { return refusal }
+        let start = channel.output(of: exchange).count
+        router.refuse(refusal, exchange)
+        finish(from: start, after: dependency, exchange)
+        return nil
+    }
+
+    /// Whether the refusal is for a lack of memory that may end by itself (R13).
+    private func mayRegainMemory(after refusal: Refusal, of shard: Int, now: MonotonicTime) -> Bool {
+        let isFullHere: Bool
+        switch refusal {
+        case .memoryFull: isFullHere = true
+        case .replicaFull: isFullHere = !node.budget.hasRoomForRecords
+        default: return false
+        }
+        return node.membership.read { $0.mayRegainMemory(in: shard, isFullHere: isFullHere, now: now) }
+    }
+
+    // MARK: Pages
+
+    /// Answers with a response that is too large to encode under the shard's lock.
+    func send(_ response: some Message, after dependency: Dependency, _ exchange: Exchange) {
+        let start = channel.output(of: exchange).count
+        channel.reply(to: exchange).write(response)
+        finish(from: start, after: dependency, exchange)
+    }
+
+    /// Answers with a page that is written in steps.
+    func begin(_ page: some ShardPage, _ exchange: Exchange) -> LongReply {
+        LongReply(page, to: exchange.request.pointee, on: channel) { exchange, start in
+            self.finish(from: start, after: page.dependency, exchange)
+        }
+    }
+
+    /// Holds the frame that begins at `start` if it must wait. The caller does not hold the shard's lock.
+    private func finish(from start: Int, after dependency: Dependency, _ exchange: Exchange) {
+        guard mustWait(for: dependency) else { return }
+        if let refusal = hold(from: start, until: dependency, Notes(), exchange) { router.refuse(refusal, exchange) }
+    }
+
+    private func mustWait(for dependency: Dependency) -> Bool {
+        loop.withReplica(dependency.shard) { $0.mustWait(for: dependency, notifying: loop.loopBit) }
+    }
+
+    // MARK: Receipts and watches
+
+    /// Answers a replicating client's copy of a write, once this replica has the primary's entry for it (S10).
+    func serveReceipt(for mutation: Mutation, of shard: Int, _ exchange: Exchange) {
+        receipts.receive(mutation, of: shard, exchange)
+    }
+
+    /// Takes the changes that a watcher has read. If they must wait, the watcher is woken when that may be over, and
+    /// then calls `recheck`.
+    func admit(_ changes: [WatchResponse.Change], after dependency: Dependency, for watcher: Int) -> GatedChanges {
+        guard mustWait(for: dependency) else { return GatedChanges(changes, awaited: nil) }
+        loop.look(at: dependency.shard)
+        watchers[dependency.shard, default: []].append((watcher, dependency))
+        return GatedChanges(changes, awaited: dependency)
+    }
+
+    /// Releases held changes if they are committed. Returns false if they never will be, because their replica is gone.
+    func recheck(_ changes: inout GatedChanges) -> Bool {
+        guard let dependency = changes.awaited else { return true }
+        let progress = loop.withReplica(dependency.shard) { $0.progress }
+        if dependency.isMet(by: progress) { changes.awaited = nil }
+        return dependency.replicaID == progress.replicaID
+    }
+
+    // MARK: Holding and releasing
+
+    /// Removes the frame that begins at `start` from the output, and keeps it until its dependency is met.
+    /// - Returns: a refusal if there is no memory for it.
+    @inline(__always)
+    private func hold(from start: Int, until dependency: Dependency, _ notes: Notes, _ exchange: Exchange) -> Refusal? {
+        guard let need = dependency.need else { return nil }
+        let request = exchange.request.pointee
+        let output = channel.output(of: exchange)
+        let frame = UnsafeRawBufferPointer(start: output.base + start, count: output.count - start)
+        defer { output.truncate(to: start) }
+        // A write has checked its memory before it executed, and has told the loop that sends its entry.
+        if need != .write {
+            let bytes = frame.count + (notes.assignedID.isNone ? 0 : request.payload.count)
+            guard node.budget.admits(shardBytes: held.pointee.bytes(of: dependency.shard, need) + bytes) else {
+                return .overloaded
+            }
+            loop.look(at: dependency.shard)
+        }
+        let subject = request.method == .run ? CallSubject(runs) : CallSubject(request.method, key: notes.key)
+        let answer = HeldAnswers.Held(
+            version: dependency.version,
+            replicaID: dependency.replicaID,
+            call: request.call,
+            caller: request.caller,
+            heldAt: exchange.now,
+            deadline: request.deadline(now: exchange.now, longestCall: longestCall).earlier(
+                by: request.isRouted ? request.replyMilliseconds : 0
+            ),
+            assignedID: notes.assignedID,
+            requestID: request.requestID,
+            method: request.method.rawValue,
+            redis: subject.redis,
+            loggedBytes: notes.loggedBytes
+        )
+        held.pointee.hold(answer, frame: frame, request: request.payload, key: subject.key, of: dependency.shard, need)
+        channel.lateCount += 1
+        channel.lateBytes += frame.count
+        return nil
+    }
+
+    /// Whether a reply or a watcher waits for a commit of the shard.
+    @inline(__always)
+    func isHolding(for shard: Int) -> Bool {
+        held.pointee.isHolding(for: shard) || !watchers.isEmpty && watchers[shard] != nil
+    }
+
+    /// Sends the shard's replies whose versions `progress` has reached, and fails those that can no longer succeed.
+    /// - Parameters:
+    ///   - wake: called with the number of each watcher whose wait is over.
+    ///   - observe: called for each of these replies.
+    @inline(__always)
+    func release(
+        _ shard: Int,
+        by progress: ReplicaProgress,
+        now: MonotonicTime,
+        stopwatch: StopwatchTime,
+        wake: (Int) -> Void,
+        observe: (HeldAnswers.Released) -> Void
+    ) {
+        receipts.visit(shard, now: now)
+        takeovers.visit(shard, now: now)
+        if !watchers.isEmpty { releaseWatchers(of: shard, by: progress, wake) }
+        guard held.pointee.isHolding(for: shard) else { return }
+        let nextDeadline = held.pointee.release(shard, by: progress, now: now) { released, ending in
+            observe(released)
+            let answer = released.held
+            guard case .ready = ending else { return fail(answer, of: shard, released.request, now: now) }
+            channel.meter.endIfNative(answer.call, frame: released.frame.baseAddress.unsafelyUnwrapped, now: stopwatch)
+            answers.sendFromLoop(released.frame, to: answer.call.connection)
+        }
+        deadlineCheckAt = min(deadlineCheckAt, nextDeadline)
+    }
+
+    private func releaseWatchers(of shard: Int, by progress: ReplicaProgress, _ wake: (Int) -> Void) {
+        watchers[shard]?.removeAll { number, dependency in
+            guard dependency.isMet(by: progress) || dependency.replicaID != progress.replicaID else { return false }
+            wake(number)
+            return true
+        }
+        if watchers[shard]?.isEmpty == true { watchers[shard] = nil }
+    }
+
+    /// Once in each `deadlineCheckPeriod`, schedules a visit to all shards for which replies, receipts or writes wait.
+    @inline(__always)
+    func checkDeadlines(now: MonotonicTime) {
+        guard now >= dueAt else { return }
+        deadlineCheckAt = now + Self.deadlineCheckPeriod
+        for shard in 1...node.shardCount where held.pointee.isHolding(for: shard) { loop.look(at: shard) }
+        for shard in receipts.shards + takeovers.shards { loop.look(at: shard) }
+    }
+
+    /// When `checkDeadlines` must be called next, or `.max` if nothing waits.
+    var dueAt: MonotonicTime {
+        held.pointee.count > 0 || receipts.count > 0 || takeovers.count > 0 ? deadlineCheckAt : .max
+    }
+
+    /// Frees buffers that are no longer needed.
+    func trim() { held.pointee.trim() }
+
+    @inline(never)
+    private func fail(
+        _ answer: HeldAnswers.Held,
+        of shard: Int,
+        _ request: UnsafeRawBufferPointer,
+        now: MonotonicTime
+    ) {
+        let method = Method(rawValue: answer.method)
+        let address = channel.address(of: answer.call, requestID: answer.requestID)
+        let cause = node.directory.notReady(shard)
+        guard let writeType = method.writeRequest else { return address.send(cause) }
+        if answer.assignedID.isNone { return address.send(.inDoubt(cause.message, mayRepeat: true, view: cause.view)) }
+        // S5: the caller cannot safely retry a write that had no id, so this node does.
+        var origin = Forwarder.Origin(
+            caller: answer.caller,
+            shard: shard,
+            address: address,
+            deadline: answer.deadline,
+            connection: router.lateLiveness(of: answer.call.connection),
+            bytes: request.count
+        )
+        if let write = try? writeType.init(decoding: request) {
+            if let run = write as? RunRequest {
+                origin.recentCommand = run.commands.withUnsafeBytes {
+                    CommandTable.firstRecent(in: $0, parser: CommandParser())
+                }
+            }
+            node.forwarder.write(write, repeating: answer.assignedID, for: origin)
+        } else {
+            address.send(.inDoubt(cause.message, mayRepeat: false, view: cause.view))
+        }
+    }
+}
+
+/// Changes for a watcher, which cannot be read before the `CommitGate` has released them.
+struct GatedChanges {
+    private let changes: [WatchResponse.Change]
+    fileprivate var awaited: Dependency?
+
+    fileprivate init(_ changes: [WatchResponse.Change], awaited: Dependency?) {
+        self.changes = changes
+        self.awaited = awaited
+    }
+
+    /// The changes in another node's response, which have passed that node's gate.
+    init(relayed response: WatchResponse) { self.init(response.changes, awaited: nil) }
+
+    var isEmpty: Bool { changes.isEmpty }
+    var isHeld: Bool { awaited != nil }
+
+    var released: [WatchResponse.Change] {
+        precondition(!isHeld, "S4: a watcher gets only committed changes")
+        return changes
+    }
+}

@@ -1,0 +1,69 @@
+import KVCore
+import KVReplica
+import KVServerProtocol
+import KVWire
+
+/// A request that is being answered.
+struct Exchange {
+    let request: UnsafePointer<NodeRequest>
+    /// The time of the event loop's current pass.
+    let now: MonotonicTime
+    fileprivate let output: Unmanaged<OutputBuffer>
+
+    init(request: UnsafePointer<NodeRequest>, now: MonotonicTime, output: OutputBuffer) {
+        self.request = request
+        self.now = now
+        self.output = .passUnretained(output)
+    }
+
+    var id: UInt32 { request.pointee.requestID }
+}
+
+/// The means to send any bytes to the connections of one event loop, at once or later.
+///
+/// Services never get it. `NodeHandler` shares it only with `CommitGate` and `Responder`, which keep it private.
+final class ReplyChannel {
+    let frames = ResponseFrames()
+    /// Delivers the responses that were not ready by the end of their batch.
+    let answers: any LateAnswers
+    let meter: CallMeter
+    private let sharedMeter: CallMeter
+    /// The number of requests so far whose answer was deferred.
+    @exclusivity(unchecked) var lateCount = 0
+    /// The expected size of the current batch's deferred answers. It counts as their connection's memory.
+    @exclusivity(unchecked) var lateBytes = 0
+
+    init(answers: any LateAnswers, meter: CallMeter, sharedMeter: CallMeter) {
+        self.answers = answers
+        self.meter = meter
+        self.sharedMeter = sharedMeter
+    }
+
+    /// Counts a native call if its response begins at `start` of the output. A deferred one is counted when it is sent.
+    @inline(__always)
+    func endCall(_ exchange: Exchange, from start: Int, now: @autoclosure () -> StopwatchTime) {
+        let output = output(of: exchange)
+        guard output.count > start, case .native = exchange.request.pointee.call.port else { return }
+        meter.endIfNative(exchange.request.pointee.call, frame: output.base + start, now: now())
+    }
+
+    /// The buffer that takes the response, unless that is deferred.
+    @inline(__always)
+    func output(of exchange: Exchange) -> OutputBuffer { exchange.output.takeUnretainedValue() }
+
+    @inline(__always)
+    func reply(to exchange: Exchange) -> Reply {
+        Reply(frames: .passUnretained(frames), output: exchange.output, requestID: exchange.id)
+    }
+
+    /// Defers the answer to a request, and returns where to send it. Call it at most once for each request.
+    func address(of request: NodeRequest) -> ReplyAddress {
+        lateCount += 1
+        return address(of: request.call, requestID: request.requestID)
+    }
+
+    /// Where to send an answer that was deferred before.
+    func address(of call: ClientCall, requestID: UInt32) -> ReplyAddress {
+        ReplyAddress(answers: answers, call: call, requestID: requestID, meter: sharedMeter)
+    }
+}

@@ -1,0 +1,144 @@
+import KVCore
+import KVMembership
+import KVRedisCommands
+import KVReplica
+import KVServerProtocol
+import KVShardMap
+import KVWire
+import Synchronization
+
+/// Handles the requests that this node cannot answer itself: it forwards them to another node, or refuses them.
+final class RequestRouter {
+    private let loop: LoopContext
+    private let node: Node
+    private let waiting: LazyWaitingRoom
+    private let parser = CommandParser()
+    /// The liveness flags of the open connections.
+    private var openConnections: [UInt64: ConnectionLiveness] = [:]
+
+    init(_ loop: LoopContext, waiting: LazyWaitingRoom) {
+        self.loop = loop
+        node = loop.node
+        self.waiting = waiting
+    }
+
+    /// Answers a request with the error for `refusal`. A request for another node's shard is forwarded instead, if it
+    /// allows that (`isRouted`).
+    @inline(never)
+    func refuse(_ refusal: Refusal, _ exchange: Exchange) {
+        var refusal = refusal
+        if case .notHosted(let shard) = refusal, exchange.request.pointee.isRouted {
+            guard let other = forward(exchange.request.pointee, of: shard, now: exchange.now) else { return }
+            refusal = other
+        }
+        var error = refusal.error(method: exchange.request.pointee.method, node: node)
+        if case .severalShards = refusal, exchange.request.pointee.method == .transact,
+            let request = try? TransactRequest(decoding: exchange.request.pointee.payload)
+        {
+            error.message = request.explainShards(loop.routing)
+        }
+        switch refusal {
+        case .memoryFull: node.reporter.reportFullMemory()
+        case .overloaded, .tooManyWaiters: node.budget.noteRefusal()
+        case .expired where exchange.request.pointee.refusalDelayMilliseconds > 0:
+            let reply = loop.responder.deferReply(to: exchange.request.pointee)
+            let delay = UInt64(exchange.request.pointee.refusalDelayMilliseconds)
+            return node.environment.after(milliseconds: delay) { [error] in reply.send(error) }
+        default: break
+        }
+        loop.responder.fail(error, exchange)
+    }
+
+    /// Forwards a Get, a write or a GetShardContents to the shard's primary, or returns why it cannot.
+    /// - Parameter answerBytes: the expected size of the response.
+    @inline(never)
+    func forward(_ request: NodeRequest, of shard: Int, answerBytes: Int = 0, now: MonotonicTime) -> Refusal? {
+        guard node.directory.view(of: shard)?.members.isEmpty != true else { return .notHosted(shard: shard) }
+        let bytes = request.payload.count + answerBytes
+        let forwarder = node.forwarder
+        guard forwarder.hasRoom(for: bytes, of: request.caller) else { return .overloaded }
+        func origin() -> Forwarder.Origin {
+            let connection = liveness(of: request.connection)
+            return loop.responder.origin(
+                of: request,
+                shard: shard,
+                answerBytes: answerBytes,
+                connection: connection,
+                now: now
+            )
+        }
+        do throws(RPCError) {
+            switch request.method {
+            case .get:
+                var get = try GetRequest(decoding: request.payload)
+                get.view = View.Number.unknown
+                forwarder.read(get, for: origin())
+            case .getShardContents:
+                forwarder.read(try GetShardContentsRequest(decoding: request.payload), for: origin())
+            case .run:
+                var run = try RunRequest(decoding: request.payload)
+                run.clientHost = loop.access.name(of: request.connection).host
+                var source = origin()
+                source.recentCommand = run.commands.withUnsafeBytes { CommandTable.firstRecent(in: $0, parser: parser) }
+                forwarder.write(run, for: source)
+            case .lock: forward(try LockRequest(decoding: request.payload), request, of: shard, now: now)
+            default:
+                guard let type = request.method.writeRequest else { return .notHosted(shard: shard) }
+                let write = try type.init(decoding: request.payload)
+                forwarder.write(write, for: origin())
+            }
+            return nil
+        } catch { return .malformed }
+    }
+
+    /// Forwards a Lock, and extends its deadline by the time that it may wait (rule L3 of docs/replication.md).
+    private func forward(_ lock: LockRequest, _ frame: NodeRequest, of shard: Int, now: MonotonicTime) {
+        let wait = min(
+            UInt64(clamping: lock.waitMilliseconds),
+            CallTimes.longestLockWait,
+            WaitingRoom.latestEnd(of: frame, now: now).milliseconds(since: now)
+        )
+        var lock = lock
+        lock.waitMilliseconds = Int(wait)
+        lock.ticket = node.lockTicket(lock.ticket, for: lock.key, of: frame.caller).ticket
+        let waiter = ForwardedLock(in: waiting.room)
+        waiting.room.park(waiter, for: frame)
+        let timeout = frame.timeoutMilliseconds == 0 ? MonotonicTime.max : now + UInt64(frame.timeoutMilliseconds)
+        var origin = loop.responder.origin(of: frame, shard: shard, connection: waiter.liveness, now: now)
+        origin.deadline = min(origin.deadline + wait, timeout.earlier(by: frame.replyMilliseconds))
+        node.forwarder.write(lock, for: origin)
+    }
+
+    /// Sends an operator's request to the node `name`, for a caller that can reach only this node.
+    /// - Returns: false if the name is empty or this node's own, in which case this node must answer.
+    func relay(_ request: some RequestMessage, _ frame: NodeRequest, to name: String, now: MonotonicTime)
+        throws(RPCError) -> Bool
+    {
+        if name.isEmpty || name == node.name { return false }
+        // Reserve memory for the largest relayed response: a status, which has an item for each shard.
+        let bytes = 4096 + 128 * loop.table.shardCount
+        guard node.forwarder.hasRoom(for: bytes, of: frame.caller) else { throw Overload.error }
+        loop.responder.relay(request, frame, to: name, answerBytes: bytes, now: now)
+        return true
+    }
+
+    /// A flag that tells the forwarder when the connection has closed, so that it stops retrying.
+    func liveness(of connection: UInt64) -> ConnectionLiveness {
+        if let known = openConnections[connection] { return known }
+        openConnections[connection] = ConnectionLiveness()
+        return openConnections[connection]!
+    }
+
+    /// Like `liveness`, for a connection that may have ended already.
+    func lateLiveness(of connection: UInt64) -> ConnectionLiveness { openConnections[connection] ?? .ended }
+
+    func connectionBegan(_ connection: UInt64) { _ = liveness(of: connection) }
+
+    func connectionStoppedSending(_ connection: UInt64) {
+        liveness(of: connection).hasStoppedSending.store(true, ordering: .relaxed)
+    }
+
+    func connectionEnded(_ connection: UInt64) {
+        openConnections.removeValue(forKey: connection)?.hasEnded.store(true, ordering: .relaxed)
+    }
+}

@@ -1,0 +1,54 @@
+import KVCore
+import KVMembership
+import KVMetadata
+import KVReplica
+import KVServerProtocol
+import KVWire
+
+/// Answers Run, a batch of Redis commands. A Run is executed like any other write, unless it only reads (rule S6 of
+/// docs/replication.md).
+final class RunService {
+    private let loop: LoopContext
+    private let runs: RunExecutor
+    private let gate: CommitGate
+
+    init(_ loop: LoopContext, executor: RunExecutor, gate: CommitGate) {
+        self.loop = loop
+        runs = executor
+        self.gate = gate
+    }
+
+    @inline(never)
+    func run(_ exchange: Exchange) -> Refusal? {
+        let mutation = Mutation.run(RunWrite(executor: .passUnretained(runs)))
+        do throws(Refusal) {
+            try runs.decode(exchange.request.pointee.payload, from: exchange.request.pointee.caller)
+            try mutation.options.checkID()
+        } catch { return error }
+        defer { if runs.end() { auditDenial(exchange) } }
+        guard loop.table.hasReplica(runs.shard) || exchange.request.pointee.isRouted else {
+            return .notHosted(shard: runs.shard)
+        }
+        defer {
+            if runs.isBlocked { loop.withReplica(runs.shard) { runs.removeExpiredBlock(in: &$0, now: exchange.now) } }
+        }
+        guard runs.mayWrite else { return read(mutation.options, exchange) }
+        if exchange.request.pointee.hasExpired { return .expired(shard: runs.shard) }
+        return gate.execute(mutation, at: .unknown, of: runs.shard, exchange)
+    }
+
+    private func read(_ options: WriteOptions, _ exchange: Exchange) -> Refusal? {
+        let mayForward = options.view == View.Number.none || exchange.request.pointee.isRouted
+        let call = CommitGate.Call(shard: runs.shard, key: runs.tag, mayForward: mayForward, needsID: !options.hasID)
+        return gate.serve(call, exchange) { replica, reply in
+            replica.read(runs, now: exchange.now, reply: reply)
+        }
+    }
+
+    @inline(never)
+    private func auditDenial(_ exchange: Exchange) {
+        let request = exchange.request.pointee
+        let text = "\(request.caller.name.debugDescription) may not use a key or a channel of database \(runs.database)"
+        loop.access.audit(.denied, request, text)
+    }
+}

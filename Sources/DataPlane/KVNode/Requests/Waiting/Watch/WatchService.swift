@@ -1,0 +1,127 @@
+import KVCore
+import KVMetadata
+import KVRedisCommands
+import KVReplica
+import KVShardMap
+import KVWire
+
+/// Validates Watch requests, and gives each to a `Watcher`, which answers it later.
+struct WatchService {
+    private let loop: LoopContext
+    private let gate: CommitGate
+    private let waiting: LazyWaitingRoom
+    private var node: Node { loop.node }
+
+    init(_ loop: LoopContext, gate: CommitGate, waiting: LazyWaitingRoom) {
+        self.gate = gate
+        self.loop = loop
+        self.waiting = waiting
+    }
+
+    /// Resumes the watcher that answered the caller's previous request, or creates one.
+    func watch(_ request: WatchRequest, _ frame: NodeRequest, now: MonotonicTime) throws(RPCError) {
+        let feed = Feed(key: request.key, isPrefix: request.isPrefix)
+        if feed?.kind == .reports {
+            let reply = loop.responder.deferReply(to: frame)
+            return node.subscriberReporter.whenReported {
+                reply.send(changes: [], cursor: [], isExistingComplete: true)
+            }
+        }
+        let key = feed.flatMap { $0.kind == .pushes ? $0.listKey : nil } ?? request.key
+        var shards = try loop.shards(of: key, isPrefix: request.isPrefix, for: .watch)
+        if request.isPrefix, feed?.spansPartitions == true { shards = 1...loop.table.shardCount }
+        guard !request.isPrefix || request.key.count <= Interests.maxPrefixBytes else {
+            let limit = Interests.maxPrefixBytes
+            throw RPCError(
+                .invalidArgument,
+                "the prefix has \(request.key.count) bytes (limit \(limit)): watch a shorter one"
+            )
+        }
+        let check =
+            UInt32(truncatingIfNeeded: request.key.withUnsafeBytes(RoutingHash.fingerprint))
+            ^ (request.isPrefix ? 1 : 0)
+        let room = waiting.room
+        let channel = feed?.database == nil ? feed : nil
+        let cursor = try cursor(of: request, check: check, shards: shards, channel: channel, for: frame.caller)
+        var watcher = room.restingWatchers.removeValue(forKey: cursor.name(for: frame.caller))
+        if let resting = watcher, !resting.expects(request) {
+            room.remove(resting)
+            watcher = nil
+        }
+        guard watcher != nil || room.hasRoom(for: frame.connection, of: frame.caller, now: now) else {
+            node.budget.noteRefusal()
+            throw Refusal.tooManyWaiters.error(method: .watch, node: node)
+        }
+        let interest = room.interests.interest(
+            in: key,
+            isPrefix: request.isPrefix,
+            shards: shards,
+            fewShards: channel.map { self.shards(of: $0, in: Array($0.databases)) },
+            now: now
+        )
+        let next =
+            watcher
+            ?? Watcher(
+                cursor,
+                of: interest,
+                feed: feed,
+                check: check,
+                for: frame.caller,
+                in: room,
+                gate: gate,
+                now: now
+            )
+        next.begin(request, frame, of: interest, now: now)
+    }
+
+    /// The shards that have a channel's messages of these databases, in ascending order.
+    private func shards(of channel: Feed, in databases: [Int]) -> [Int] {
+        Set(databases.flatMap(channel.partitions).map { $0.tag.withUnsafeBytes(node.cluster.routing.shard) }).sorted()
+    }
+
+    /// Parses the request's cursor, or makes the first one.
+    /// - Parameters:
+    ///   - check: a hash of the watched key, which detects a cursor of another watch.
+    ///   - channel: the feed, if it is that of a channel in all databases. The caller follows those that it may read.
+    private func cursor(
+        of request: WatchRequest,
+        check: UInt32,
+        shards: ClosedRange<Int>,
+        channel: Feed?,
+        for caller: Caller
+    ) throws(RPCError)
+        -> WatchCursor
+    {
+        guard request.cursor.isEmpty else {
+            if let cursor = WatchCursor(request.cursor, check: check, shards: shards, isSubset: channel != nil) {
+                return cursor
+            }
+            throw RPCError(.invalidArgument, "invalid cursor: use the one of the previous answer, with the same key")
+        }
+        if !request.after.isNone, request.withExisting {
+            throw RPCError(.invalidArgument, "a watch begins either after a version or with the existing values")
+        }
+        if !request.after.isNone, shards.count > 1 {
+            throw RPCError(
+                .invalidArgument,
+                "versions count in each shard, and this prefix is in \(shards.count): watch one key or a prefix "
+                    + "with a whole {tag}, or begin with the existing values"
+            )
+        }
+        let position = WatchPosition(since: request.after, isFromNow: request.after.isNone && !request.withExisting)
+        let numbers =
+            channel.map { feed in self.shards(of: feed, in: feed.databases.filter { caller.mayFollow(feed, in: $0) }) }
+            ?? Array(shards)
+        guard !numbers.isEmpty else { throw RPCError(.permissionDenied, "the token may not read this channel") }
+        return WatchCursor(
+            id: waiting.room.random.next(),
+            shards: numbers.map { .init(number: $0, position: position) }
+        )
+    }
+}
+
+extension WatchCursor {
+    /// The key under which a node keeps the cursor's watcher. It differs for each caller, and for a relayed cursor,
+    /// because a node may serve the same watch both directly and for another node.
+    func name(for caller: Caller) -> UInt64 { (isRelayed ? ~id : id) ^ caller.id.rawValue }
+}

@@ -1,0 +1,496 @@
+import KVCore
+import KVMembership
+import KVRedisCommands
+import KVReplica
+import KVServerProtocol
+import KVWire
+
+/// Collects the changes of a watch from all its shards, and answers its requests (rules W1 to W4 of
+/// docs/replication.md).
+///
+/// It reads a shard locally if this node has an in-sync replica with a read lease. For the other shards it asks their
+/// primaries, with one request per node. Between two requests, the watcher is cached briefly with the changes that it
+/// has read ahead. That is only an optimisation: another watcher can take over from the cursor alone.
+final class Watcher: Waiter {
+    private struct Part {
+        enum State: Equatable {
+            case idle
+            /// A request to another node is in flight.
+            case asked(request: Int, node: String)
+            /// The shard's changes have been read into one of `batches`.
+            case read
+        }
+
+        let shard: Int
+        /// The position that the next cursor may report for the shard, not counting undelivered batches.
+        var position: WatchPosition
+        var state = State.idle
+        /// Whether an attempt to read the shard has completed, successfully or not.
+        var isHeard = false
+        /// When attempts to read the shard began to fail, or nil if they are not failing.
+        var failingSince: MonotonicTime?
+    }
+
+    /// Changes that have been read but not delivered, and the positions to which their shards advance on delivery.
+    private struct Batch {
+        var changes: GatedChanges
+        let positions: [(part: Int, position: WatchPosition)]
+        let bytes: Int
+        var hasMore = false
+    }
+
+    private struct Poll {
+        let reply: DeferredReply
+        /// The time at which the request is answered even if nothing has changed.
+        let waitEnd: MonotonicTime
+        /// Until when a new watcher waits for the first response from each shard, so that busy shards cannot starve the
+        /// others.
+        let graceEnd: MonotonicTime
+        let latestEnd: MonotonicTime
+        /// Whether the initial listing of existing values was unfinished when the request arrived.
+        let wasCopying: Bool
+    }
+
+    private enum Source: Equatable { case here, node(String), nowhere, unassigned }
+
+    private static let longestRest: UInt64 = 5000
+
+    /// The maximum number of local shards whose existing values are scanned at once, so that each request advances all
+    /// scans.
+    private static let maxCopies = 4
+
+    private unowned let gate: CommitGate
+    private let id: UInt64
+    private let caller: Caller
+    private let isRelayed: Bool
+    private let check: UInt32
+    private let beganAt: MonotonicTime
+    /// What the Redis port waits for, or nil in an ordinary watch (F1 to F3).
+    private let feed: Feed?
+    private var interest: Interest
+    private var parts: [Part]
+    private var batches: [Batch] = []
+    private var poll: Poll?
+    /// The cursor that was sent in the last response.
+    private var issued: [UInt8] = []
+    /// The index of the next shard to visit. A round visits each shard once, and starts where the previous round
+    /// stopped.
+    private var nextPart: Int
+    private var partsLeft = 0
+    private var needsRound = false
+    private var lastRequest = 0
+    /// When to retry the shards whose requests failed.
+    private var retryAt = MonotonicTime.zero
+    private var expiresAt = MonotonicTime.max
+    private var isLost = false
+
+    init(
+        _ cursor: WatchCursor,
+        of interest: Interest,
+        feed: Feed?,
+        check: UInt32,
+        for caller: Caller,
+        in room: WaitingRoom,
+        gate: CommitGate,
+        now: MonotonicTime
+    ) {
+        id = cursor.id
+        isRelayed = cursor.isRelayed
+        beganAt = now
+        self.gate = gate
+        self.check = check
+        self.caller = caller
+        self.feed = feed
+        self.interest = interest
+        parts = cursor.shards.map { Part(shard: $0.number, position: $0.position) }
+        nextPart = Int(room.random.next() % UInt64(parts.count))
+        super.init(in: room)
+        takesTurns = feed?.kind == .pushes
+        room.book(1024 + interest.key.count + parts.count * (MemoryLayout<Part>.stride + 16), for: self)
+    }
+
+    private var node: Node { room.loop.node }
+    /// The longest time that one request may wait: 20 s in a server, so that tombstones outlast two such waits.
+    private var longestWait: UInt64 { node.context.slices.tombstoneMilliseconds / 3 }
+    private var maxBytes: Int { node.context.slices.watchBytes }
+    private var name: UInt64 { WatchCursor(id: id, isRelayed: isRelayed, shards: []).name(for: caller) }
+    /// Whether the starting version is known for every shard.
+    private var hasBegun: Bool { !parts.contains { $0.position.isFromNow } }
+
+    /// The key of the watch's requests.
+    private var key: [UInt8] { feed?.key ?? interest.key }
+
+    /// Whether the initial listing of existing values is unfinished. For messages, every scan of a table counts (F1).
+    private var isCopying: Bool {
+        parts.contains { part in
+            if feed?.kind == .messages { return part.position.pass != nil }
+            return feed == nil && part.position.isCopying && !room.route(of: part.shard).isUnassigned
+        }
+    }
+
+    // MARK: Requests
+
+    /// Whether the request continues from the cursor of this watcher's last answer.
+    func expects(_ request: WatchRequest) -> Bool { request.cursor == issued && request.key == key }
+
+    func begin(_ request: WatchRequest, _ frame: NodeRequest, of interest: Interest, now: MonotonicTime) {
+        self.interest = interest
+        issued = request.cursor
+        let asked = UInt64(clamping: request.waitMilliseconds)
+        let wait = request.cursor.isEmpty || !hasBegun ? 0 : asked == 0 ? longestWait : min(asked, longestWait)
+        let latestEnd = min(WaitingRoom.latestEnd(of: frame, now: now), now + longestWait)
+        poll = Poll(
+            reply: room.loop.responder.deferReply(to: frame),
+            waitEnd: min(now + wait, latestEnd),
+            graceEnd: min(beganAt + node.times.heartbeat, latestEnd),
+            latestEnd: latestEnd,
+            wasCopying: isCopying
+        )
+        partsLeft = 0
+        needsRound = true
+        room.park(self, for: frame)
+    }
+
+    override func notice() {
+        needsRound = true
+        room.schedule(self)
+    }
+
+    override func concerns(_ shards: [Int]) -> Bool { poll != nil && shards.contains(where: interest.shards.contains) }
+
+    override func run(now: MonotonicTime, budget: inout Int) {
+        guard let poll else { return now >= dueAt ? end() : () }
+        if let interruption {
+            // Send no changes, because the caller's token may have been revoked.
+            if interruption == .callerLeft { poll.reply.send(RPCError(.cancelled, "the watch is cancelled")) }
+            if interruption == .askAgain {
+                if hasBegun {
+                    poll.reply.send(changes: [], cursor: cursor, isExistingComplete: !poll.wasCopying)
+                } else {
+                    poll.reply.send(notReady(parts[0]))
+                }
+            }
+            return end()
+        }
+        releaseCommitted()
+        if partsLeft == 0, exchange(&needsRound, with: false) {
+            partsLeft = parts.count
+            expiresAt = .max
+            room.listen(self, to: interest, now: now)
+        }
+        let wasBegun = hasBegun
+        var isFull = isFull
+        // While existing values are reported, finish every round. Otherwise the shards that are done would fall behind
+        // until tombstones that they need are removed.
+        let here = poll.wasCopying ? node.name.hash64 : 0
+        var copies = poll.wasCopying ? parts.count { $0.position.isCopying && $0.position.pass?.node == here } : 0
+        while partsLeft > 0, !isLost, !isFull || poll.wasCopying && hasRoom {
+            guard budget > 0 else { return room.schedule(self) }
+            let count = batches.count
+            let position = parts[nextPart].position
+            let isNewCopy = position.isCopying && position.pass == nil && source(of: parts[nextPart]) == .here
+            if wasBegun || position.isFromNow, !isNewCopy || !isFull && copies < Self.maxCopies {
+                budget -= visit(nextPart, now: now)
+                let next = batches.count > count ? batches.last?.positions.first?.position : parts[nextPart].position
+                if isNewCopy, next?.pass != nil { copies += 1 }
+            }
+            nextPart = (nextPart + 1) % parts.count
+            partsLeft -= 1
+            if batches.count != count { isFull = self.isFull }
+        }
+        if isLost {
+            poll.reply.sendBeginAgain()
+            return end()
+        }
+        askOtherNodes(onlyUnbegun: !wasBegun, now: now)
+        budget -= 50 * parts.count
+        if answer(poll, now: now, budget: &budget) { return rest(now: now) }
+        if needsRound, !isFull { room.schedule(self) }
+        room.schedule(self, at: nextTime(poll, isFull: isFull, now: now))
+    }
+
+    /// Whether the watcher may buffer more changes.
+    private var hasRoom: Bool {
+        node.budget.admitsChanges && (!hasBegun || batches.reduce(0) { $0 + $1.bytes } < maxBytes)
+    }
+
+    /// Whether the watcher has enough changes for a response, or no room for more.
+    private var isFull: Bool {
+        let readyBytes = batches.reduce(0) { $0 + ($1.changes.isHeld ? 0 : $1.bytes) }
+        return !hasRoom || hasBegun && readyBytes >= node.context.slices.changeBytes
+    }
+
+    private func nextTime(_ poll: Poll, isFull: Bool, now: MonotonicTime) -> MonotonicTime {
+        var times = [poll.waitEnd, poll.latestEnd, expiresAt, retryAt, isFull ? now + 10 : .max]
+        if parts.contains(where: { !$0.isHeard }) { times.append(poll.graceEnd) }
+        if let since = parts.compactMap(\.failingSince).min() { times.append(since + node.times.isolation) }
+        return times.filter { $0 > now }.min() ?? now
+    }
+
+    /// Answers the waiting request if a response is due, and returns whether it did.
+    private func answer(_ poll: Poll, now: MonotonicTime, budget: inout Int) -> Bool {
+        let hasBegun = hasBegun
+        let hasChanges = batches.contains { !$0.changes.isHeld }
+        // Fail if a shard has long been unreachable: this node may be partitioned, so the caller should try another
+        // (W4).
+        let failing = parts.first { $0.failingSince.map { now >= $0 + node.times.isolation } ?? false }
+        let unbegun = now >= poll.latestEnd ? parts.first { $0.position.isFromNow } : nil
+        if !(hasBegun && hasChanges), let part = failing ?? unbegun, !node.ablations.contains(.isolatedWatch) {
+            for index in parts.indices where parts[index].failingSince != nil { parts[index].failingSince = now }
+            poll.reply.send(notReady(part))
+            return true
+        }
+        let isHeard = now >= poll.graceEnd || !parts.contains { !$0.isHeard && $0.state != .idle }
+        guard hasBegun, isHeard, hasChanges || now >= poll.waitEnd || poll.wasCopying && !isCopying else {
+            return false
+        }
+        var changes: [GatedChanges] = []
+        var bytes = 0
+        let limit = min(maxBytes, node.settings.maxResponseBytes - 64 * parts.count)
+        batches.removeAll { batch in
+            guard !batch.changes.isHeld, bytes == 0 || bytes + batch.bytes <= limit else { return false }
+            changes.append(batch.changes)
+            bytes += batch.bytes
+            advance(by: batch)
+            return true
+        }
+        issued = cursor
+        poll.reply.send(changes: changes, cursor: issued, isExistingComplete: !isCopying)
+        budget -= 5000 + bytes / 2
+        return true
+    }
+
+    private var cursor: [UInt8] { cursor(of: Array(parts.indices), isRelayed: isRelayed) }
+
+    private func cursor(of indices: [Int], isRelayed: Bool) -> [UInt8] {
+        let shards = indices.map { WatchCursor.Shard(number: parts[$0].shard, position: parts[$0].position) }
+        return WatchCursor(id: id, isRelayed: isRelayed, shards: shards).bytes(check: check)
+    }
+
+    private func notReady(_ part: Part) -> RPCError {
+        var error = node.directory.notReady(part.shard)
+        error.view = nil
+        return error
+    }
+
+    private func rest(now: MonotonicTime) {
+        poll = nil
+        guard !issued.isEmpty else { return end() }
+        room.unpark(self)
+        if let other = room.restingWatchers.updateValue(self, forKey: name) { room.remove(other) }
+        room.schedule(self, at: now + Self.longestRest)
+    }
+
+    private func end() {
+        poll = nil
+        if room.restingWatchers[name] === self { room.restingWatchers[name] = nil }
+        room.remove(self)
+    }
+
+    // MARK: This node's shards
+
+    private func source(of part: Part) -> Source {
+        let route = room.route(of: part.shard)
+        if route.isUnassigned, !isRelayed { return .unassigned }
+        if !isRelayed, let pass = part.position.pass, part.failingSince == nil,
+            let member = route.members.first(where: { $0.hash64 == pass.node }), member != node.name
+        {
+            return .node(member)
+        }
+        let needsPrimary = feed?.kind.hasKeyEvents == true && !node.ablations.contains(.primaryRemovals)
+        if route.leased != nil, route.isPrimary || !needsPrimary { return .here }
+        guard !isRelayed, route.view > 0, let primary = route.members.first, primary != node.name else {
+            return .nowhere
+        }
+        return .node(primary)
+    }
+
+    /// Reads one shard's changes if this node can serve it. Returns the work done, in estimated nanoseconds.
+    private func visit(_ index: Int, now: MonotonicTime) -> Int {
+        let source = source(of: parts[index])
+        if case .asked(let request, let node) = parts[index].state, source != .node(node) {
+            // The shard's source has changed, and the old one may hang. Abandon that whole request, because its
+            // response would not say which shard each change belongs to.
+            for other in parts(askedBy: request) { parts[other].state = .idle }
+            needsRound = true
+        }
+        guard parts[index].state == .idle else { return 50 }
+        if source == .nowhere { fail(index, now: now) }
+        if source == .unassigned { skipUnassigned(index) }
+        guard source == .here else { return 50 }
+        let shard = parts[index].shard
+        switch ChangeReader(room.loop).changes(for: interest, in: shard, from: parts[index].position, now: now) {
+        case .lost: isLost = true
+        case .unavailable:
+            room.noteLostLease(of: shard)
+            needsRound = true
+        case .read where isOfFormerLayout(shard): isLost = true
+        case .read(let found):
+            take(found, for: index, now: now)
+            return found.cost
+        }
+        return 300
+    }
+
+    /// Passes over a shard without a node. Any keys that it had are gone, and all that it gets later are new.
+    private func skipUnassigned(_ index: Int) {
+        let position = parts[index].position
+        if !position.since.isNone || position.pass != nil { isLost = true }
+        parts[index] = Part(shard: parts[index].shard, position: WatchPosition(), isHeard: true)
+    }
+
+    /// Whether the feed's database has become sharded. Its old records then say nothing about its keys (M6).
+    private func isOfFormerLayout(_ shard: Int) -> Bool {
+        guard let key = feed?.layoutKey else { return false }
+        return room.loop.withReplica(shard) {
+            $0.records?.value(of: key)?.elementsEqual(DatabaseLayout.sharded.rawValue.utf8) == true
+        }
+    }
+
+    private func take(_ found: ShardChanges, for index: Int, now: MonotonicTime) {
+        let shard = parts[index].shard
+        let changes = gate.admit(wanted(found.changes), after: found.dependency, for: number)
+        add(Batch(changes: changes, positions: [(index, found.next)], bytes: found.bytes, hasMore: found.hasMore))
+        guard found.expiresAt <= now else {
+            expiresAt = found.expiresAt
+            return
+        }
+        // Read the key at the primary, which makes it write the tombstone for the expired value. If its clock is
+        // slower, the value has not expired there yet, so look again soon.
+        expiresAt = now + node.times.heartbeat / 2
+        guard let primary = room.route(of: shard).members.first else { return }
+        let get = GetRequest(key: interest.key, metadataOnly: true, view: View.Number.unknown)
+        node.environment.forward(get, for: caller, to: primary, timeoutMilliseconds: UInt32(node.times.silence)) { _ in
+        }
+    }
+
+    /// Of a feed's changes, those that the caller needs and may read. BLPOP needs no value, as it pops the item itself.
+    private func wanted(_ changes: [WatchResponse.Change]) -> [WatchResponse.Change] {
+        guard let feed else { return changes }
+        if feed.kind == .pushes {
+            return changes.filter { !$0.deleted }.map { .init(key: $0.key, version: $0.version) }
+        }
+        if caller.isUnlimited { return changes }
+        return changes.filter { change in
+            feed.database(of: change.key).map { caller.mayRead(feed.subject(of: change.key), in: $0) } ?? false
+        }
+    }
+
+    private func add(_ batch: Batch) {
+        room.book(batch.bytes, for: self)
+        for (index, _) in batch.positions {
+            parts[index].state = .read
+            parts[index].failingSince = nil
+            if !batch.changes.isHeld { parts[index].isHeard = true }
+        }
+        if !batch.changes.isHeld, batch.changes.isEmpty { advance(by: batch) } else { batches.append(batch) }
+    }
+
+    private func advance(by batch: Batch) {
+        room.book(-batch.bytes, for: self)
+        for (index, position) in batch.positions {
+            parts[index].position = position
+            parts[index].state = .idle
+        }
+        if batch.hasMore { needsRound = true }
+    }
+
+    /// Releases the held batches that are now committed (S4). It discards those of a replica that was dropped or lost
+    /// its lease, because that replica may never learn of the commit.
+    private func releaseCommitted() {
+        guard batches.contains(where: { $0.changes.isHeld }) else { return }
+        for var batch in exchange(&batches, with: []) {
+            guard batch.changes.isHeld else {
+                batches.append(batch)
+                continue
+            }
+            let index = batch.positions[0].part
+            let shard = parts[index].shard
+            let hasReplica = gate.recheck(&batch.changes)
+            room.book(-batch.bytes, for: self)
+            if !batch.changes.isHeld {
+                // The shard was skipped while its batch was held, so it may have more changes.
+                batch.hasMore = true
+                add(batch)
+            } else if hasReplica, room.route(of: shard).leased != nil {
+                add(batch)
+            } else {
+                parts[index].state = .idle
+                needsRound = true
+            }
+        }
+    }
+
+    private func fail(_ index: Int, now: MonotonicTime) {
+        parts[index].state = .idle
+        parts[index].isHeard = true
+        if parts[index].failingSince == nil { parts[index].failingSince = now }
+    }
+
+    // MARK: Other nodes' shards
+
+    private func parts(askedBy request: Int) -> [Int] {
+        parts.indices.filter { if case .asked(request, _) = parts[$0].state { true } else { false } }
+    }
+
+    private func askOtherNodes(onlyUnbegun: Bool, now: MonotonicTime) {
+        guard !isRelayed, node.budget.admitsChanges else { return }
+        var groups: [String: [Int]] = [:]
+        for (index, part) in parts.enumerated() where part.state == .idle {
+            guard part.position.isFromNow || !onlyUnbegun, part.failingSince == nil || now >= retryAt else { continue }
+            if case .node(let name) = source(of: part) { groups[name, default: []].append(index) }
+        }
+        for (name, indices) in groups.sorted(by: { $0.key < $1.key }) {
+            lastRequest += 1
+            for index in indices { parts[index].state = .asked(request: lastRequest, node: name) }
+            // The first request, and a retry after a failure, return at once, to check that the node responds. Other
+            // requests wait for only one heartbeat interval until this watcher is that old. Otherwise a caller that
+            // keeps switching nodes would leave many abandoned requests waiting. No wait is long, because nothing but
+            // its timeout reveals a lost answer.
+            let isProbe = indices.contains { !parts[$0].isHeard || parts[$0].failingSince != nil }
+            let longest = min(node.times.relayedWait, longestWait)
+            let wait = isProbe ? 1 : now < beganAt + node.times.heartbeat ? node.times.heartbeat : longest
+            let request = WatchRequest(
+                key: key,
+                isPrefix: interest.isPrefix,
+                cursor: cursor(of: indices, isRelayed: true),
+                waitMilliseconds: Int(wait)
+            )
+            node.environment.forward(
+                request,
+                for: caller,
+                to: name,
+                timeoutMilliseconds: UInt32(wait + node.times.bulk)
+            ) {
+                [mailbox = room.mailbox, number, lastRequest] in
+                mailbox.post(.relayed(waiter: number, request: lastRequest, $0))
+            }
+        }
+    }
+
+    /// Processes another node's response to a relayed request.
+    func take(_ result: Result<WatchResponse, RPCError>, of request: Int, now: MonotonicTime) {
+        let indices = parts(askedBy: request)
+        if indices.isEmpty { return }
+        if poll != nil { notice() }
+        let response = try? result.get()
+        if response?.beginAgain == true {
+            isLost = true
+            return
+        }
+        guard let response, let cursor = WatchCursor(response.cursor, check: check, shards: interest.shards),
+            cursor.shards.map(\.number) == indices.map({ parts[$0].shard })
+        else {
+            for index in indices { fail(index, now: now) }
+            retryAt = now + node.times.heartbeat / 2
+            return
+        }
+        guard response.changes.isEmpty || node.budget.admitsChanges else {
+            for index in indices { parts[index].state = .idle }
+            return
+        }
+        let positions = zip(indices, cursor.shards).map { (part: $0, position: $1.position) }
+        let bytes = response.changes.reduce(0) { $0 + $1.bytes }
+        add(Batch(changes: GatedChanges(relayed: response), positions: positions, bytes: bytes))
+    }
+}

@@ -1,0 +1,135 @@
+import KVCore
+import KVDiskLog
+import KVMembership
+import KVMetadata
+import KVRegistry
+import KVReplica
+import KVShardMap
+import KVStatus
+import KVWire
+import Synchronization
+
+/// Flushes the node's write-ahead log, monitors the disk's health, and marks the start and the clean stop of the
+/// process on it. Rules such as R17 are those of docs/replication.md.
+final class NodeDisk: Sendable {
+    private let node: NodeContext
+    private let log: NodeLog?
+    private let replicas: LocalReplicas
+    private let membership: MembershipDriver
+    private let checkpointer: Checkpointer?
+    /// Whether the last report to the operator was that the disk has failed.
+    private let isFailureReported = Atomic(false)
+    /// What the coordinator was last told about the disk's room.
+    private let wasNearlyFull = Atomic(false)
+    private let verdict: Mutex<DiskVerdict>
+
+    init(_ node: NodeContext, replicas: LocalReplicas, membership: MembershipDriver, checkpointer: Checkpointer?) {
+        self.node = node
+        log = node.log
+        self.replicas = replicas
+        self.membership = membership
+        self.checkpointer = checkpointer
+        verdict = Mutex(DiskVerdict(times: node.times))
+    }
+
+    // MARK: Flushing
+
+    /// Writes and syncs all new records as one group commit, and returns whether the disk is healthy. It blocks.
+    @discardableResult
+    func flushLog() -> Bool {
+        guard let log else { return false }
+        replicas.inboxes.wake(log.flush(clock: { node.environment.now }, stopwatch: { node.environment.stopwatch }))
+        let reason = log.records.state.reason
+        if isFailureReported.exchange(reason != nil, ordering: .relaxed) != (reason != nil) {
+            node.report(reason.map { .diskFails($0) } ?? .diskWell)
+        }
+        return reason == nil
+    }
+
+    // MARK: Health
+
+    /// Tells the coordinator when the disk fails, fills or recovers (R17). Call it on every tick.
+    func checkHealth() {
+        guard let log else { return }
+        let isHealthy = log.records.state == .healthy
+        let unfinished = log.unfinishedFlush
+        let condition = verdict.withLock { verdict in
+            verdict.tick(isHealthy: isHealthy, unfinishedFlush: unfinished)
+            return verdict.condition
+        }
+        if condition != membership.read({ $0.disk }) { membership.step(.disk(condition)) }
+        let isNearlyFull = checkpointer?.room?.isNearlyFull == true
+        if wasNearlyFull.exchange(isNearlyFull, ordering: .relaxed) != isNearlyFull {
+            membership.step(.diskRoom(isNearlyFull: isNearlyFull))
+        }
+        // A node without shards logs nothing, and an empty flush says nothing about its disk.
+        if condition == .onProbation {
+            log.records.setNote(NodeNote.probe, to: withUnsafeBytes(of: log.nextFlush) { Array($0) })
+        }
+    }
+
+    /// The disk's problem for the node's status, or nil if it has none.
+    var problem: Problem? {
+        guard let log else { return nil }
+        let shortage = checkpointer?.blockedBytes.map {
+            Problem.diskLacksRoom(at: node.name, checkpointBytes: $0)
+        }
+        switch log.records.state {
+        case .healthy:
+            let seconds = log.records.backlog(now: node.environment.now.milliseconds).milliseconds / 1000
+            if seconds >= 5 { return .diskStalls(at: node.name, seconds: seconds) }
+            if verdict.withLock({ $0.condition }) == .onProbation { return .diskOnProbation(at: node.name) }
+            return roomProblem ?? shortage
+        case .incomplete(let reason): return shortage ?? .diskLacksRecords(at: node.name, reason)
+        case .full: return .diskFull(at: node.name)
+        case .failed(let reason): return .diskFails(at: node.name, reason)
+        }
+    }
+
+    private var roomProblem: Problem? {
+        guard let room = checkpointer?.room else { return nil }
+        if room.isNearlyFull { return .diskNearlyFull(at: node.name) }
+        return room.missingBytes > 0 ? .diskFills(at: node.name, missingBytes: room.missingBytes) : nil
+    }
+
+    // MARK: Start and stop
+
+    /// Gives the disk a new id if a view shows that a later process has used it than its label names, as after a
+    /// restore from a snapshot. Its copies then prove nothing in a recovery (R10).
+    /// - Returns: whether the disk is that old.
+    func relabelIfRolledBack(_ registry: [RegistryEntry]) -> Bool {
+        guard let log, case let label = log.label, label.incarnation > 0, !log.wasDamagedAtStart else { return false }
+        // A process labels its disk after it has registered, but before it takes part in any shard.
+        let views = registry.filter { $0.key.hasPrefix("shard/") }.compactMap { try? ShardView(json: $0.value) }
+        let replicas = views.flatMap { $0.replicas + $0.former.map(\.replica) }
+        guard replicas.contains(where: { $0.disk == label.id && $0.incarnation > label.incarnation }) else {
+            return false
+        }
+        log.label = DiskLabel(id: node.process, incarnation: label.incarnation)
+        return true
+    }
+
+    /// Writes this process's incarnation (its registration number) to the disk, and clears the previous clean-stop
+    /// note. Returns false if that fails.
+    func claim(incarnation: UInt64) -> Bool {
+        guard let log else { return true }
+        log.label = DiskLabel(id: log.diskID, incarnation: incarnation)
+        log.records.setNote(NodeNote.cleanStop, to: [])
+        return log.records.flush(now: node.environment.now.milliseconds)
+            && !log.records.isUnwritten(note: NodeNote.label)
+    }
+
+    /// Saves the start time of each shard's newest write, which only a clean stop preserves. A recovery then need not
+    /// reject later writes as possible retries (S5).
+    func noteCleanStop() {
+        guard let log else { return }
+        replicas.saveCommitMarks()
+        let stop = membership.withCoordinator { coordinator in
+            let ceilings = (1...node.shardCount).map {
+                replicas.keptCopy(of: $0)?.catchUp?.callCeiling ?? replicas.withReplica($0) { $0.callCeiling }
+            }
+            return coordinator.intactSince.map { CleanStop(intactSince: $0, callCeilings: ceilings) }
+        }
+        if let stop { log.records.setNote(NodeNote.cleanStop, to: stop.bytes) }
+    }
+}

@@ -1,0 +1,105 @@
+package import KVCore
+package import KVMetadata
+package import KVRegistry
+package import KVServerProtocol
+import KVShardMap
+import KVStatus
+import KVWire
+import Synchronization
+
+/// The cluster's settings as this node last read them from the registry. Any thread reads a setting without a lock.
+package final class NodeSettings: Sendable {
+    private struct Known {
+        var value: ClusterSettings
+        var revision: UInt64 = 0
+        var fault: String?
+    }
+
+    private final class Limit: Sendable {
+        let bytes = Atomic(0)
+        /// The least size of the database that was seen since the limit was set.
+        let leastUsedBytes = Atomic(Int.max)
+    }
+
+    /// The size limit of a client's request. It leaves room for a stored key that exceeds a lowered limit.
+    package let requestLimit = RequestLimit(bytes: 0)
+
+    private let known: Mutex<Known>
+    private let maxKeyBytes = Atomic(0)
+    private let maxValueBytes = Atomic(0)
+    private let storedKeyBytes = Atomic(0)
+    private let storedValueBytes = Atomic(0)
+    private let hasDatabaseLimits = Atomic(false)
+    private let databaseLimits = (0..<RedisPartition.databaseCount).map { _ in Limit() }
+
+    package init(_ value: ClusterSettings) {
+        known = Mutex(Known(value: value))
+        publish(value)
+    }
+
+    /// The limits of new writes.
+    @inline(__always)
+    package var limits: Limits {
+        Limits(maxKeyBytes: maxKeyBytes.load(ordering: .relaxed), maxValueBytes: maxValueBytes.load(ordering: .relaxed))
+    }
+
+    /// Upper bounds on the sizes of stored keys and values. They exceed `limits` after a limit has been lowered.
+    @inline(__always)
+    package var storedLimits: Limits {
+        Limits(
+            maxKeyBytes: storedKeyBytes.load(ordering: .relaxed),
+            maxValueBytes: storedValueBytes.load(ordering: .relaxed)
+        )
+    }
+
+    /// The size limit of a response or of a message between nodes. Any stored record fits within it.
+    package var maxResponseBytes: Int { min(storedLimits.maxPayloadBytes, Limits.largestPayloadBytes) }
+
+    /// Whether any Redis database has a memory limit.
+    @inline(__always) var limitsDatabases: Bool { hasDatabaseLimits.load(ordering: .relaxed) }
+
+    /// The most bytes that a Redis database may take at this node, or 0 if it has no limit.
+    package func limit(ofDatabase database: Int) -> Int { databaseLimits[database].bytes.load(ordering: .relaxed) }
+
+    /// Notes the size of a Redis database, and returns the least one that was noted under its present limit.
+    func leastUsedBytes(ofDatabase database: Int, noting bytes: Int) -> Int {
+        databaseLimits[database].leastUsedBytes.min(bytes, ordering: .relaxed).newValue
+    }
+
+    package var value: ClusterSettings { known.withLock { $0.value } }
+
+    /// Why the registry's newest value is not in force, or nil if it is.
+    package var fault: String? { known.withLock { $0.fault } }
+
+    package var report: SettingsReport { known.withLock { SettingsReport($0.value, revision: $0.revision) } }
+
+    /// Applies the cluster's settings if `entries` contains a newer revision of them.
+    package func take(_ entries: [RegistryEntry]) {
+        for entry in entries where entry.key == ClusterSettings.key {
+            known.withLock { known in
+                guard entry.revision > known.revision else { return }
+                do throws(RegistryValueError) {
+                    known = Known(value: try ClusterSettings(json: entry.value), revision: entry.revision)
+                    publish(known.value)
+                } catch { known.fault = error.description }
+            }
+        }
+    }
+
+    private func publish(_ value: ClusterSettings) {
+        let limits = value.limits
+        let stored = value.storedLimits
+        storedKeyBytes.store(stored.maxKeyBytes, ordering: .relaxed)
+        storedValueBytes.store(stored.maxValueBytes, ordering: .relaxed)
+        maxKeyBytes.store(limits.maxKeyBytes, ordering: .relaxed)
+        maxValueBytes.store(limits.maxValueBytes, ordering: .relaxed)
+        for (database, limit) in databaseLimits.enumerated() {
+            let bytes = value.databaseLimits[database] ?? 0
+            guard limit.bytes.exchange(bytes, ordering: .relaxed) != bytes else { continue }
+            limit.leastUsedBytes.store(.max, ordering: .relaxed)
+        }
+        hasDatabaseLimits.store(!value.databaseLimits.isEmpty, ordering: .relaxed)
+        let request = Limits(maxKeyBytes: stored.maxKeyBytes, maxValueBytes: limits.maxValueBytes)
+        requestLimit.bytes = min(request.maxPayloadBytes, Limits.largestPayloadBytes)
+    }
+}

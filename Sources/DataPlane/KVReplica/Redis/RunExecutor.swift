@@ -1,0 +1,245 @@
+package import KVCore
+package import KVRedisCommands
+import KVServerProtocol
+import KVShardMap
+import KVStorage
+import KVWire
+import Synchronization
+
+/// Executes the Runs of one event loop, one at a time. A Run is a batch of Redis commands for one shard.
+///
+/// `decode` makes a request the current Run. The shard's replica then calls `run` with a `Draft`, which collects the
+/// pending writes, as for any other write.
+package final class RunExecutor {
+    /// Where the records of a partition live. A partition is an unsharded Redis database, or a part of a sharded one.
+    private final class Location {
+        let partition: RedisPartition
+        /// The key of the record that says whether the database is sharded. It begins with the partition's hash tag.
+        let layoutKey: Bytes
+        let layoutPlace: KeyPlace
+        let tag: Bytes
+        let shard: Int
+
+        init(_ partition: RedisPartition, _ settings: ReplicaSettings) {
+            let key = RecordSpace.layout.prefix(in: partition)
+            let memory = UnsafeMutableRawBufferPointer.allocate(byteCount: key.count, alignment: 1)
+            memory.copyBytes(from: key)
+            self.partition = partition
+            layoutKey = Bytes(memory)
+            layoutPlace = KeyPlace(layoutKey, settings.pool)
+            tag = Bytes(rebasing: layoutKey.dropLast(RecordSpace.layout.separator.utf8CodeUnitCount))
+            shard = settings.shard(of: tag)
+        }
+
+        deinit { layoutKey.deallocate() }
+    }
+
+    private let support: RedisSupport
+    private let table: ShardTable
+    private let decoder = RequestDecoder(arenaBytes: 128 << 10)
+    private let replies = OutputBuffer(capacity: 16 << 10)
+    private let keyspace: DraftKeyspace
+    private let interpreter: Interpreter
+    private let sampleParser = CommandParser()
+    private let scripts: (any ScriptRunner)?
+    /// The locations of the databases that are not sharded, by number.
+    private let wholeDatabases: [Location]
+
+    @exclusivity(unchecked) private var current: RunRequest.Borrowed?
+    @exclusivity(unchecked) private var caller: Caller?
+    @exclusivity(unchecked) private var location: Location
+    /// Whether the current Run was refused because its database's layout is `changing`.
+    @exclusivity(unchecked) package private(set) var isBlocked = false
+
+    package init(_ support: RedisSupport, _ table: ShardTable) {
+        self.support = support
+        self.table = table
+        scripts = support.makeScriptRunner()
+        let clocks = support.clocks
+        interpreter = Interpreter(scripts: scripts, shape: support.shape, clocks: clocks)
+        keyspace = DraftKeyspace(table.settings, support, budget: interpreter.budget, slots: interpreter.slots)
+        wholeDatabases = (0..<RedisPartition.databaseCount).map { Location(RedisPartition(whole: $0), table.settings) }
+        location = wholeDatabases[0]
+        interpreter.onLimit = support.noteExceeded
+        interpreter.slots.onCrossing = { [unowned self] in support.noteCrossSlot($0, in: database) }
+    }
+
+    /// Makes a request the current Run.
+    package func decode(_ payload: Bytes, from caller: Caller) throws(Refusal) {
+        current = nil
+        interpreter.costliest = nil
+        decoder.reset(firstPayloadBytes: payload.count)
+        guard let request = RunRequest.Borrowed(payload, decoder) else { throw .malformed }
+        guard table.settings.routing.hashTags || table.shardCount == 1 else {
+            throw .invalid("Redis commands need a cluster with hashTags, or with one shard")
+        }
+        guard let partition = RedisPartition(database: request.database, number: request.partition) else {
+            throw .invalid("the database must be 0 to 15, and the partition at most 16,385")
+        }
+        if partition != location.partition {
+            location = partition.isSharded ? Location(partition, table.settings) : wholeDatabases[partition.database]
+        }
+        current = request
+        self.caller = caller
+    }
+
+    // MARK: The current Run
+
+    var request: RunRequest.Borrowed { current! }
+    package var database: Int { location.partition.database }
+    var scriptsToRenew: [[UInt8]] { keyspace.scriptsToRenew }
+    package var shard: Int { location.shard }
+    /// The hash tag that all keys of the Run begin with.
+    package var tag: Bytes { location.tag }
+    /// Whether the Run can write. Otherwise it is a read, which leaves no result in the deduplication table.
+    package var mayWrite: Bool { !request.readOnly && keyspace.allows(caller!, in: location.partition, writing: true) }
+
+    /// Whether the Run asks for the number of keys, which depends on every write of the shard.
+    var countsKeys: Bool { request.commands.isEmpty }
+
+    /// Runs the commands under the shard's lock, and fills in the response. If it throws, the draft must be dropped.
+    /// - Returns: the version of the newest record that the commands have read.
+    @discardableResult
+    func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) -> Version {
+        if !location.partition.isSharded { try checkLayout(in: draft.store) }
+        scripts?.beginRun(of: caller!.id.rawValue)
+        keyspace.begin(request, from: caller!, in: location.partition, tag: tag, on: draft)
+        do throws(RunFailure) {
+            if hasChangedWatchedKey {
+                response.isConditionFailed = true
+            } else if countsKeys {
+                replyWithKeyCount(in: draft.store)
+            } else {
+                response.counter = Int64(
+                    try interpreter.run(
+                        request.commands,
+                        atomic: request.atomic,
+                        transactionSizes: request.atomic ? Array(request.transactionSizes) : [],
+                        maxReplyBytes: table.settings.maxEntryBytes,
+                        in: keyspace,
+                        reply: ReplyWriter(replies, resp3: request.resp3)
+                    )
+                )
+                if !request.watched.isEmpty, !location.partition.isSharded {
+                    for watched in request.watched { interpreter.slots.note(watched.key) }
+                }
+            }
+        } catch {
+            // A keyspace that has failed finds nothing, which commands may have taken for damage.
+            if case .limit(let limit) = error, limit.kind == .damagedCollection { _ = try keyspace.result() }
+            switch error {
+            case .malformed: throw .invalid("the commands must be RESP arrays of at most 131,072 bulk strings")
+            case .limit(let limit): throw .redisLimit(limit)
+            case .scriptsBusy: throw .notReady(shard: shard)
+            }
+        }
+        draft = try keyspace.result()
+        draft.returnBytes(replies.bytes, in: response)
+        if request.withVersion { response.version = draft.version }
+        return keyspace.newestVersionRead
+    }
+
+    /// Announces the key events of a Run whose entry has been applied, and makes room for its messages and scripts.
+    func finish(_ draft: borrowing Draft, in replica: inout ShardReplica) {
+        for (event, record) in keyspace.events {
+            table.settings.interests.note(event, of: record, draft.version, shard: shard)
+        }
+        renewScripts(in: &replica, now: draft.now)
+        if draft.mayUseAllowances { replica.retention.trim(database, after: draft, in: &replica) }
+    }
+
+    @inline(__always)
+    func renewScripts(in replica: inout ShardReplica, now: MonotonicTime) {
+        if !scriptsToRenew.isEmpty { replica.retention.renewScripts(scriptsToRenew, in: &replica, now: now) }
+    }
+
+    /// Counts the refusal of the current Run if a limit has caused it. A pipeline of several commands does not count,
+    /// because the Redis port retries them one by one.
+    func note(_ refusal: Refusal) {
+        let kind: ExceededLimit.Kind
+        switch refusal {
+        case .redisLimit(let limit): kind = limit.kind
+        case .longKey: kind = .key
+        case .longValue: kind = .value
+        case .longEntry: kind = .work
+        default: return
+        }
+        let commands = request.commands
+        guard case .complete(_, let firstLength) = sampleParser.parse(commands) else { return }
+        let isOneTransaction = request.atomic && request.transactionSizes.isEmpty
+        if isOneTransaction || firstLength == commands.count { support.noteExceeded(kind) }
+    }
+
+    /// Releases the memory of a Run whose entry and response have been written.
+    /// - Returns: whether the caller's ACL has refused a key.
+    package func end() -> Bool {
+        replies.clear()
+        support.count(exchange(&interpreter.lookups, with: RedisFigures.Lookups()))
+        return keyspace.end()
+    }
+
+    /// Answers a Run without commands with two integers, for DBSIZE and INFO: the database's keys in this shard, and
+    /// those that expire. A caller that may not read all of them gets no reply.
+    @inline(never)
+    private func replyWithKeyCount(in store: ShardStore) {
+        let database = location.partition.database
+        let aclPrefix = RecordSpace.aclPrefix(of: database)
+        guard caller!.mayUse(.empty, in: aclPrefix, writing: false) else { return }
+        let group = RecordGroup(database: database, kind: .key, isInSlot: location.partition.isSharded)
+        let count = store.keyCount(inGroup: group.number)
+        let reply = ReplyWriter(replies, resp3: false)
+        reply.integer(count.keys)
+        reply.integer(count.expiring)
+    }
+
+    private var hasChangedWatchedKey: Bool {
+        request.watched.contains { watched in
+            interpreter.slots.end()
+            guard keyspace.obstacle(to: watched.key, writing: false) == nil else { return true }
+            return keyspace.hasChanged(watched.key, since: watched.version.rawValue)
+        }
+    }
+
+    /// Refuses to treat a database as unsharded if its layout record says that it is sharded or `changing`. An expired
+    /// `changing` record counts until it is deleted, because it may not have expired by the next primary's clock.
+    private func checkLayout(in store: ShardStore) throws(Refusal) {
+        let hash = location.layoutPlace.hash
+        guard let record = store.stripe(hash).find(location.layoutKey, hash: hash), record.kind == .live else { return }
+        isBlocked = record.expiresAt != 0
+        let isCommitted = record.version.rawValue <= table.gate(shard).pointee.readable.load(ordering: .acquiring)
+        throw isCommitted && record.value.elementsEqual(DatabaseLayout.sharded.rawValue.utf8)
+            ? .shardedDatabase : .notReady(shard: shard)
+    }
+
+    /// The Run's costliest command, or its first one if it has not run here.
+    package var subject: CommandSubject? {
+        if let costliest = interpreter.costliest { return costliest }
+        guard let commands = current?.commands, case .complete(let arguments, _) = sampleParser.parse(commands) else {
+            return nil
+        }
+        return arguments.first.flatMap(CommandTable.find).map { CommandSubject($0, arguments) }
+    }
+
+    /// The address of the client, if the Run has one. Only another node's word counts for that.
+    package var clientHost: String { current?.clientHost ?? "" }
+
+    /// Deletes the `changing` record that has refused the current Run, if it has expired. The sweep might take longer
+    /// than the Redis port retries (M4).
+    package func removeExpiredBlock(in replica: inout ShardReplica, now: MonotonicTime) {
+        isBlocked = false
+        replica.expire([Array(location.layoutKey)], now: now)
+    }
+
+    /// Calls `body` with the first key of each of the first 128 commands, for `shardkv top`.
+    package func forEachCommand(_ body: (_ key: Bytes, _ isWrite: Bool) -> Void) {
+        guard var rest = current?.commands else { return }
+        let prefix = RecordSpace.key.prefix(in: location.partition)
+        for _ in 0..<128 {
+            guard case .complete(let arguments, let length) = sampleParser.parse(rest) else { return }
+            rest = Bytes(rebasing: rest[length...])
+            guard let name = arguments.first, let command = CommandTable.find(name: name) else { continue }
+            let key = command.keyIndices(in: arguments).first { _ in true }.map { prefix + arguments[$0] } ?? []
+            key.withUnsafeBytes { body($0, command.writes) }
+        }
+    }
+}

@@ -1,0 +1,263 @@
+internal import KVCore
+internal import KVEventLoop
+internal import KVMetadata
+internal import KVRedisCommands
+internal import KVServerProtocol
+internal import KVWire
+internal import Synchronization
+
+/// One connection of the Redis port, without I/O. It decides when the next command may run, and applies the limits.
+/// Data commands go to its `Pipeline`, and all others to its `Dispatcher`.
+final class RedisSession: PortSession {
+    private static var maxAnonymousBytes: Int { 2048 }
+    /// Reading pauses while this many bytes are queued behind a command that is under way.
+    private static var maxBacklogBytes: Int { 1 << 20 }
+    /// The queue size at which reading pauses while the client has unread replies. It is large because many clients
+    /// send a whole pipeline before they read.
+    private static var maxPipelineBytes: Int { 64 << 20 }
+
+    /// Clients send these before the command that they were asked for, and do not check the connection in between.
+    private static let preludes: [SessionCommand?] = [.auth, .hello, .select, .client, .readonly, .ping, .watch]
+
+    private let client: Client
+    private let pipeline: Pipeline
+    private let dispatcher: Dispatcher
+    private let configuration: ServerConfiguration
+    /// Whether no more commands are accepted, because the client has half-closed or the server is shutting down.
+    @exclusivity(unchecked) private var hasInputEnded = false
+    /// Whether the dispatcher has neither a transaction nor a subscription. Asking it would cost each command several
+    /// cache misses.
+    @exclusivity(unchecked) private var isPlain = true
+    @exclusivity(unchecked) private var hasMoved = false
+    /// Whether the client has yet to read earlier replies, for which its new commands then wait.
+    @exclusivity(unchecked) private var hasUnsentOutput = false
+    @exclusivity(unchecked) private var receivedBytes = 0
+    /// The progress required of an incomplete command: the connection is closed at the deadline unless it has received
+    /// this many bytes in total.
+    @exclusivity(unchecked) private var stall: (deadline: MonotonicTime, receivedBytes: Int)?
+
+    init(_ client: Client, _ configuration: ServerConfiguration) {
+        self.client = client
+        self.configuration = configuration
+        pipeline = Pipeline(client)
+        dispatcher = Dispatcher(client)
+        client.port.statistics.connections.add(1, ordering: .relaxed)
+        client.port.clients.add(client.listing)
+    }
+
+    deinit {
+        client.calls.removeAll()
+        client.port.clients.remove(client.listing)
+        guard client.meter.isOpen else { return }
+        client.meter.fail(CallOutcome(.cancelled))
+        client.meter.noteProgress()
+        client.meter.end()
+    }
+
+    private var isBusy: Bool { pipeline.isUnderWay || client.calls.isCommandUnderWay || !client.longReply.isEmpty }
+    private var canBeginCommand: Bool { client.queue.mayHaveCommand && !isBusy && !client.isClosing }
+
+    // MARK: Commands
+
+    func receive(_ bytes: Bytes, _ arrival: Arrival, now: MonotonicTime) {
+        receivedBytes += bytes.count
+        hasMoved = true
+        if !hasInputEnded { client.queue.append(bytes, arrival) }
+        if hasUnsentOutput { client.meter.noteProgress() }
+    }
+
+    func wantsInput(hasUnsentOutput: Bool) -> Bool {
+        self.hasUnsentOutput = hasUnsentOutput
+        if hasInputEnded { return false }
+        if hasUnsentOutput { return client.isKnown && client.queue.count < Self.maxPipelineBytes }
+        return client.queue.count < Self.maxBacklogBytes || !isBusy
+    }
+
+    func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime, turn: Turn) -> Int {
+        var isFirst = true
+        while !client.isClosing, client.replies.count < configuration.outputLimitBytes {
+            if let request = pipeline.isReady ? pipeline.frame : client.calls.peek(client.meter) {
+                requests.initializeElement(at: 0, to: request)
+                return 1
+            }
+            guard client.calls.hasStep || canBeginCommand, exchange(&isFirst, with: false) || !turn.isOver else {
+                break
+            }
+            client.calls.hasStep ? client.calls.runStep() : beginCommand()
+            endCommandIfAnswered()
+        }
+        return 0
+    }
+
+    private func beginCommand() {
+        let limit = client.isKnown ? configuration.requestLimit.bytes : Self.maxAnonymousBytes
+        switch client.queue.first() {
+        case .malformed(let reason): reject(ErrorReply("ERR Protocol error: \(reason)"))
+        case .incomplete(let length) where length > limit, .complete(_, let length) where length > limit:
+            let problem = client.isKnown ? "ERR Protocol error: a command" : "NOAUTH Before AUTH, a command"
+            let text = "\(problem) may have \(limit) bytes, and this one has \(length) or more"
+            reject(ErrorReply(text, limit: client.isKnown ? .request : nil))
+        case .incomplete: break
+        case .complete(var arguments, let length):
+            stall = nil
+            let info = arguments.first.flatMap(CommandTable.find)
+            if !arguments.isEmpty { client.begin(info, length: length) }
+            defer { if client.isDraining, !Self.preludes.contains(info?.session) { endInputOutsideTransaction() } }
+            if let redirector = client.redirector {
+                redirector.refresh()
+                if info != nil, client.queue.count > length {
+                    if beginSlotBatch(maxRequestBytes: limit) { return }
+                    // The attempt has reused the parser.
+                    arguments = client.queue.command(at: 0)!.arguments
+                }
+            }
+            if let info, client.isKnown, !client.queue.isFirstRefused, isPlain || dispatcher.allowsFastPath,
+                pipeline.begin(
+                    with: info,
+                    arguments,
+                    length: length,
+                    isWatching: !isPlain && dispatcher.isWatching,
+                    maxRequestBytes: limit
+                )
+            {
+                return
+            }
+            isPlain = false
+            if let first = client.queue.command(at: 0) { dispatcher.dispatch(info, first.arguments) }
+            client.queue.removeFirst(bytes: length)
+        }
+    }
+
+    @inline(never)
+    private func beginSlotBatch(maxRequestBytes: Int) -> Bool {
+        guard client.port.layouts.isSharded(client.database), client.isKnown, !client.queue.isFirstRefused,
+            dispatcher.allowsFastPath, !dispatcher.isWatching,
+            let batch = SlotBatch(client, maxBytes: min(Pipeline.maxBytes, maxRequestBytes))
+        else { return false }
+        batch.sendNext()
+        return true
+    }
+
+    private func reject(_ error: ErrorReply) {
+        client.begin(nil, length: client.queue.count)
+        client.close(with: error)
+    }
+
+    /// Ends a command of the slow path that has its reply. The pipeline ends its own.
+    private func endCommandIfAnswered() {
+        guard client.meter.isOpen, !pipeline.isUnderWay, !client.calls.isCommandUnderWay else { return }
+        isPlain = !dispatcher.isInTransaction && dispatcher.subscriptions.isEmpty
+        client.meter.noteProgress()
+        client.meter.end()
+    }
+
+    func removeRequests(_ count: Int) { pipeline.isReady ? pipeline.markTaken() : client.calls.markTaken() }
+    func takeCancelled() -> [UInt32] { client.calls.takeCancelled() }
+
+    func deliver(_ frames: Bytes) {
+        client.meter.noteProgress()
+        var rest = frames
+        while !client.isClosing, case .frame(let header, let payload) = FrameParser.next(rest, maxPayloadBytes: .max) {
+            rest = rest.part(FrameHeader.byteCount + payload.count..<rest.count)
+            let result: Result<Bytes, RPCError> =
+                header.code == 0 ? .success(payload) : .failure(RPCError(header: header, payload: payload))
+            if header.requestID == Pipeline.requestID {
+                pipeline.complete(with: result)
+            } else {
+                client.calls.complete(header.requestID, with: result)
+                endCommandIfAnswered()
+            }
+            if header.code != 0 { endInputIfCutOff() }
+        }
+        hasMoved = true
+    }
+
+    func write(to output: OutputBuffer, limit: Int) -> Bool {
+        if !client.longReply.isEmpty {
+            client.longReply.write(to: output)
+            hasMoved = true
+            if !client.longReply.isEmpty { return true }
+        }
+        client.meter.report(to: client)
+        if receivedBytes > 0 { output.append(client.replies.bytes) }
+        client.replies.clear()
+        if !isBusy {
+            client.collectedBytes = 0
+            client.listedBytes = 0
+        }
+        return canBeginCommand || pipeline.isReady || client.calls.hasReady || client.calls.hasStep
+    }
+
+    // MARK: Limits
+
+    var heldBytes: Int {
+        client.queue.heldBytes + client.replies.chargedBytes + client.calls.heldBytes + client.collectedBytes
+            + client.listedBytes + client.longReply.heldBytes + client.subscriptionBytes + pipeline.heldBytes
+            + (isPlain ? 0 : dispatcher.heldBytes) + redirectionBytes
+    }
+
+    private var redirectionBytes: Int { client.redirector?.heldBytes ?? 0 }
+
+    func takeProgress() -> Bool { exchange(&hasMoved, with: false) }
+
+    /// Whether the connection is exempt from the handshake timeout. It need not have sent a command, because a
+    /// connection pool may open it long before its first use.
+    var isEstablished: Bool { client.isKnown }
+    var isAnonymous: Bool { !client.isKnown }
+    func reviewAccess() { client.reviewAccess() }
+
+    func noteMissingTLS() {
+        client.close(with: ErrorReply("ERR this port requires TLS: connect with rediss://, or redis-cli --tls"))
+    }
+
+    var needsTimer: Bool { client.calls.hasDelayed || !isPlain && dispatcher.subscriptions.followsPrimaries }
+
+    func endStalledCalls(now: MonotonicTime) -> MonotonicTime {
+        client.calls.retryDelayed()
+        dispatcher.subscriptions.announceNewPrimaries()
+        let period = max(1, configuration.frameTimeoutMilliseconds)
+        if let stall, now >= stall.deadline, receivedBytes < stall.receivedBytes {
+            client.close(with: ErrorReply("ERR the rest of the command did not arrive in time"))
+        } else if client.queue.count > 0, !client.queue.mayHaveCommand, now >= stall?.deadline ?? .zero {
+            stall = (now + period, receivedBytes + max(1, configuration.leastBytesPerSecond * Int(period) / 1000))
+        }
+        // Round up to a multiple of the period, so that the loop checks all connections in one wake-up.
+        return stall?.deadline ?? MonotonicTime(milliseconds: (now.milliseconds / period + 1) * period)
+    }
+
+    // MARK: Closing
+
+    var hasOpenCalls: Bool { isBusy || canBeginCommand }
+    var isOver: Bool {
+        client.isClosing || hasInputEnded && !hasOpenCalls
+            || (hasInputEnded || client.isDraining) && client.calls.isCommandWaiting
+    }
+
+    func setServing(_ isServing: Bool) {}
+
+    /// The protocol has no GOAWAY, and closing an idle connection can cross the client's next command, whose outcome
+    /// is then unknown. So such a connection is closed together with its next reply, or when the server exits.
+    func beginDraining() {
+        client.isDraining = true
+        if hasOpenCalls { endInputOutsideTransaction() }
+        if !dispatcher.subscriptions.isEmpty { hasInputEnded = true }
+    }
+
+    private func endInputOutsideTransaction() { if !dispatcher.isInTransaction { hasInputEnded = true } }
+
+    /// Most clients look for another node only when they connect, so errors alone would keep them here.
+    @inline(never)
+    private func endInputIfCutOff() { if client.port.host.masters.isCutOff { endInputOutsideTransaction() } }
+
+    func finishAfterEndOfInput() -> Bool {
+        hasInputEnded = true
+        return hasOpenCalls
+    }
+
+    func abort() {
+        // Send no error while a command is running: the client would take it for that command's reply, although the
+        // command may still succeed.
+        let error = ErrorReply("ERR max number of clients reached, or --max-connection-memory is exhausted")
+        client.close(with: isBusy ? nil : error)
+    }
+}

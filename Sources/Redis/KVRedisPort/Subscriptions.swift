@@ -1,0 +1,208 @@
+internal import KVRedisCommands
+internal import KVShardMap
+internal import KVWire
+
+/// The channels and patterns to which one connection is subscribed. Each has a `FeedReader` for each of its sources.
+final class Subscriptions {
+    private struct Subscription {
+        let topic: Topic
+        /// Nil if PUBLISH does not count the subscription.
+        let subscriber: Subscriber?
+        var readers: [FeedReader] = []
+    }
+
+    /// A name that awaits its confirmation, and the number of subscriptions that the confirmation states.
+    private typealias Confirmation = (name: Topic.Name, count: Int)
+
+    /// How many names of a command share one wait for the other nodes.
+    private static let maxBatch = 64
+
+    /// A connection's readers end in one step, which takes about 10 µs for each and must not get the node dropped.
+    private static let maxReaders = 20_000
+    private static let tooMany = ErrorReply(
+        "ERR a connection may have \(maxReaders) subscriptions: use more connections, or a pattern",
+        limit: .request
+    )
+
+    private let client: Client
+    /// A subscription without a reader counts as one.
+    private var readerCount = 0
+    @exclusivity(unchecked) private var subscriptions: [Topic.Name: Subscription] = [:]
+    /// The subscribed topics that cover `MessageScope.switchMaster`.
+    @exclusivity(unchecked) private var sentinelTopics: [Topic.Name: Topic] = [:]
+    /// The masters that each database has had since its last announcement. The client may be using any of them.
+    private var masters: [[NodeAddress]] = []
+    /// Whether the other nodes may not know of a subscription that was added or removed.
+    private var isUnreported = false
+
+    init(_ client: Client) { self.client = client }
+
+    deinit {
+        for subscriber in subscriptions.values.compactMap(\.subscriber) {
+            client.port.host.subscribers.remove(subscriber)
+        }
+    }
+
+    var isEmpty: Bool { subscriptions.isEmpty }
+    var followsPrimaries: Bool { !sentinelTopics.isEmpty }
+
+    // MARK: Subscribing
+
+    /// Executes SUBSCRIBE or PSUBSCRIBE. Each name is confirmed only after its watches have begun, and the other nodes
+    /// know of it. So the client gets every message that is published after the confirmation, and PUBLISH counts it.
+    /// The first name that is refused ends the command.
+    func subscribe(_ arguments: Arguments, toPatterns: Bool) throws(ErrorReply) {
+        if client.queue.isFirstRefused { throw .notExecuted }
+        subscribe(to: Self.names(in: arguments, arePatterns: toPatterns)[...])
+    }
+
+    private func subscribe(to names: ArraySlice<Topic.Name>, after batch: [Confirmation] = []) {
+        var names = names
+        var batch = batch
+        while batch.count < Self.maxBatch, let name = names.first {
+            if subscriptions[name] == nil {
+                return open(name) { [self, names, batch] error in
+                    guard let error else { return subscribe(to: names, after: batch) }
+                    start(batch) { self.client.fail(error) }
+                }
+            }
+            batch.append((names.removeFirst(), subscriptions.count))
+        }
+        // Topics without sources are opened at once. A wait between two batches keeps their recursion shallow.
+        if !names.isEmpty { isUnreported = true }
+        start(batch) { [names] in if !names.isEmpty { self.subscribe(to: names) } }
+    }
+
+    private func open(_ name: Topic.Name, then next: @escaping (ErrorReply?) -> Void) {
+        do throws(ErrorReply) {
+            let topic = try Topic(name, in: client.database)
+            let sources = try topic.sources(for: client)
+            guard readerCount + max(1, sources.count) <= Self.maxReaders else { throw Self.tooMany }
+            let subscription = Subscription(topic: topic, subscriber: topic.subscriber(with: sources, of: client))
+            open(sources[...], of: subscription, then: next)
+        } catch { next(error) }
+    }
+
+    /// Opens the sources one by one, and adds the subscription. It leaves out the sources that the token may not read,
+    /// unless nothing would remain.
+    private func open(
+        _ sources: ArraySlice<Topic.Source>,
+        of subscription: Subscription,
+        then next: @escaping (ErrorReply?) -> Void
+    ) {
+        let topic = subscription.topic
+        guard let source = sources.first else {
+            add(subscription)
+            return next(nil)
+        }
+        FeedReader.open(source, for: topic, of: client) { [self] result in
+            var subscription = subscription
+            switch result {
+            case .success(let reader): subscription.readers.append(reader)
+            case .failure(let error):
+                let hasOthers = sources.count > 1 || !subscription.readers.isEmpty || topic.hearsSwitches
+                guard error.code == .permissionDenied, hasOthers else {
+                    return next(ErrorReply(error, mayHaveWritten: false))
+                }
+            }
+            open(sources.dropFirst(), of: subscription, then: next)
+        }
+    }
+
+    private func add(_ subscription: Subscription) {
+        subscriptions[subscription.topic.name] = subscription
+        client.subscriptionBytes += subscription.topic.heldBytes
+        readerCount += max(1, subscription.readers.count)
+        guard let subscriber = subscription.subscriber else { return }
+        client.port.host.subscribers.add(subscriber)
+        isUnreported = true
+    }
+
+    /// Confirms subscriptions, and begins to deliver their messages.
+    private func start(_ batch: [Confirmation], then next: @escaping () -> Void) {
+        whenReported { [self] in
+            for (name, count) in batch {
+                confirm("subscribe", name.text, isPattern: name.isPattern, count: count)
+                guard let subscription = subscriptions[name] else { continue }
+                for reader in subscription.readers { reader.start() }
+                guard subscription.topic.hearsSwitches else { continue }
+                if sentinelTopics.isEmpty { masters = client.port.discovery.masters.map { $0.map { [$0] } ?? [] } }
+                sentinelTopics[name] = subscription.topic
+            }
+            next()
+        }
+    }
+
+    private func whenReported(_ next: @escaping () -> Void) {
+        exchange(&isUnreported, with: false) ? client.awaitReports(then: next) : next()
+    }
+
+    // MARK: Unsubscribing
+
+    /// Executes UNSUBSCRIBE or PUNSUBSCRIBE. After its confirmations, PUBLISH no longer counts these subscriptions.
+    func unsubscribe(_ arguments: Arguments, fromPatterns: Bool) {
+        var names = Self.names(in: arguments, arePatterns: fromPatterns)
+        if names.isEmpty { names = subscriptions.keys.filter { $0.isPattern == fromPatterns } }
+        if names.isEmpty { confirm("unsubscribe", nil, isPattern: fromPatterns, count: subscriptions.count) }
+        let batch = names.map { name -> Confirmation in
+            remove(name)
+            return (name, subscriptions.count)
+        }
+        whenReported { [self] in
+            for (name, count) in batch { confirm("unsubscribe", name.text, isPattern: fromPatterns, count: count) }
+        }
+    }
+
+    func removeAll(then next: @escaping () -> Void) {
+        Array(subscriptions.keys).forEach(remove)
+        whenReported(next)
+    }
+
+    private func remove(_ name: Topic.Name) {
+        guard let subscription = subscriptions.removeValue(forKey: name) else { return }
+        client.subscriptionBytes -= subscription.topic.heldBytes
+        readerCount -= max(1, subscription.readers.count)
+        for reader in subscription.readers { reader.cancel() }
+        sentinelTopics[name] = nil
+        guard let subscriber = subscription.subscriber else { return }
+        client.port.host.subscribers.remove(subscriber)
+        isUnreported = true
+    }
+
+    // MARK: Replies
+
+    /// Announces a new master only once a former one has failed. A client such as go-redis then closes its connections,
+    /// and sends their commands again. A working node would still forward the first copies, perhaps after newer writes.
+    func announceNewPrimaries() {
+        guard followsPrimaries, client.isKnown else { return }
+        let discovery = client.port.discovery
+        for case (let database, let new?) in discovery.masters.enumerated() {
+            if !masters[database].contains(new) { masters[database].append(new) }
+            guard let old = masters[database].last(where: { $0 != new && !discovery.isWorking($0) }) else { continue }
+            masters[database] = [new]
+            for name in client.port.discovery.masterNames(of: database) {
+                let message = Array("\(name) \(old.host) \(old.port) \(new.host) \(new.port)".utf8)
+                for topic in sentinelTopics.values {
+                    topic.push(message, on: MessageScope.switchMaster, to: client.reply)
+                }
+            }
+        }
+    }
+
+    private func confirm(_ kind: String, _ name: [UInt8]?, isPattern: Bool, count: Int) {
+        client.reply.push(3)
+        client.reply.bulk(isPattern ? "p" + kind : kind)
+        if let name { client.reply.bulk(name) } else { client.reply.null() }
+        client.reply.integer(count)
+    }
+
+    private static func names(in arguments: Arguments, arePatterns: Bool) -> [Topic.Name] {
+        arguments.dropFirst().map { Topic.Name(text: Array($0), isPattern: arePatterns) }
+    }
+}
+
+extension Client {
+    /// Runs `next` once the other nodes know what this node's `SubscriberRegistry` has. It also runs if that fails,
+    /// because they learn of it later, and a subscription works without them.
+    func awaitReports(then next: @escaping () -> Void) { calls.send(Feed.reports.request) { _ in next() } }
+}
