@@ -104,7 +104,10 @@ let package = Package(
         .module("Operations/KVStress", ["KVOperations", .histogram]),
         .program(
             "ShardKVCommand",
-            ["CEdit", "CSubreaper", "KVRedisImport", "KVRevision", "KVSetup", "KVStress", "ShardKVServer", .argumentParser],
+            [
+                "CEdit", "CSubreaper", "KVRedisImport", "KVRevision", "KVSetup", "KVStress", "ShardKVServer",
+                .argumentParser,
+            ],
             path: "Sources/Command"
         ),
 
@@ -116,7 +119,10 @@ let package = Package(
         .tool("Simulate", ["Simulation", .argumentParser]),
         .tool(
             "Chaos",
-            ["KVMetadata", "KVHistory", "KVRedisCommands", "KVRegistryBackends", "ShardKV", "TestCluster", .argumentParser]
+            [
+                "KVMetadata", "KVHistory", "KVRedisCommands", "KVRegistryBackends", "ShardKV", "TestCluster",
+                .argumentParser,
+            ]
         ),
 
         // Test support

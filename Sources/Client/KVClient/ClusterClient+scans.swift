@@ -82,7 +82,7 @@ extension ClusterClient {
     private func plan<Request: RequestMessage>(_ request: Request, _ timeoutMilliseconds: UInt64) -> ReadPlan<Request> {
         retryBudget.count()
         let now = time.monotonicMilliseconds
-        let hold = Hold(request, now: now)
+        let hold = LongPollBudget(request, now: now)
         return ReadPlan(
             request,
             deadline: saturatingSum(hold?.end ?? now, timeoutMilliseconds),

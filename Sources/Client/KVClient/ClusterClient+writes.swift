@@ -95,7 +95,7 @@ extension ClusterClient {
         began: UInt64,
         _ opening: RunningCall<WritePlan<Request>, Sender, Time>.Opening? = nil
     ) -> RunningCall<WritePlan<Request>, Sender, Time> {
-        let hold = Hold(request, now: began)
+        let hold = LongPollBudget(request, now: began)
         let plan = WritePlan(
             request,
             calls: calls,

@@ -28,14 +28,14 @@ package final class NodeState: Sendable {
     private let isFailing = Atomic(false)
     private let ejection = Mutex(Ejection())
     /// Counts the node's signs of life. It grows whenever responses arrive.
-    private let signs = Atomic<UInt64>(0)
-    /// The value of `signs` when the node was last found unresponsive.
-    private let signsAtSilence = Atomic(UInt64.max)
-    /// The value of `signs` when a hedged read last overtook the node, and until when reads then avoid it.
-    private let signsAtOvertaking = Atomic(UInt64.max)
+    private let responses = Atomic<UInt64>(0)
+    /// The value of `responses` when the node was last found unresponsive.
+    private let responseCountAtSilence = Atomic(UInt64.max)
+    /// The value of `responses` when a hedged read last overtook the node, and until when reads then avoid it.
+    private let responseCountAtOvertaking = Atomic(UInt64.max)
     private let avoidedUntil = Atomic<UInt64>(0)
-    /// The start of the node's current silence, in microseconds, and the value of `signs` at that time.
-    private let silence = Mutex<(since: UInt64, signs: UInt64?)>((0, nil))
+    /// The start of the node's current silence, in microseconds, and the value of `responses` at that time.
+    private let silence = Mutex<(since: UInt64, responses: UInt64?)>((0, nil))
 
     package init(_ name: String) { self.name = name }
 
@@ -102,38 +102,38 @@ package final class NodeState: Sendable {
     }
 
     /// Records a sign of life from the node.
-    func heard() { signs.add(1, ordering: .relaxed) }
+    func heard() { responses.add(1, ordering: .relaxed) }
 
-    func foundSilent() { signsAtSilence.store(signCount, ordering: .relaxed) }
+    func foundSilent() { responseCountAtSilence.store(responseCount, ordering: .relaxed) }
 
     /// Whether the node is ejected because it did not answer, and has sent nothing since.
-    var isSilent: Bool { isEjected && signsAtSilence.load(ordering: .relaxed) == signCount }
+    var isSilent: Bool { isEjected && responseCountAtSilence.load(ordering: .relaxed) == responseCount }
 
     /// Records that another replica has answered a read which this node got first, while this node sent nothing.
     /// - Parameter until: when reads should try the node again if it stays silent, in microseconds.
     func wasOvertaken(avoidingUntil until: UInt64) {
-        signsAtOvertaking.store(signCount, ordering: .relaxed)
+        responseCountAtOvertaking.store(responseCount, ordering: .relaxed)
         avoidedUntil.store(until, ordering: .relaxed)
     }
 
     /// Whether a hedged read has overtaken the node, and the node has sent nothing since. That is too little for an
     /// ejection, because a healthy node may stall briefly.
-    var isOvertaken: Bool { signsAtOvertaking.load(ordering: .relaxed) == signCount }
+    var isOvertaken: Bool { responseCountAtOvertaking.load(ordering: .relaxed) == responseCount }
 
     /// Whether reads should begin elsewhere, because the node has just been overtaken.
     func isAvoided(now: UInt64) -> Bool { now < avoidedUntil.load(ordering: .relaxed) && isOvertaken }
 
     /// A counter that grows whenever responses arrive from the node.
-    var signCount: UInt64 { signs.load(ordering: .relaxed) }
+    var responseCount: UInt64 { responses.load(ordering: .relaxed) }
 
     /// Returns how long the node has sent nothing while a response was due, in microseconds.
     /// - Parameters:
     ///   - sent: when the unanswered request was sent.
-    ///   - before: the value of `signCount` at that time.
-    func silence(sent: UInt64, signCount before: UInt64, now: UInt64) -> UInt64 {
-        let signs = signCount
+    ///   - before: the value of `responseCount` at that time.
+    func silence(sent: UInt64, responseCount before: UInt64, now: UInt64) -> UInt64 {
+        let responses = responseCount
         return silence.withLock { silence in
-            if silence.signs != signs { silence = (signs == before ? sent : now, signs) }
+            if silence.responses != responses { silence = (responses == before ? sent : now, responses) }
             return now - min(now, silence.since)
         }
     }

@@ -8,7 +8,7 @@ package import KVWire
 /// other nodes are asked, and report the shard's newest view (its current replicas).
 package struct ReadPlan<Request: RequestMessage>: CallPlan {
     package let deadline: UInt64
-    package let hold: Hold?
+    package let hold: LongPollBudget?
     private let request: Request
     private let attemptMilliseconds: UInt64
     private let hedgeMilliseconds: UInt64?
@@ -39,7 +39,7 @@ package struct ReadPlan<Request: RequestMessage>: CallPlan {
         deadline: UInt64,
         attemptMilliseconds: UInt64,
         hedgeMilliseconds: UInt64? = nil,
-        hold: Hold? = nil,
+        hold: LongPollBudget? = nil,
         order: @escaping @Sendable (Route) -> [String] = { $0.members },
         fault: @escaping @Sendable (Request.Response) -> RPCError? = { _ in nil }
     ) {

@@ -8,21 +8,21 @@ struct SentRequest: Sendable {
     let at: UInt64
     /// Whether the request is a long poll, which counts neither as load nor as a latency sample.
     let isHeld: Bool
-    private let signCount: UInt64
+    private let responseCount: UInt64
 
     init(_ method: Method, to node: NodeState, at now: UInt64, isHeld: Bool = false) {
         self.isHeld = isHeld
         self.node = node
         self.method = method
         at = now
-        signCount = node.signCount
+        responseCount = node.responseCount
     }
 
     /// Whether any response has arrived from the node since this request was sent.
-    var hasSeenSign: Bool { node.signCount != signCount }
+    var hasHeardFromNode: Bool { node.responseCount != responseCount }
 
     /// Returns how long the node has sent nothing while a response was due, in microseconds.
-    func silence(now: UInt64) -> UInt64 { node.silence(sent: at, signCount: signCount, now: now) }
+    func silence(now: UInt64) -> UInt64 { node.silence(sent: at, responseCount: responseCount, now: now) }
 }
 
 extension ClusterClient {
@@ -56,7 +56,7 @@ extension ClusterClient {
         if let observer { observer.failed(node.name, error) }
         if error.isFaultOfNode {
             // A timeout counts as silence only if the node has sent nothing since this request was sent.
-            let isSilence = error.isSilence && (error.code == .unavailable || !request.hasSeenSign)
+            let isSilence = error.isSilence && (error.code == .unavailable || !request.hasHeardFromNode)
             nodes.failed(nodes.state(of: node.name), isSilence: isSilence, now: now)
         }
         if let view = error.view { learn(view, isCallFailing: true) }
@@ -66,7 +66,7 @@ extension ClusterClient {
     func overtook(_ requests: [SentRequest]) {
         observer?.hedgeWon()
         let until = time.monotonicMicroseconds + attemptMilliseconds * 1000
-        for request in requests where !request.hasSeenSign { request.node.wasOvertaken(avoidingUntil: until) }
+        for request in requests where !request.hasHeardFromNode { request.node.wasOvertaken(avoidingUntil: until) }
     }
 
     /// Ejects the node of an unanswered request from reads if the node has sent nothing for `attemptMilliseconds`.

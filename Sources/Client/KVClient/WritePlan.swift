@@ -9,7 +9,7 @@ internal import KVWire
 /// replica, which forwards it. A replicating client also sends its first attempt to the other members (S10).
 struct WritePlan<Request: MutationRequest>: CallPlan {
     let deadline: UInt64
-    let hold: Hold?
+    let hold: LongPollBudget?
     #if ABLATIONS
         private var ablations: Set<ClientAblation> = []
     #endif
@@ -50,7 +50,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         replicates: Bool,
         deadline: UInt64,
         attemptMilliseconds: UInt64,
-        hold: Hold? = nil
+        hold: LongPollBudget? = nil
     ) {
         self.hold = hold
         self.request = request

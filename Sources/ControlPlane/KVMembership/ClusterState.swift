@@ -9,8 +9,8 @@ struct ClusterState: Sendable {
 
     var roster: Roster
     var links: LinkMonitor
-    var splits: Splits
-    var grants: Grants
+    var partitions: PartitionResolver
+    var grants: LeaseGrants
     var registry: RegistryContact
     var wall = WallTime.zero
     /// The earliest time that may be the right one, which one clock that is ahead does not affect.
@@ -28,8 +28,8 @@ struct ClusterState: Sendable {
         self.disabled = disabled
         roster = Roster(node: node, process: process)
         links = LinkMonitor(times: times, disabled: disabled, now: now)
-        splits = Splits(node: node)
-        grants = Grants(disabled: disabled)
+        partitions = PartitionResolver(node: node)
+        grants = LeaseGrants(disabled: disabled)
         registry = RegistryContact(times: times)
     }
 

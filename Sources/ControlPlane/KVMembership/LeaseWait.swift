@@ -10,7 +10,7 @@ import KVShardMap
 /// member waits until its grant is no longer valid. Later grants do not count, because they tell n3 of its drop.
 struct LeaseWait: Sendable {
     /// For each dropped process, the grants that it had from this node when this node learned of the drop.
-    private var grants: [UInt64: Grants.Ends] = [:]
+    private var grants: [UInt64: LeaseGrants.Ends] = [:]
 
     /// Notes the replicas that have left. Call it at the moment at which the node adopts `next`.
     mutating func follow(from view: ShardView, to next: ShardView, _ known: ClusterState) {

@@ -184,7 +184,7 @@ struct LinkMonitor: Sendable {
     /// A peer gets heartbeats only while the shard map or a shard's replica list names it, or while it sends heartbeats
     /// itself. The registry never forgets a node, and an old node's address may belong to another program by now.
     /// - Returns: the events to log for the operator.
-    mutating func tick(_ roster: Roster, _ neighborhood: Neighborhood) -> [ReplicationEvent] {
+    mutating func tick(_ roster: Roster, _ neighborhood: TopologySummary) -> [ReplicationEvent] {
         clock.tick()
         findSlowLinks()
         var events: [ReplicationEvent] = []

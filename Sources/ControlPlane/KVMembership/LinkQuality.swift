@@ -10,7 +10,7 @@ struct LinkQuality: Sendable {
     /// Failures that begin within this time are one outage.
     private static let oneOutageMilliseconds: UInt64 = 1500
     /// The number of late responses within `memoryMilliseconds` that makes a link unstable.
-    private static let lateAnswersLimit = 6
+    private static let deferredResponsesLimit = 6
     /// The number of responses whose median gives a link's delay. Collecting them takes about five lease periods.
     private static let delaySamples = 25
 
@@ -26,12 +26,12 @@ struct LinkQuality: Sendable {
     private var failedAt = MonotonicTime.zero
     /// The start times of the last two outages, and the arrival times of the most recent late responses.
     private var outages: [MonotonicTime] = []
-    private var lateAnswers: [MonotonicTime] = []
+    private var deferredResponses: [MonotonicTime] = []
 
     mutating func noteAnswer(isLate: Bool, now: MonotonicTime) {
         isFailing = false
         isRefused = false
-        if isLate { lateAnswers = lateAnswers.suffix(Self.lateAnswersLimit - 1) + [now] }
+        if isLate { deferredResponses = deferredResponses.suffix(Self.deferredResponsesLimit - 1) + [now] }
     }
 
     /// Records a latency sample, in milliseconds. The fastest round trip is subtracted, as network distance is not a
@@ -62,7 +62,7 @@ struct LinkQuality: Sendable {
     /// Resets the statistics after the peer has restarted, because that outage was not the link's fault.
     mutating func forgetFaults() {
         outages = []
-        lateAnswers = []
+        deferredResponses = []
         delays = []
         delayMilliseconds = nil
         fastestRoundTrip = .max
@@ -73,6 +73,8 @@ struct LinkQuality: Sendable {
             outages.count == 2 && outages[1] <= outages[0] + Self.outagesMilliseconds
             && now <= failedAt + Self.memoryMilliseconds
             && now <= outages[1] + Self.outagesMilliseconds
-        return flaps || lateAnswers.count == Self.lateAnswersLimit && now <= lateAnswers[0] + Self.memoryMilliseconds
+        return flaps
+            || deferredResponses.count == Self.deferredResponsesLimit
+                && now <= deferredResponses[0] + Self.memoryMilliseconds
     }
 }

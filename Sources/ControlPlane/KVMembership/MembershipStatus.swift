@@ -30,7 +30,7 @@ package struct MembershipStatus: Sendable {
     private var roster: Roster { known.roster }
     var links: LinkMonitor { known.links }
 
-    init(_ known: ClusterState, _ replicas: [Replica], _ planning: PlanningSchedule, _ neighborhood: Neighborhood) {
+    init(_ known: ClusterState, _ replicas: [Replica], _ planning: PlanningSchedule, _ neighborhood: TopologySummary) {
         nodesInRepair = neighborhood.nodesInRepair
         self.known = known
         self.planning = planning
@@ -244,7 +244,8 @@ package struct MembershipStatus: Sendable {
         var shards = [Int]()
         var nodes = Set<String>()
         for replica in replicas {
-            guard let split = known.splits[replica.shard], known.now >= split.since + known.times.overdueFailover else {
+            guard let split = known.partitions[replica.shard], known.now >= split.since + known.times.overdueFailover
+            else {
                 continue
             }
             shards.append(replica.shard)
@@ -319,7 +320,7 @@ package struct MembershipStatus: Sendable {
 
     /// Why this new node still lacks its share of the shards. It is nil if the node started with shards or has received
     /// them.
-    package var awaitedShare: AwaitedShare? { planning.awaitedShare(known) }
+    package var awaitedShare: PlacementWaitReason? { planning.awaitedShare(known) }
 
     /// The node that runs the planner.
     package var firstPlanner: String { PlanningSchedule.firstPlanner(known, replicas) }

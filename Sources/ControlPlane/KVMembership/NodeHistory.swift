@@ -4,7 +4,7 @@ import KVPlanner
 import KVShardMap
 
 /// Why a new node lacks its share of the shards.
-package enum AwaitedShare: Sendable {
+package enum PlacementWaitReason: Sendable {
     case coming, plannerIsPaused, nodeIsRemoved
 }
 
@@ -70,7 +70,7 @@ struct NodeHistory: Sendable {
 
     /// Returns why this node, which started without shards, is still waiting for its share. Returns nil if it is not
     /// waiting.
-    func awaitedShare(_ known: ClusterState) -> AwaitedShare? {
+    func awaitedShare(_ known: ClusterState) -> PlacementWaitReason? {
         guard let policy = known.roster.policy,
             !known.roster.isInMap(known.node) || known.now < expectsShardsUntil ?? .max
         else { return nil }

@@ -58,7 +58,7 @@ struct PlanningSchedule: Sendable {
         history = NodeHistory(restMilliseconds: 3 * period)
     }
 
-    func awaitedShare(_ known: ClusterState) -> AwaitedShare? { history.awaitedShare(known) }
+    func awaitedShare(_ known: ClusterState) -> PlacementWaitReason? { history.awaitedShare(known) }
 
     func observation(_ known: ClusterState) -> Planner.Observation {
         var conditions: [String: Planner.Condition] = [:]

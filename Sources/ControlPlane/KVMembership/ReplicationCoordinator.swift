@@ -62,7 +62,7 @@ package struct ReplicationCoordinator: Sendable {
     /// The number of views that this process has adopted, over all shards. A peer sends back the last count that it
     /// saw, and receives only the views adopted since.
     private var changeCount: UInt64 = 0
-    private var neighborhood = Neighborhood()
+    private var neighborhood = TopologySummary()
     /// The `changeCount` and the map's epoch from which `neighborhood` was computed.
     private var neighborhoodSource: (change: UInt64, epoch: UInt64) = (0, 0)
     /// For each shard, the state that was last published to the rest of the node.
@@ -186,7 +186,7 @@ package struct ReplicationCoordinator: Sendable {
         let matrix = known.links.matrix
         let now = now
         guard matrix != before else { return }
-        known.splits.follow(matrix, now: now)
+        known.partitions.follow(matrix, now: now)
         // A host that falls silent may carry the member of etcd that this node uses. A read finds another one, before
         // the failover needs it.
         if !known.links.row.late.isEmpty || !known.links.row.down.isEmpty, known.registry.ask(now: now) {
@@ -252,7 +252,7 @@ package struct ReplicationCoordinator: Sendable {
 
     private mutating func tick(memoryPercent: Int) {
         if neighborhoodSource != (changeCount, known.roster.epoch) {
-            neighborhood = Neighborhood(replicas, known.roster)
+            neighborhood = TopologySummary(replicas, known.roster)
             neighborhoodSource = (changeCount, known.roster.epoch)
         }
         let roster = known.roster
@@ -436,7 +436,10 @@ package struct ReplicationCoordinator: Sendable {
         if answer.isGranted {
             let start = known.keeps(.sentAt) ? sentAt : now
             precondition(start <= now, "R7: no grant counts from a time that is still to come")
-            let terms = Grants.Terms(fresh: UInt64(answer.freshMilliseconds), valid: UInt64(answer.validMilliseconds))
+            let terms = LeaseGrants.Terms(
+                fresh: UInt64(answer.freshMilliseconds),
+                valid: UInt64(answer.validMilliseconds)
+            )
             known.grants.receive(terms, from: name, process: answer.process, requestedAt: start)
             output.hasStaleLeases = true
         }
@@ -482,12 +485,12 @@ package struct ReplicationCoordinator: Sendable {
     }
 
     /// The terms of the grant that a heartbeat gets, or nil if it gets none.
-    private func grantTerms(for request: HeartbeatRequest) -> Grants.Terms? {
+    private func grantTerms(for request: HeartbeatRequest) -> LeaseGrants.Terms? {
         let node = request.node
         guard request.incarnation >= known.roster.incarnation(of: node) else { return nil }
         // A lone member waits for the end of the validity, which must be short if its writes depend on that (P3).
         let validity = neighborhood.sharesOnlyQuorums(with: node) ? known.times.validity : known.times.lease
-        return Grants.Terms(fresh: known.times.freshness, valid: validity)
+        return LeaseGrants.Terms(fresh: known.times.freshness, valid: validity)
     }
 
     private mutating func renewLeases() {
@@ -558,11 +561,12 @@ package struct ReplicationCoordinator: Sendable {
 
     /// Tracks which replicas a partition separates from this member's best-connected group (R8).
     private mutating func noteSplit(_ shard: Int) {
-        let replicas = self[shard].member == nil ? nil : self[shard].view.map { Splits.Replicas($0, known.roster) }
+        let replicas =
+            self[shard].member == nil ? nil : self[shard].view.map { PartitionResolver.Replicas($0, known.roster) }
         let matrix = known.links.matrix
         let now = now
-        known.splits.assign(shard, to: replicas, matrix, now: now)
-        guard let choice = known.splits[shard]?.choice else { return }
+        known.partitions.assign(shard, to: replicas, matrix, now: now)
+        guard let choice = known.partitions[shard]?.choice else { return }
         // Groups rank by their links in the whole cluster.
         known.links.survey()
         if choice.hasRival { known.links.probe() }

@@ -310,7 +310,7 @@ struct ViewRules {
             next.members.removeAll { $0 == accused }
             next.joining.removeAll { $0 == accused }
         }
-        guard let split = known.splits[replica.shard] else { return false }
+        guard let split = known.partitions[replica.shard] else { return false }
         let leftOut = split.leftOut
         let since = split.since
         // Wait longer if the better group's heartbeats arrive: it is alive, and may only be unable to reach the

@@ -234,7 +234,7 @@ struct Placement {
         isRescue: Bool = false,
         where isAllowed: (Int) -> Bool = { _ in true }
     ) -> Bool {
-        // A neighbor may take a whole arc for now, because `Balancer` passes the surplus on.
+        // A neighbor may take a whole arc for now, because `Rebalancer` passes the surplus on.
         let most = old == nil ? meanLoad : 3 * meanLoad + 2
         let adjacent = ring.neighbors(of: shard).flatMap { lists[$0] }.filter { loads[$0] < most }
         let fill = isRescue ? Planner.Fill.rescue : Planner.Fill.limit

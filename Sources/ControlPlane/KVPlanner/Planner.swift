@@ -241,7 +241,7 @@ private struct Round {
             placement.relieveFullNodes()
         }
         let hasMoved = placement.lists != placement.original
-        if hasMoved { Balancer.level(&placement) }
+        if hasMoved { Rebalancer.level(&placement) }
         // Do not rebalance while a node may still come back, so that a restart moves no shards.
         let awaited = isBraking ? [] : silent.filter { !isDead[$0] }
         let returned = names.indices.filter { conditions[$0] == .returned && !placement.nodes[$0].isLeaving }
@@ -249,7 +249,7 @@ private struct Round {
         if input.map == nil {
             placement.spreadPrimaries()
         } else if !hasMoved, !isBraking, awaited.isEmpty, !isUnsettled {
-            Balancer.balance(&placement)
+            Rebalancer.balance(&placement)
             if placement.lists == placement.original, !isCopying { placement.spreadPrimaries() }
         }
         if !awaited.isEmpty { reasons.append(reason(awaiting: awaited)) }

@@ -23,7 +23,7 @@ extension ShardMap {
         for shard in shards(of: old) { placement.move(shard - 1, from: giver, to: taker) }
         let exchanged = placement.lists
         placement.spreadAll()
-        if placement.lists != exchanged { Balancer.balance(&placement) }
+        if placement.lists != exchanged { Rebalancer.balance(&placement) }
         return try next(placement, of: grown)
     }
 
@@ -33,7 +33,7 @@ extension ShardMap {
         let grown = try with(node, at: address, zone: zone)
         var placement = grown.placement(joining: node)
         placement.spreadAll()
-        Balancer.balance(&placement)
+        Rebalancer.balance(&placement)
         return try next(placement, of: grown)
     }
 
@@ -57,8 +57,8 @@ extension ShardMap {
             }
         }
         placement.spreadAll()
-        Balancer.level(&placement)
-        Balancer.balance(&placement)
+        Rebalancer.level(&placement)
+        Rebalancer.balance(&placement)
         return try next(placement, of: self)
     }
 

@@ -97,7 +97,7 @@ package struct ShardMapGenerator: Sendable {
                 _ = placement.place(shard, for: nil, [.zonesAndHosts, .zones, .none])
             }
         }
-        Balancer.level(&placement)
+        Rebalancer.level(&placement)
         placement.spreadPrimaries()
         return placement.lists
     }

@@ -37,7 +37,7 @@ struct Catalog: Sendable {
     private static let maxSpares = 4
 
     /// - Parameter names: all files of the directory.
-    init(disk: any Disk, _ configuration: RecordLog.Configuration, manifest: Manifest, names: [String]) {
+    init(disk: any Disk, _ configuration: WriteAheadLog.Configuration, manifest: Manifest, names: [String]) {
         let segmentBytes = configuration.segmentBytes
         self.disk = disk
         self.segmentBytes = segmentBytes
@@ -77,7 +77,7 @@ struct Catalog: Sendable {
     }
 
     /// Compares both copies of the manifest with the one in memory. After a difference, the next flush rewrites them.
-    mutating func verifyManifest() -> LogFault? {
+    mutating func verifyManifest() -> LogDataLoss? {
         guard isCommitted, let names = try? disk.names() else { return nil }
         let expected = Array(manifest.text.utf8)
         for name in Manifest.names {
@@ -143,11 +143,11 @@ struct Catalog: Sendable {
     ///   - usesReserve: whether to use the spare files that are reserved for a full disk.
     mutating func makeSegment(
         _ kind: SegmentKind,
-        notes: Frame?,
-        first: Frame?,
+        notes: LogFrame?,
+        first: LogFrame?,
         usesReserve: Bool
-    ) throws(DiskError) -> Segment {
-        let room = max(segmentBytes, SegmentHeader.size + (notes?.size ?? 0) + (first?.size ?? 0))
+    ) throws(DiskError) -> LogSegment {
+        let room = max(segmentBytes, LogSegmentHeader.size + (notes?.size ?? 0) + (first?.size ?? 0))
         let isQuarantined = kind == .checkpoint && !checkpointSpares.isEmpty
         let spare = isQuarantined ? checkpointSpares.removeLast() : try takeSpare(for: kind, usesReserve: usesReserve)
         let file: any DiskFile
@@ -158,10 +158,10 @@ struct Catalog: Sendable {
             throw error
         }
         let id = ablations.contains(.segmentID) ? 0 : UInt64.random(in: .min ... .max)
-        let header = SegmentHeader(kind: kind, number: takeNumber(), id: id, identity: manifest.identity)
-        let name = Segment.name(kind, header.number)
+        let header = LogSegmentHeader(kind: kind, number: takeNumber(), id: id, identity: manifest.identity)
+        let name = LogSegment.name(kind, header.number)
         do {
-            let segment = try Segment(header, file: file, room: room, notes: notes)
+            let segment = try LogSegment(header, file: file, room: room, notes: notes)
             try disk.rename(spare, to: name)
             try disk.flushNames()
             return segment

@@ -7,11 +7,11 @@ import Synchronization
 /// `write` whenever data is buffered, and finally `finish`.
 package final class Checkpoint: Sendable {
     private struct Files: Sendable {
-        var segment: Segment?
+        var segment: LogSegment?
         var sealed: [Manifest.File] = []
     }
 
-    private let log: RecordLog
+    private let log: WriteAheadLog
     private let start: CheckpointStart
     private let signals: LogSignals
     private let appenders = Mutex<[LogAppender]>([])
@@ -20,7 +20,7 @@ package final class Checkpoint: Sendable {
     /// The maximum number of bytes that may be buffered for the disk.
     private static let maxWaitingBytes = 8 << 20
 
-    init(log: RecordLog, frameBytes: Int, start: CheckpointStart) {
+    init(log: WriteAheadLog, frameBytes: Int, start: CheckpointStart) {
         self.log = log
         // Reuse all write buffers (frames), because fresh memory would cause page faults while a table is locked.
         signals = LogSignals(maxBufferedBytes: .max, frameBytes: frameBytes, maxSpareFrames: .max)
@@ -36,7 +36,7 @@ package final class Checkpoint: Sendable {
     /// Whether the buffer can take more records. The table scans pause while it is false.
     package var hasRoom: Bool { signals.bufferedBytes.load(ordering: .relaxed) < Self.maxWaitingBytes }
 
-    /// Writes and flushes the buffered records. It may run concurrently with `RecordLog.flush`, on another thread.
+    /// Writes and flushes the buffered records. It may run concurrently with `WriteAheadLog.flush`, on another thread.
     /// - Throws: if the disk fails or the log has dropped records. The checkpoint is then useless: cancel it, and begin
     ///   another one later.
     package func write() throws(DiskError) {

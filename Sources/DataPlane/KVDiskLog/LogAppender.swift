@@ -11,9 +11,9 @@ import Synchronization
 package final class LogAppender: Sendable {
     private struct Queue {
         /// The frame that is being filled.
-        var current: Frame?
-        var full: [Frame] = []
-        var spare: [Frame] = []
+        var current: LogFrame?
+        var full: [LogFrame] = []
+        var spare: [LogFrame] = []
     }
 
     private let signals: LogSignals
@@ -75,11 +75,11 @@ package final class LogAppender: Sendable {
             return false
         }
         closeFrame(&queue)
-        let capacity = FrameHeader.size + bytes
+        let capacity = LogFrameHeader.size + bytes
         if capacity <= signals.frameBytes {
-            queue.current = queue.spare.popLast() ?? Frame(capacity: signals.frameBytes, owner: self)
+            queue.current = queue.spare.popLast() ?? LogFrame(capacity: signals.frameBytes, owner: self)
         } else {
-            queue.current = Frame(capacity: capacity, owner: self)
+            queue.current = LogFrame(capacity: capacity, owner: self)
         }
         return true
     }
@@ -94,7 +94,7 @@ package final class LogAppender: Sendable {
     // MARK: For the thread that writes
 
     /// Removes and returns all buffered frames, in order.
-    func take() -> [Frame] {
+    func take() -> [LogFrame] {
         queue.withLock { queue in
             closeFrame(&queue)
             defer { queue.full = [] }
@@ -103,7 +103,7 @@ package final class LogAppender: Sendable {
     }
 
     /// Releases a frame that was written or dropped, and may keep it for reuse.
-    func release(_ frame: Frame) {
+    func release(_ frame: LogFrame) {
         signals.bufferedBytes.subtract(frame.size, ordering: .relaxed)
         queue.withLock { queue in
             guard frame.capacity == signals.frameBytes, queue.spare.count < signals.maxSpareFrames else { return }

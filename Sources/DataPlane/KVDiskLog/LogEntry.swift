@@ -4,7 +4,7 @@ package import KVCore
 /// a key wins.
 package enum LogEntry {
     case record(LogRecord)
-    case renewal(LogRenewal)
+    case renewal(LogExpiryUpdate)
     case shard(Int, ShardEvent)
 
     /// The entry's version, or `.none` if it has none.
@@ -21,7 +21,7 @@ package enum LogEntry {
 }
 
 /// A new deadline and version for the same value. It borrows its key, as a `LogRecord` does.
-package struct LogRenewal {
+package struct LogExpiryUpdate {
     package var key: UnsafeRawBufferPointer
     /// The version of the value that is renewed. Replay skips the renewal if the key has another version, which can be
     /// newer (from a checkpoint) or older (after damage to a file).
@@ -80,7 +80,7 @@ extension LogEntry {
             switch control {
             case .renewal:
                 let previous = Version(rawValue: number)
-                self = .renewal(LogRenewal(key: key, previous: previous, version: version, deadline: deadline))
+                self = .renewal(LogExpiryUpdate(key: key, previous: previous, version: version, deadline: deadline))
             case .isAt: self = .shard(Int(clamping: number), .isAt(version))
             case .isInconsistent: self = .shard(Int(clamping: number), .isInconsistent(version))
             case .isErased: self = .shard(Int(clamping: number), .isErased)

@@ -13,15 +13,15 @@ import Synchronization
 package final class LogReplay: Sendable {
     private struct State {
         var next = 0
-        var outcomes: [SegmentReader.Outcome?]
-        var faults: [LogFault]
+        var outcomes: [LogSegmentReader.Outcome?]
+        var faults: [LogDataLoss]
         var damagedShards: ShardMask
-        var notes: [String: LogNotes.Note] = [:]
+        var notes: [String: LogMetadata.Note] = [:]
     }
 
     private let disk: any Disk
     private let manifest: Manifest
-    private let configuration: RecordLog.Configuration
+    private let configuration: WriteAheadLog.Configuration
     private let state: Mutex<State>
 
     /// Reads the directory's manifest, without changing anything.
@@ -29,7 +29,7 @@ package final class LogReplay: Sendable {
     package convenience init(
         disk: any Disk,
         identity: LogIdentity?,
-        configuration: RecordLog.Configuration = .init()
+        configuration: WriteAheadLog.Configuration = .init()
     ) throws(LogError) {
         precondition(identity?.isValid ?? true, "names of clusters and nodes are one line of at most 1,024 bytes")
         guard let manifest = try Manifest(disk) ?? identity.map({ Manifest(identity: $0) }) else { throw .noData }
@@ -41,7 +41,7 @@ package final class LogReplay: Sendable {
     }
 
     /// - Parameter isUnfinished: whether the directory is a backup that lacks an unknown part of its records.
-    init(disk: any Disk, _ manifest: Manifest, _ configuration: RecordLog.Configuration, isUnfinished: Bool) {
+    init(disk: any Disk, _ manifest: Manifest, _ configuration: WriteAheadLog.Configuration, isUnfinished: Bool) {
         self.disk = disk
         self.configuration = configuration
         self.manifest = manifest
@@ -65,7 +65,7 @@ package final class LogReplay: Sendable {
     package func hint(_ name: String) -> [UInt8]? {
         guard let file = manifest.files.last, let opened = try? disk.open(file.name, room: nil) else { return nil }
         do {
-            var reader = try SegmentReader(opened, file)
+            var reader = try LogSegmentReader(opened, file)
             return reader.firstNotes()[name]?.bytes
         } catch { return nil }
     }
@@ -75,7 +75,7 @@ package final class LogReplay: Sendable {
     package func peekAtNotes() -> [String: [UInt8]] {
         for file in manifest.files.reversed() {
             do {
-                var reader = try SegmentReader(disk.open(file.name, room: nil), file)
+                var reader = try LogSegmentReader(disk.open(file.name, room: nil), file)
                 let notes = reader.read { _ in }.notes
                 if !notes.isEmpty { return notes.mapValues(\.bytes) }
             } catch { continue }
@@ -91,15 +91,15 @@ package final class LogReplay: Sendable {
         }
         guard index < manifest.files.count else { return false }
         let file = manifest.files[index]
-        var faults: [LogFault] = []
-        var outcome: SegmentReader.Outcome?
+        var faults: [LogDataLoss] = []
+        var outcome: LogSegmentReader.Outcome?
         var damagedShards = ShardMask.all
         do {
             let opened = try disk.open(file.name, room: nil)
-            var reader = try SegmentReader(opened, file, ablations: configuration.ablations)
+            var reader = try LogSegmentReader(opened, file, ablations: configuration.ablations)
             let hasHeader = reader.header() == file.header(of: manifest.identity)
             if !hasHeader {
-                faults.append(.damaged(file: file.name, bytes: 0..<SegmentHeader.size))
+                faults.append(.damaged(file: file.name, bytes: 0..<LogSegmentHeader.size))
             }
             // Compare an unsealed file's size with its preallocated size. Otherwise a truncated file would look like
             // one to which fewer records were written.
@@ -146,13 +146,13 @@ package final class LogReplay: Sendable {
         }
     }
 
-    /// The newest value of each metadata note (see `RecordLog.setNote`), by name.
+    /// The newest value of each metadata note (see `WriteAheadLog.setNote`), by name.
     package var notes: [String: [UInt8]] { state.withLock { $0.notes.mapValues(\.bytes) } }
 
     /// Opens the write-ahead log for appending. All files must have been loaded.
-    /// - Parameter now: the time in milliseconds, on the same clock as for `RecordLog.flush`.
+    /// - Parameter now: the time in milliseconds, on the same clock as for `WriteAheadLog.flush`.
     /// - Throws: if the directory is not writable, or an existing file could not be read.
-    package func start(now: UInt64) throws(DiskError) -> RecordLog {
+    package func start(now: UInt64) throws(DiskError) -> WriteAheadLog {
         let names = try disk.names()
         var manifest = manifest
         // Refuse to start if an existing file could not be read. It may be intact, and the next checkpoint would
@@ -185,13 +185,13 @@ package final class LogReplay: Sendable {
         for (old, new) in zip(self.manifest.files, manifest.files) where old.end == nil && old.name != obsolete {
             if let end = new.end { try? disk.open(new.name, room: 0).truncate(to: end) }
         }
-        let notes = LogNotes(state.withLock { $0.notes })
+        let notes = LogMetadata(state.withLock { $0.notes })
         let signals = LogSignals(
             maxBufferedBytes: configuration.maxBufferedBytes,
             frameBytes: configuration.frameBytes,
             ablations: configuration.ablations
         )
-        return RecordLog(
+        return WriteAheadLog(
             writer: try LogWriter(
                 catalog: catalog,
                 notes: notes,
@@ -213,8 +213,8 @@ package final class LogReplay: Sendable {
     }
 }
 
-extension [String: LogNotes.Note] {
-    mutating func keepNewest(_ name: String, _ note: LogNotes.Note) {
+extension [String: LogMetadata.Note] {
+    mutating func keepNewest(_ name: String, _ note: LogMetadata.Note) {
         if (self[name]?.number ?? 0) < note.number { self[name] = note }
     }
 }

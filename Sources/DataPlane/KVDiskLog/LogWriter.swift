@@ -8,12 +8,12 @@ import Synchronization
 /// checkpoint (a snapshot of all records) begins.
 struct LogWriter: Sendable {
     var catalog: Catalog
-    private let notes: LogNotes
+    private let notes: LogMetadata
     let signals: LogSignals
     /// The open log file, or nil if the next write must create one.
-    private(set) var segment: Segment?
+    private(set) var segment: LogSegment?
     /// The frames that were taken from the appenders, but are not on disk yet.
-    private var pending: [Frame] = []
+    private var pending: [LogFrame] = []
     /// Why the last flush failed, or nil if it succeeded.
     private var failure: DiskError?
     /// Why the log is missing records. If it is nil despite a gap, the disk was too slow.
@@ -28,7 +28,7 @@ struct LogWriter: Sendable {
     /// of starts uses up the reserve.
     /// - Parameter faults: what was wrong when the directory was read.
     /// - Parameter obsolete: the name of a log file that has only notes.
-    init(catalog: Catalog, notes: LogNotes, signals: LogSignals, faults: [LogFault], replacing obsolete: String?)
+    init(catalog: Catalog, notes: LogMetadata, signals: LogSignals, faults: [LogDataLoss], replacing obsolete: String?)
         throws(DiskError)
     {
         self.catalog = catalog
@@ -82,7 +82,7 @@ struct LogWriter: Sendable {
     private mutating func confirmLastFlush() {
         segment?.updatesFlushMark = true
         guard pending.isEmpty, let segment, segment.hasUnconfirmedRecords else { return }
-        pending.append(Frame(capacity: FrameHeader.size, owner: nil))
+        pending.append(LogFrame(capacity: LogFrameHeader.size, owner: nil))
     }
 
     private mutating func writePending(_ appenders: [LogAppender]) throws(DiskError) {
@@ -122,7 +122,7 @@ struct LogWriter: Sendable {
     // MARK: Segments
 
     private mutating func openSegment(usesReserve: Bool, replacing obsolete: String? = nil) throws(DiskError) {
-        let next: Segment
+        let next: LogSegment
         do {
             next = try catalog.makeSegment(
                 .log,
@@ -232,7 +232,7 @@ extension LogWriter {
 
     /// Takes the result of a step of the scrubber. The log carries on after a fault, until a checkpoint replaces the
     /// file.
-    mutating func noteScrubbed(bytes: Int, fault: LogFault?) {
+    mutating func noteScrubbed(bytes: Int, fault: LogDataLoss?) {
         found.scrubbedBytes += bytes
         guard let fault, catalog.manifest.files.contains(where: { $0.name == fault.file }) else { return }
         // A checkpoint keeps the file that is open when it begins.
@@ -240,7 +240,7 @@ extension LogWriter {
         note(fault)
     }
 
-    private mutating func note(_ fault: LogFault) {
+    private mutating func note(_ fault: LogDataLoss) {
         found.count += 1
         found.newest = fault
         if let name = fault.file { catalog.noteDamage(in: name) }

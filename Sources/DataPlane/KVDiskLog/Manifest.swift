@@ -6,11 +6,11 @@ struct Manifest: Sendable {
     struct File: Sendable {
         var kind: SegmentKind
         var number: UInt64
-        /// The file's random id, which must match `SegmentHeader.id`.
+        /// The file's random id, which must match `LogSegmentHeader.id`.
         var id: UInt64
         /// Records before this offset are skipped, because a checkpoint replaces them. Metadata notes there are still
         /// read.
-        var start = SegmentHeader.size
+        var start = LogSegmentHeader.size
         /// The length of the file's valid part, in bytes. It is nil for a file still being written, whose frames show
         /// the end.
         var end: Int?
@@ -21,7 +21,7 @@ struct Manifest: Sendable {
         /// that covers those records is installed.
         var isProvisional = false
 
-        var name: String { Segment.name(kind, number) }
+        var name: String { LogSegment.name(kind, number) }
     }
 
     var identity: LogIdentity
@@ -156,7 +156,7 @@ extension Manifest {
 
 extension Manifest.File {
     /// Returns the header that the file is expected to begin with.
-    func header(of identity: LogIdentity) -> SegmentHeader {
-        SegmentHeader(kind: kind, number: number, id: id, identity: identity)
+    func header(of identity: LogIdentity) -> LogSegmentHeader {
+        LogSegmentHeader(kind: kind, number: number, id: id, identity: identity)
     }
 }

@@ -17,13 +17,13 @@ package struct RecordFile {
         self.name = name
         file = try disk.open(name, room: nil)
         let size = try file.size()
-        var window = try FileWindow(file, bytes: SegmentHeader.size)
-        guard let header = window.bytes(at: 0, count: SegmentHeader.size).flatMap({ SegmentHeader($0) }) else {
+        var window = try FileWindow(file, bytes: LogSegmentHeader.size)
+        guard let header = window.bytes(at: 0, count: LogSegmentHeader.size).flatMap({ LogSegmentHeader($0) }) else {
             throw DiskError("read \(name)", "its header is damaged")
         }
         identity = header.identity
         entry = Manifest.File(kind: header.kind, number: header.number, id: header.id, end: size)
-        var reader = try SegmentReader(file, entry, windowBytes: 16 << 10)
+        var reader = try LogSegmentReader(file, entry, windowBytes: 16 << 10)
         guard let note = reader.firstNotes()[Self.noteName]?.bytes, note.count >= 8,
             note.withUnsafeBytes({ $0.baseAddress!.word(at: 0) }) == size
         else {
@@ -35,7 +35,7 @@ package struct RecordFile {
     /// Passes all records to `body`, in their order.
     /// - Throws: afterwards, if some were damaged.
     package func read(_ body: (LogRecord) -> Void) throws(DiskError) {
-        var reader = try SegmentReader(file, entry)
+        var reader = try LogSegmentReader(file, entry)
         let outcome = reader.read { if case .record(let record) = $0 { body(record) } }
         guard let range = outcome.damaged.first else { return }
         throw DiskError("read \(name)", "it is damaged from byte \(range.lowerBound) to \(range.upperBound)")
@@ -49,7 +49,7 @@ package final class RecordFileWriter {
     private let file: any DiskFile
     private let id: UInt64
     private let summaryBytes: Int
-    private var frame = Frame(capacity: RecordFileWriter.frameBytes, owner: nil)
+    private var frame = LogFrame(capacity: RecordFileWriter.frameBytes, owner: nil)
     private var end: Int
 
     /// Replaces any file of this name.
@@ -63,15 +63,15 @@ package final class RecordFileWriter {
         file = try disk.open(name, room: 0)
         self.id = id
         self.summaryBytes = summaryBytes
-        end = SegmentHeader.size + Self.firstFrame(Array(repeating: 0, count: summaryBytes), length: 0).size
-        try file.write(SegmentHeader(kind: .log, number: 1, id: id, identity: identity).bytes, at: 0)
+        end = LogSegmentHeader.size + Self.firstFrame(Array(repeating: 0, count: summaryBytes), length: 0).size
+        try file.write(LogSegmentHeader(kind: .log, number: 1, id: id, identity: identity).bytes, at: 0)
     }
 
     package func append(_ record: LogRecord) throws(DiskError) {
         let header = RecordHeader(record)
         if frame.append(header, key: record.key, value: record.value) { return }
         try writeFrame()
-        frame = Frame(capacity: max(Self.frameBytes, FrameHeader.size + header.maxRecordBytes), owner: nil)
+        frame = LogFrame(capacity: max(Self.frameBytes, LogFrameHeader.size + header.maxRecordBytes), owner: nil)
         frame.append(header, key: record.key, value: record.value)
     }
 
@@ -80,22 +80,22 @@ package final class RecordFileWriter {
         precondition(summary.count == summaryBytes, "the summary fills the room that was left for it")
         try writeFrame()
         frame = Self.firstFrame(summary, length: end)
-        try write(at: SegmentHeader.size)
+        try write(at: LogSegmentHeader.size)
         try file.flush()
     }
 
     private func writeFrame() throws(DiskError) {
-        guard frame.size > FrameHeader.size else { return }
+        guard frame.size > LogFrameHeader.size else { return }
         frame.include(nil)
         try write(at: end)
         end += frame.size
     }
 
     private func write(at position: Int) throws(DiskError) {
-        try file.write([frame.placed(at: position, flushed: SegmentHeader.size, in: id)], at: position)
+        try file.write([frame.placed(at: position, flushed: LogSegmentHeader.size, in: id)], at: position)
     }
 
-    private static func firstFrame(_ summary: [UInt8], length: Int) -> Frame {
+    private static func firstFrame(_ summary: [UInt8], length: Int) -> LogFrame {
         let key = Array(RecordFile.noteName.utf8)
         let value = withUnsafeBytes(of: UInt64(length).littleEndian) { Array($0) } + summary
         let header = RecordHeader(
@@ -104,7 +104,7 @@ package final class RecordFileWriter {
             keyBytes: key.count,
             valueBytes: value.count
         )
-        let frame = Frame(capacity: FrameHeader.size + header.maxRecordBytes, owner: nil)
+        let frame = LogFrame(capacity: LogFrameHeader.size + header.maxRecordBytes, owner: nil)
         key.withUnsafeBytes { key in value.withUnsafeBytes { _ = frame.append(header, key: key, value: $0) } }
         return frame
     }

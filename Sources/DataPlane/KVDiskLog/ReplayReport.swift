@@ -1,5 +1,5 @@
 /// Data that is missing from a data directory.
-package enum LogFault: Sendable, Hashable, CustomStringConvertible {
+package enum LogDataLoss: Sendable, Hashable, CustomStringConvertible {
     /// An earlier process found a file damaged or missing, and exited before a checkpoint replaced it.
     case earlierDamage
     /// `shardkv backup` failed, or was interrupted.
@@ -49,7 +49,7 @@ package struct ReplayReport: Sendable {
     package var identity: LogIdentity
     package var files: [File] = []
     /// The losses of data that had been flushed. The list is empty if the directory is intact.
-    package var faults: [LogFault] = []
+    package var faults: [LogDataLoss] = []
     /// The shards that the faults can have touched. The entries of all others are complete.
     package var damagedShards = ShardMask.empty
     /// Whether the log was closed cleanly. If not, the last second of writes may be missing.

@@ -2,7 +2,7 @@
 package struct DamageReport: Sendable, Hashable {
     /// The number of faults that were found.
     package internal(set) var count = 0
-    package internal(set) var newest: LogFault?
+    package internal(set) var newest: LogDataLoss?
     /// Whether the directory no longer depends on a damaged file.
     package internal(set) var isRepaired = true
     package internal(set) var scrubbedBytes = 0
@@ -39,7 +39,7 @@ struct Scrubber: Sendable {
     }
 
     /// Verifies as many bytes as are due since the last step. It stops at the first fault.
-    mutating func step(on disk: any Disk, of identity: LogIdentity, now: UInt64) -> (bytes: Int, fault: LogFault?) {
+    mutating func step(on disk: any Disk, of identity: LogIdentity, now: UInt64) -> (bytes: Int, fault: LogDataLoss?) {
         guard !files.isEmpty, now >= steppedAt + 1000 else { return (0, nil) }
         let budget = bytesPerSecond * Int(min(now - steppedAt, Self.pauseMilliseconds)) / 1000
         steppedAt = now
@@ -70,9 +70,9 @@ struct Scrubber: Sendable {
     ) throws(DiskError) -> Int {
         let opened = try disk.open(file.name, room: nil)
         opened.evict(range)
-        var reader = try SegmentReader(opened, file, windowBytes: 64 << 10)
+        var reader = try LogSegmentReader(opened, file, windowBytes: 64 << 10)
         if range.lowerBound == 0, reader.header() != file.header(of: identity) { return 0 }
-        var position = max(range.lowerBound, SegmentHeader.size)
+        var position = max(range.lowerBound, LogSegmentHeader.size)
         while position < range.upperBound, let frame = reader.intactFrame(at: position) {
             position += frame.header.frameBytes
         }

@@ -20,12 +20,12 @@ struct ShardIndex: Sendable {
     }
 
     /// Moves the spans that share no page with `position` into a frame. Returns nil while they are too few.
-    mutating func takeFrame(at position: Int) -> Frame? {
+    mutating func takeFrame(at position: Int) -> LogFrame? {
         guard spans.count >= Self.minSpansPerFrame else { return nil }
         let count = spans.count { $0.bytes.upperBound + FileWindow.pageBytes <= position }
         guard count >= Self.minSpansPerFrame else { return nil }
         let header = RecordHeader(kind: .note, valueBytes: count * Self.spanBytes)
-        let frame = Frame(capacity: FrameHeader.size + header.maxRecordBytes, owner: nil)
+        let frame = LogFrame(capacity: LogFrameHeader.size + header.maxRecordBytes, owner: nil)
         var value = [UInt8](repeating: 0, count: header.valueBytes)
         value.withUnsafeMutableBytes { value in
             for (index, span) in spans[..<count].enumerated() {

@@ -6,9 +6,9 @@ package import KVWire
 /// The location of a request's key. It is looked up without a lock, so the shard's store may have been replaced by the
 /// time it is used.
 @usableFromInline
-package struct Target {
+package struct KeyLocation {
     package let shard: Int
-    @usableFromInline package let place: KeyPlace
+    @usableFromInline package let hashes: KeyHashes
     /// The address of the shard's store at the time of the lookup, used to detect that it has been replaced.
     let store: UInt
     @usableFromInline let stripe: Stripe
@@ -19,8 +19,8 @@ package struct Target {
     @inlinable @inline(__always)
     package func prefetchSlot(isWrite: Bool) {
         stripe.lock()
-        stripe.prefetchSlot(place.hash)
-        if isWrite { stripe.prefetchHeader(place.hash) }
+        stripe.prefetchSlot(hashes.hash)
+        if isWrite { stripe.prefetchHeader(hashes.hash) }
         stripe.unlock()
     }
 
@@ -28,18 +28,18 @@ package struct Target {
     @inlinable @inline(__always)
     package func prefetchRecord() {
         stripe.lock()
-        stripe.prefetchRecord(place.hash)
+        stripe.prefetchRecord(hashes.hash)
         stripe.unlock()
     }
 
     @inlinable @inline(__always)
-    package func prefetchDigest() { stripe.prefetchDigest(place.fingerprint) }
+    package func prefetchDigest() { stripe.prefetchDigest(hashes.fingerprint) }
 }
 
 /// Validates Gets and writes, and finds the shard and the stripe of their keys. It takes no lock.
 package final class KeyLocator {
     package enum Location {
-        case here(Target)
+        case here(KeyLocation)
         /// This node has no replica of the key's shard.
         case elsewhere(shard: Int)
         case refused(Refusal)
@@ -78,15 +78,15 @@ package final class KeyLocator {
     package func locate(key: UnsafeRawBufferPointer, client: UInt64 = 0) -> Location {
         if key.isEmpty { return .refused(.emptyKey) }
         if key.count > settings.storedLimits.maxKeyBytes { return .refused(.longKey(bytes: key.count)) }
-        let place = KeyPlace(key, pool)
-        let shard = routing.shard(of: key, fingerprint: place.fingerprint)
+        let hashes = KeyHashes(key, pool)
+        let shard = routing.shard(of: key, fingerprint: hashes.fingerprint)
         guard let store = table.store(shard) else { return .elsewhere(shard: shard) }
-        let stripe = store._withUnsafeGuaranteedRef { $0.stripe(place.hash) }
+        let stripe = store._withUnsafeGuaranteedRef { $0.stripe(hashes.hash) }
         stripe.prefetch()
         return .here(
-            Target(
+            KeyLocation(
                 shard: shard,
-                place: place,
+                hashes: hashes,
                 store: UInt(bitPattern: store.toOpaque()),
                 stripe: stripe,
                 client: client

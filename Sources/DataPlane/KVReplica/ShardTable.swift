@@ -84,9 +84,9 @@ package struct ShardTable: @unchecked Sendable {
     /// - Returns: whether it has written the reply, which then need not wait.
     package func readCommitted(
         _ get: GetRequest.Borrowed,
-        at target: Target,
+        at target: KeyLocation,
         now: MonotonicTime,
-        reply: borrowing Reply
+        reply: borrowing ResponseWriter
     )
         -> Bool
     {
@@ -96,7 +96,7 @@ package struct ShardTable: @unchecked Sendable {
         let isClear =
             gate.pointee.store.load(ordering: .sequentiallyConsistent) == target.store
             && hasLease(target.shard, now: now)
-        let record = target.stripe.find(get.key, hash: target.place.hash)
+        let record = target.stripe.find(get.key, hash: target.hashes.hash)
         let readable = gate.pointee.readable.load(ordering: .acquiring)
         let isSettled = record.map { $0.version.rawValue <= readable && !$0.isExpired(at: now) } ?? (readable > 0)
         guard isClear && isSettled || get.staleAllowed else { return false }

@@ -3,14 +3,14 @@ package import KVWire
 
 /// The destination of a deferred response: one that is sent after the request's batch has been handled.
 package struct ReplyAddress: Sendable {
-    private let answers: any LateAnswers
+    private let answers: any DeferredResponseSink
     private let call: ClientCall
     private let requestID: UInt32
     private let meter: CallMeter
     private var connection: UInt64 { call.connection }
 
     /// - Parameter meter: must be a shared one.
-    package init(answers: any LateAnswers, call: ClientCall, requestID: UInt32, meter: CallMeter) {
+    package init(answers: any DeferredResponseSink, call: ClientCall, requestID: UInt32, meter: CallMeter) {
         self.answers = answers
         self.call = call
         self.requestID = requestID
@@ -19,7 +19,7 @@ package struct ReplyAddress: Sendable {
 
     /// Sends the response. Call it at most once for a request.
     package func send(_ message: some Message) {
-        answers.send(LateAnswer(connection: connection, frames: frame(message)))
+        answers.send(DeferredResponse(connection: connection, frames: frame(message)))
     }
 
     /// Like `send`, but only for the thread of the connection's own event loop, which it need not wake.
@@ -30,7 +30,7 @@ package struct ReplyAddress: Sendable {
     package func send(_ error: RPCError) {
         let auxiliary = UInt32(error.retryAfterMilliseconds) << 16
         let frame = frame(code: error.headerCode, auxiliary: auxiliary, maxBytes: error.maxEncodedBytes, error.encode)
-        answers.send(LateAnswer(connection: connection, frames: frame))
+        answers.send(DeferredResponse(connection: connection, frames: frame))
     }
 
     private func frame(_ message: some Message) -> [UInt8] {

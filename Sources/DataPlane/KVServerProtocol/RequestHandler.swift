@@ -29,7 +29,7 @@ public struct RequestFrame {
 }
 
 /// A deferred response: one that was not ready when the handler returned from its request's batch.
-package struct LateAnswer: Sendable {
+package struct DeferredResponse: Sendable {
     /// The number of the request's connection, which may have ended meanwhile.
     package var connection: UInt64
     /// One whole RESPONSE.
@@ -42,8 +42,8 @@ package struct LateAnswer: Sendable {
 }
 
 /// Delivers deferred responses to the connections of one handler. Any thread may call `send` and `wake`.
-package protocol LateAnswers: Sendable {
-    func send(_ answer: LateAnswer)
+package protocol DeferredResponseSink: Sendable {
+    func send(_ answer: DeferredResponse)
 
     /// Wakes the handler's event loop, so that it runs a pass (one iteration).
     func wake()
@@ -56,17 +56,17 @@ package protocol LateAnswers: Sendable {
     var isCurrent: Bool { get }
 }
 
-extension LateAnswers {
+extension DeferredResponseSink {
     /// A loop without a thread of its own, as in the simulation, runs wherever it is called.
     package var isCurrent: Bool { true }
 
     package func sendFromLoop(_ frame: UnsafeRawBufferPointer, to connection: UInt64) {
-        send(LateAnswer(connection: connection, frames: Array(frame)))
+        send(DeferredResponse(connection: connection, frames: Array(frame)))
     }
 }
 
 /// The service behind a connection. It answers batches of requests on the thread that read them, or later through
-/// `LateAnswers`. One handler belongs to one thread.
+/// `DeferredResponseSink`. One handler belongs to one thread.
 package protocol RequestHandler: AnyObject, SendableMetatype {
     /// Called at the start of each pass (iteration) of the event loop. The requests that follow were all waiting at the
     /// same time.
@@ -97,7 +97,7 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
         output: OutputBuffer
     ) -> Int
 
-    /// The total number of requests so far whose responses were deferred to `LateAnswers`.
+    /// The total number of requests so far whose responses were deferred to `DeferredResponseSink`.
     var lateCount: Int { get }
 
     /// The size of the stored values that the last batch's deferred responses hold or wait for. It counts against the
@@ -107,7 +107,7 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// Starts to answer a request that may take long. The payload is valid only during this call.
     /// - Returns: an object that writes the response in steps. It is nil if the response is already in `output`, or was
     ///   deferred, in which case `lateCount` has risen.
-    func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)?
+    func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any IncrementalResponse)?
 
     /// Answers `requests` in order, each of which is the only request from its connection. `answered` is called after
     /// each request with its index and its `lateBytes`, and must remove its RESPONSE frame from `output`.
@@ -135,7 +135,7 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     func isAnonymous(connection: UInt64) -> Bool
     /// On whose account the connection's requests are served, by the credentials that it has presented last. Nil if
     /// those are not valid.
-    func account(of connection: UInt64) -> Account?
+    func account(of connection: UInt64) -> SchedulingAccount?
     /// A number that changes whenever credentials may have been revoked, so that connections must be checked again.
     var accessRevision: UInt64 { get }
     /// The authenticator for ports whose calls each carry a token, or nil if the server requires no authentication.
@@ -158,7 +158,7 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
 }
 
 /// An answer that is written in steps of a fraction of a millisecond. Between steps, its thread serves other requests.
-package protocol LongAnswer: AnyObject {
+package protocol IncrementalResponse: AnyObject {
     /// Appends the next part of the response to `output`, and returns true after the last part. If `output` is empty at
     /// that point, the response was deferred and `lateCount` has risen.
     func step(now: MonotonicTime, output: OutputBuffer) -> Bool
@@ -176,7 +176,7 @@ extension RequestHandler {
     package func identified(connection: UInt64, names: [String]) {}
     package func isMember(connection: UInt64) -> Bool { false }
     package func isAnonymous(connection: UInt64) -> Bool { false }
-    package func account(of connection: UInt64) -> Account? { .caller(.unrestricted) }
+    package func account(of connection: UInt64) -> SchedulingAccount? { .caller(.unrestricted) }
     package var accessRevision: UInt64 { 0 }
     package var authenticator: (any Authenticator)? { nil }
     package func cancel(_ requestID: UInt32, of connection: UInt64) {}
@@ -184,7 +184,8 @@ extension RequestHandler {
     package func beginDraining() {}
     package func ended(connection: UInt64) {}
 
-    package func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
+    package func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any IncrementalResponse)?
+    {
         _ = withUnsafePointer(to: request) {
             handle(UnsafeBufferPointer(start: $0, count: 1), now: now, outputLimit: .max, output: output)
         }

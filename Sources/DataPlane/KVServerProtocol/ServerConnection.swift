@@ -155,7 +155,7 @@ package struct ServerConnection: ~Copyable {
         package var consumed: Int
         package var method: Method
         /// Writes the rest of the response. It is nil if nothing is left to write.
-        package var rest: (any LongAnswer)?
+        package var rest: (any IncrementalResponse)?
     }
 
     /// Begins to answer the request at the start of `input`, whose turn has come.

@@ -46,7 +46,7 @@ package struct TrafficClass: Hashable, Sendable {
         }
     }
 
-    package var account: Account {
+    package var account: SchedulingAccount {
         switch kind {
         case .heartbeats, .replication: .replication
         case .spare: .caller(.nodes)

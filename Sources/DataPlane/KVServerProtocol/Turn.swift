@@ -20,7 +20,7 @@ package struct Turn {
 }
 
 /// On whose account an event loop serves a connection.
-package enum Account: Equatable, Sendable {
+package enum SchedulingAccount: Equatable, Sendable {
     /// Another node's heartbeats or replication, which come before all other work.
     case replication
     /// Requests that take turns with those of other callers.
@@ -29,7 +29,7 @@ package enum Account: Equatable, Sendable {
 
 extension IntroduceRequest {
     /// What the introduced connection is for.
-    package var account: Account {
+    package var account: SchedulingAccount {
         get {
             if isReplication { return .replication }
             return .caller([.unrestricted, .nodes].first { $0.rawValue == caller } ?? CallerID(nameHash: caller))

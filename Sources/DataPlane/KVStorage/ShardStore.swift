@@ -12,7 +12,7 @@ public final class ShardStore: Sendable {
     @usableFromInline let purgeVersionWord = Atomic<UInt64>(0)
     /// Whether the store's owner has given it up, and is about to release its records.
     package let isRetired = Atomic(false)
-    package let bookmarks = Mutex(Bookmarks())
+    package let bookmarks = Mutex(TrackedKeys())
     /// Numbered lists of keys, which the store's owner keeps up to date.
     package let recentKeys = Mutex<[Int: RecentKeys]>([:])
     /// The holder of the shard's lock, from the moment at which a replica first has the store.

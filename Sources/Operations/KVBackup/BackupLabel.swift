@@ -31,7 +31,7 @@ extension BackupLabel {
             return nil
         }
         self.init(cluster: cluster, takenAt: CalendarTime(milliseconds: time))
-        let numbers = NodeNote.numbers(notes[Self.endNote] ?? [])
+        let numbers = NodeLogMetadata.numbers(notes[Self.endNote] ?? [])
         endedAt = numbers.first.map(CalendarTime.init(milliseconds:))
         positions = numbers.dropFirst().map(Version.init(rawValue:))
     }

@@ -14,7 +14,7 @@ import KVOperations
 /// with a date is a whole backup. A *doubtful* backup may lack acknowledged writes. Its name says so, and it never
 /// displaces another kind, so a schedule that goes on after a loss cannot rotate out the backups from before.
 ///
-/// With `--follow`, the folder also has the files of a `RoundFolder`.
+/// With `--follow`, the folder also has the files of a `IncrementalBackupFolder`.
 struct BackupSeries: Sendable {
     /// The raw value ends the backup's name.
     enum Kind: String {
@@ -136,9 +136,9 @@ struct BackupSeries: Sendable {
             try rename(old.name, to: Self.unfinishedName)
             try discardUnfinished()
         }
-        let rounds = RoundFolder(folder)
-        if !rounds.times.isEmpty, let oldest = entries(of: label.cluster).lazy.compactMap(\.label).first {
-            rounds.remove(endedBefore: oldest.takenAt.milliseconds, of: label.cluster)
+        let incrementals = IncrementalBackupFolder(folder)
+        if !incrementals.times.isEmpty, let oldest = entries(of: label.cluster).lazy.compactMap(\.label).first {
+            incrementals.remove(endedBefore: oldest.takenAt.milliseconds, of: label.cluster)
         }
         return "\(path)/\(name)"
     }

@@ -11,7 +11,7 @@ final class BackupWriter {
 
     private let time: ClusterTime
     private let disk: any Disk
-    private let log: RecordLog
+    private let log: WriteAheadLog
     private let appender: LogAppender
     private(set) var hasFailed = false
     /// How many bytes of the volume must stay free.
@@ -23,7 +23,7 @@ final class BackupWriter {
         self.time = time
         do {
             disk = try open()
-            var configuration = RecordLog.Configuration()
+            var configuration = WriteAheadLog.Configuration()
             configuration.reservedSegments = 0
             let identity = LogIdentity(cluster: label.cluster, node: LogIdentity.backupNode)
             try Self.clear(disk, for: identity)
@@ -72,7 +72,7 @@ final class BackupWriter {
 
     func finish(_ label: BackupLabel) throws(CommandFailure) {
         let end = [label.endedAt?.milliseconds ?? 0] + label.positions.map(\.rawValue)
-        log.setNote(BackupLabel.endNote, to: NodeNote.bytes(end))
+        log.setNote(BackupLabel.endNote, to: NodeLogMetadata.bytes(end))
         log.setNote(RecordArchive.distinctKeysNote, to: [1])
         try flush()
         do { try log.close() } catch { throw CommandFailure("the backup is not complete: \(error)") }

@@ -20,7 +20,7 @@ package final class Interpreter {
     package var onLimit: (ExceededLimit.Kind) -> Void = { _ in }
 
     /// The keys that reading commands have looked up, until the owner takes the counts.
-    @exclusivity(unchecked) package var lookups = RedisFigures.Lookups()
+    @exclusivity(unchecked) package var lookups = RedisStatistics.Lookups()
 
     /// The command that has taken the most time in the last Run, until the owner resets it.
     @exclusivity(unchecked) package var costliest: CommandSubject?

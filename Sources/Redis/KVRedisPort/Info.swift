@@ -32,16 +32,16 @@ final class PortStatistics: Sendable {
     }
 }
 
-/// Answers INFO. The keys are those of the whole cluster, or a master's share, and the other figures are this node's.
+/// Answers INFO. The keys are those of the whole cluster, or a master's share, and the other values are this node's.
 struct Info {
     private let client: Client
-    private let figures: RedisFigures
+    private let nodeStatistics: RedisStatistics
     /// The names of the requested sections, in lowercase. It is empty for all of them.
     private let wanted: Set<String>
 
     init(_ arguments: Arguments, of client: Client) {
         self.client = client
-        figures = client.port.host.figures
+        nodeStatistics = client.port.host.statistics
         let names = Set(arguments.dropFirst().prefix(16).map { $0.word.lowercased() })
         wanted = names.isDisjoint(with: ["all", "default", "everything"]) ? names : []
     }
@@ -87,7 +87,9 @@ struct Info {
     }
 
     /// 40 hexadecimal digits, which change when the node restarts.
-    private var runID: String { String(decoding: withUnsafeBytes(of: figures.process) { $0.sha1Hex }, as: UTF8.self) }
+    private var runID: String {
+        String(decoding: withUnsafeBytes(of: nodeStatistics.process) { $0.sha1Hex }, as: UTF8.self)
+    }
 
     private var server: [String] {
         let uptime = client.port.host.now.milliseconds(since: client.port.statistics.startedAt) / 1000
@@ -119,9 +121,10 @@ struct Info {
             "total_connections_received:\(statistics.connections.load(ordering: .relaxed))",
             "total_commands_processed:\(statistics.commands.load(ordering: .relaxed))",
             "instantaneous_ops_per_sec:\(statistics.commandRate(now: client.port.host.now))",
-            "expired_keys:\(figures.expiredKeys)", "evicted_keys:0", "keyspace_hits:\(figures.lookups.hits)",
-            "keyspace_misses:\(figures.lookups.misses)", "pubsub_channels:\(figures.channels)",
-            "pubsub_patterns:\(figures.patterns)",
+            "expired_keys:\(nodeStatistics.expiredKeys)", "evicted_keys:0",
+            "keyspace_hits:\(nodeStatistics.lookups.hits)",
+            "keyspace_misses:\(nodeStatistics.lookups.misses)", "pubsub_channels:\(nodeStatistics.channels)",
+            "pubsub_patterns:\(nodeStatistics.patterns)",
         ]
     }
 
@@ -129,7 +132,7 @@ struct Info {
         let (used, resident, limit) = client.port.host.memory
         let sizes = [
             ("used_memory", used), ("used_memory_rss", resident),
-            ("used_memory_peak", max(used, figures.peakMemoryBytes)),
+            ("used_memory_peak", max(used, nodeStatistics.peakMemoryBytes)),
             ("total_system_memory", sysconf(Int32(_SC_PHYS_PAGES)) * sysconf(Int32(_SC_PAGESIZE))),
             ("maxmemory", limit),
         ]

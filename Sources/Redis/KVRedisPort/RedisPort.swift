@@ -9,7 +9,7 @@ package protocol RedisHost: Sendable {
     /// The node's memory, in bytes. `limit` is 0 if there is none.
     var memory: (used: Int, resident: Int, limit: Int) { get }
     var now: MonotonicTime { get }
-    var figures: RedisFigures { get }
+    var statistics: RedisStatistics { get }
     var subscribers: any SubscriberRegistry { get }
     /// The latest calls that have kept an event loop busy, oldest first.
     var expensiveCalls: [SlowCall] { get }

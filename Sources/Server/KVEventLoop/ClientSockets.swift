@@ -249,7 +249,7 @@ struct ClientSockets: ~Copyable {
     /// Sends the client an error, and closes the connection gracefully.
     mutating func end(_ connection: Connection.Pointer, _ error: RPCError) {
         connection.pointee.input.clear()
-        connection.pointee.longAnswer = nil
+        connection.pointee.incrementalResponse = nil
         connection.pointee.partialAnswer = nil
         connection.pointee.schedule.changeInFlightRequests { $0 = InFlightRequests() }
         connection.pointee.awaitsTurn = false

@@ -53,13 +53,13 @@ struct Connection: ~Copyable {
     var phase = Phase.open
     /// Unhandled input: an incomplete frame, or complete frames that wait for `output` to drain.
     var input = ByteQueue()
-    var unread = UnreadInput()
+    var unread = InputAgeTracker()
     /// Whether the last read has left bytes in the socket.
     var hasUnread = false
     /// The total size of the incomplete frame at the start of `input`, or 0 if complete frames are waiting.
     var bytesNeeded = 0
     var output = ByteQueue()
-    var schedule: Schedule
+    var schedule: SchedulingState
     /// The epoll events that wait for the connection's turn.
     var events: UInt32 = 0
     /// Whether epoll has been told to keep quiet about the connection until its turn.
@@ -69,7 +69,7 @@ struct Connection: ~Copyable {
     /// Whether the next request is a long one, such as a Scan, which gets turns of its own.
     var awaitsTurn = false
     /// The remaining work of a long request, such as a Scan, and the part of its response built so far.
-    var longAnswer: (any LongAnswer)?
+    var incrementalResponse: (any IncrementalResponse)?
     var partialAnswer: OutputBuffer?
     /// Whether the peer has proved that it is another node of the cluster.
     var isOfNode = false
@@ -96,7 +96,7 @@ struct Connection: ~Copyable {
     init(socket: Int32, number: UInt64, limit: RequestLimit, interest: UInt32, deadline: LoopTime) {
         self.socket = socket
         protocolState = ServerConnection(limit: limit, number: number)
-        schedule = Schedule(number: number)
+        schedule = SchedulingState(number: number)
         self.interest = interest
         self.deadline = deadline
     }

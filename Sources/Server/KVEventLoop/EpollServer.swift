@@ -33,7 +33,7 @@ package final class EpollServer: Sendable {
         configuration: ServerConfiguration,
         logger: Logger,
         dialer: Dialer = Dialer(),
-        makeHandler: @escaping @Sendable (_ loop: Int, any LateAnswers) -> Handler
+        makeHandler: @escaping @Sendable (_ loop: Int, any DeferredResponseSink) -> Handler
     ) {
         self.configuration = configuration
         self.logger = logger

@@ -6,7 +6,7 @@ internal import Synchronization
 
 /// The thread-safe side of an event loop. Other threads use it to hand over new connections and finished responses, and
 /// to wake the loop through an eventfd, the `wakeup`.
-final class LoopMailbox: Sendable, LateAnswers {
+final class LoopMailbox: Sendable, DeferredResponseSink {
     private struct Handover: @unchecked Sendable {
         let connection: Connection.Pointer
     }
@@ -15,7 +15,7 @@ final class LoopMailbox: Sendable, LateAnswers {
     let wakeup: Int32
     private let handovers = Mutex<[Handover]>([])
     private let handoverCount = Atomic<Int>(0)
-    private let lateAnswers = Mutex<[LateAnswer]>([])
+    private let deferredResponses = Mutex<[DeferredResponse]>([])
     private let hasLate = Atomic(false)
     /// Whether `wake` has already signalled the eventfd since the loop last cleared it.
     private let isRung = Atomic(false)
@@ -28,7 +28,7 @@ final class LoopMailbox: Sendable, LateAnswers {
     /// The time that the loop has spent on anything but waiting for events.
     let busyNanoseconds = Atomic<UInt64>(0)
     /// The responses that the loop's own thread has queued. Only that thread uses this property and `wantsPass`.
-    nonisolated(unsafe) let lateFrames = LateFrames()
+    nonisolated(unsafe) let lateFrames = DeferredFrames()
     /// Whether the loop's own thread has asked for another iteration without sleeping.
     @exclusivity(unchecked) nonisolated(unsafe) var wantsPass = false
 
@@ -85,8 +85,8 @@ final class LoopMailbox: Sendable, LateAnswers {
     }
 
     /// Queues a response from any thread. Only the first response in the queue wakes the loop.
-    func send(_ answer: LateAnswer) {
-        lateAnswers.withLock { $0.append(answer) }
+    func send(_ answer: DeferredResponse) {
+        deferredResponses.withLock { $0.append(answer) }
         if !hasLate.exchange(true, ordering: .acquiringAndReleasing) { wake() }
     }
 
@@ -95,12 +95,12 @@ final class LoopMailbox: Sendable, LateAnswers {
         lateFrames.append(frame, to: connection)
     }
 
-    var hasLateAnswers: Bool { hasLate.load(ordering: .relaxed) }
+    var hasDeferredResponses: Bool { hasLate.load(ordering: .relaxed) }
 
-    func takeLateAnswers() -> [LateAnswer] {
+    func takeDeferredResponses() -> [DeferredResponse] {
         // Clear the flag before taking the list, so that a thread that appends afterwards wakes the loop again.
         hasLate.store(false, ordering: .sequentiallyConsistent)
-        return lateAnswers.withLock { list in
+        return deferredResponses.withLock { list in
             defer { list = [] }
             return list
         }

@@ -347,7 +347,7 @@ struct RequestDispatcher: ~Copyable {
     private mutating func advanceLongRequest(_ connection: Connection.Pointer, handler: some RequestHandler) {
         let lateCount = handler.lateCount
         let isWhole =
-            connection.pointee.longAnswer == nil
+            connection.pointee.incrementalResponse == nil
             ? beginAnswer(connection, handler: handler) : continueAnswer(connection)
         guard isWhole else { return sockets.requeue(connection) }
         connection.pointee.awaitsTurn = false
@@ -365,13 +365,13 @@ struct RequestDispatcher: ~Copyable {
         let rest =
             if let session = connection.pointee.session { begin(session, handler) } else { begin(connection, handler) }
         guard let rest else { return true }
-        connection.pointee.longAnswer = rest
+        connection.pointee.incrementalResponse = rest
         connection.pointee.partialAnswer = OutputBuffer(capacity: Self.partialBytes)
         return false
     }
 
     /// Starts the first request in the connection's buffer. Returns the remaining work, if there is any.
-    private func begin(_ connection: Connection.Pointer, _ handler: some RequestHandler) -> (any LongAnswer)? {
+    private func begin(_ connection: Connection.Pointer, _ handler: some RequestHandler) -> (any IncrementalResponse)? {
         let begun = connection.pointee.protocolState.begin(
             connection.pointee.input.bytes,
             handler: handler,
@@ -387,7 +387,7 @@ struct RequestDispatcher: ~Copyable {
     }
 
     /// Starts the session's next request. Returns the remaining work, if there is any.
-    private func begin(_ session: any PortSession, _ handler: some RequestHandler) -> (any LongAnswer)? {
+    private func begin(_ session: any PortSession, _ handler: some RequestHandler) -> (any IncrementalResponse)? {
         withUnsafeTemporaryAllocation(of: RequestFrame.self, capacity: 1) { requests in
             let count = session.peekRequests(into: requests, now: sockets.clock.now, turn: turn)
             guard count == 1, !requests[0].method.isShort else { return nil }
@@ -398,12 +398,12 @@ struct RequestDispatcher: ~Copyable {
 
     /// Runs the steps of one turn. Returns whether the response is complete.
     private mutating func continueAnswer(_ connection: Connection.Pointer) -> Bool {
-        guard let answer = connection.pointee.longAnswer, let partial = connection.pointee.partialAnswer else {
+        guard let answer = connection.pointee.incrementalResponse, let partial = connection.pointee.partialAnswer else {
             return true
         }
         let steps = Turn(until: SteadyClock.stopwatch.later(byNanoseconds: Self.stepsNanoseconds))
         while !answer.step(now: sockets.clock.now, output: partial) { if steps.isOver { return false } }
-        connection.pointee.longAnswer = nil
+        connection.pointee.incrementalResponse = nil
         connection.pointee.partialAnswer = nil
         if let session = connection.pointee.session {
             session.deliver(partial.bytes)
@@ -416,11 +416,11 @@ struct RequestDispatcher: ~Copyable {
     // MARK: Late responses
 
     /// Sends the responses that have arrived in the mailbox, with one write for each connection.
-    mutating func sendLateAnswers() {
+    mutating func sendDeferredResponses() {
         let late = mailbox.lateFrames
         defer { late.removeAll() }
-        if mailbox.hasLateAnswers {
-            for answer in mailbox.takeLateAnswers() {
+        if mailbox.hasDeferredResponses {
+            for answer in mailbox.takeDeferredResponses() {
                 answer.frames.withUnsafeBytes { late.append($0, to: answer.connection) }
             }
         }

@@ -162,7 +162,7 @@ struct ServerLoop: ~Copyable {
         mailbox.busyNanoseconds.store(clock.busyNanoseconds, ordering: .relaxed)
         let pause = handler.endPass(now: clock.now)
         dialer.flush()
-        if mailbox.hasLateAnswers || !mailbox.lateFrames.runs.isEmpty { dispatcher.sendLateAnswers() }
+        if mailbox.hasDeferredResponses || !mailbox.lateFrames.runs.isEmpty { dispatcher.sendDeferredResponses() }
         return max(0, pause)
     }
 

@@ -14,8 +14,8 @@ import Synchronization
 /// A node's data directory: the records that were recovered at startup, and the threads that flush the write-ahead log
 /// and write checkpoints.
 struct DataDirectory: Sendable {
-    let log: RecordLog
-    let found: FoundRecords
+    let log: WriteAheadLog
+    let found: ReplayedShards
     let quarantineFolder: QuarantineDirectories
 
     /// The interval between flushes of the log while no write waits for one, and between rounds of checkpoint work.
@@ -36,7 +36,7 @@ struct DataDirectory: Sendable {
         do throws(LogError) {
             let disk = try disk(path)
             let logReplay = try LogReplay(disk: disk, identity: LogIdentity(cluster: cluster, node: node))
-            let found = try FoundRecords(logReplay, pool: pool, routing: routing)
+            let found = try ReplayedShards(logReplay, pool: pool, routing: routing)
             let report = logReplay.report
             let count = report.files.reduce(0) { $0 + $1.records }
             logger.info("read \(count) records from \(path)")
@@ -61,7 +61,7 @@ struct DataDirectory: Sendable {
         do throws(DiskError) { return try FileDisk(path: path, creates: true) } catch { throw .disk(error) }
     }
 
-    private static func start(_ logReplay: LogReplay) throws(LogError) -> RecordLog {
+    private static func start(_ logReplay: LogReplay) throws(LogError) -> WriteAheadLog {
         do throws(DiskError) { return try logReplay.start(now: SteadyClock().now.milliseconds) } catch {
             throw .disk(error)
         }

@@ -143,9 +143,9 @@ package final class NodeServer: Sendable {
     }
 
     /// The node's current status and counters, for the admin port.
-    var reading: NodeReading {
+    var reading: MetricsSnapshot {
         let now = environment.now
-        return NodeReading(
+        return MetricsSnapshot(
             status: node.status(now: now),
             map: node.map,
             readiness: node.readiness,

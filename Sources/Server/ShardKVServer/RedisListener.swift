@@ -79,7 +79,7 @@ private struct NodeAsRedisHost: RedisHost {
     }
 
     var now: MonotonicTime { SteadyClock().now }
-    var figures: RedisFigures { node.redisFigures }
+    var statistics: RedisStatistics { node.redisStatistics }
     var subscribers: any SubscriberRegistry { node.redis.subscribers }
     var expensiveCalls: [SlowCall] { node.expensiveCalls }
     var protectedDatabases: [Int] { node.protectedDatabases }

@@ -23,7 +23,7 @@ final class ServerEnvironment: NodeEnvironment {
     private let clock = SteadyClock()
     private let eventLoopGroup: any EventLoopGroup
     private let registry: GenerationalRegistry
-    private let introducer: Introducer
+    private let introducer: PeerAuthenticator
     private let credentials: TLSCredentials?
     /// Sends requests to other nodes. Its connections live in the server's event loops.
     let dialer: Dialer
@@ -33,7 +33,7 @@ final class ServerEnvironment: NodeEnvironment {
     init(
         registry: GenerationalRegistry,
         times: ReplicationTimes,
-        introducer: Introducer,
+        introducer: PeerAuthenticator,
         credentials: TLSCredentials?,
         eventLoopGroup: any EventLoopGroup
     ) {

@@ -129,7 +129,7 @@ struct Startup {
     }
 
     private func awaitRebuild(
-        because objection: Admission.Objection,
+        because objection: RegistrationCheck.Objection,
         _ node: Node,
         _ data: DataDirectory,
         _ environment: ServerEnvironment
@@ -230,7 +230,7 @@ struct Startup {
         ServerEnvironment(
             registry: membership.registry,
             times: ReplicationTimes(),
-            introducer: Introducer(memberOf: identity, node: configuration.node, process: membership.process),
+            introducer: PeerAuthenticator(memberOf: identity, node: configuration.node, process: membership.process),
             credentials: peerTLS?.credentials,
             eventLoopGroup: MultiThreadedEventLoopGroup.singleton
         )

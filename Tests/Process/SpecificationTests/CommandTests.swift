@@ -24,7 +24,7 @@ extension Specification {
             #expect(try await cluster.get(key).exitCode == 1)
         }
 
-        @Test func everyReplicaHasAValueAndNoOtherNode() async throws {
+        @Test func valueIsStoredOnlyOnItsShardsReplicas() async throws {
             let cluster = try await Cluster.own(.initOptions(["--replicas", "2"]))
             #expect(try await cluster.set("color", "green").exitCode == 0)
             var holders = 0
@@ -39,7 +39,7 @@ extension Specification {
             #expect(holders == 2)
         }
 
-        @Test func aServersAddressIsEnough() async throws {
+        @Test func commandsWorkWithOnlySeedAddresses() async throws {
             let cluster = try await Cluster.shared()
             let key = uniqueKey()
             let nodes = "127.0.0.1:\(cluster.port("n3")),127.0.0.1:\(cluster.port("n1"))"
@@ -65,7 +65,7 @@ extension Specification {
             #expect(empty.exitCode == 0 && empty.output.isEmpty, "an empty value is a value")
         }
 
-        @Test func argumentsAreAnyBytes() async throws {
+        @Test func keyAndValueArgumentsAcceptNonUTF8Bytes() async throws {
             let cluster = try await Cluster.shared()
             // A shell, because Foundation passes text only.
             let script = #"""
@@ -109,7 +109,7 @@ extension Specification {
         }
 
         /// From the key to the node that a read would ask, and why.
-        @Test(.slow) func explainShowsTheWayOfAKey() async throws {
+        @Test(.slow) func explainShowsKeyRoutingAndReplicaHealth() async throws {
             let cluster = try await Cluster.own(.mapFile([[1, 2, 3], [1, 2, 3]]))
             #expect(try await cluster.set("a", "value").exitCode == 0)
             func explain() async throws -> [String: String] {
@@ -157,7 +157,7 @@ extension Specification {
             #expect(unknownNode.exitCode >= 2 && unknownNode.errors.contains("n9"), "\(unknownNode.errors)")
         }
 
-        @Test func aShardWithoutNodesIsNamed() async throws {
+        @Test func errorIdentifiesUnassignedShard() async throws {
             let cluster = try await Cluster.own(.mapFile([[1], []]))
             let environment = try await shardkv("get", "k", environment: cluster.clientEnvironment)
             #expect(environment.exitCode != 64, "the environment names the map: \(environment.errors)")
@@ -192,7 +192,7 @@ extension Specification {
             #expect(lines[12].hasPrefix("ERROR INVALID_ARGUMENT"))
         }
 
-        @Test func contentsAndStatus() async throws {
+        @Test func contentsListsRecordsAndStatusListsNodes() async throws {
             let cluster = try await Cluster.own(.mapFile([[1, 2], [2]]))
             try await cluster.fill((0..<50).map { "set key\($0) value\($0)" })
             var found = 0
@@ -209,7 +209,7 @@ extension Specification {
             #expect(status.text.contains("n1") && status.text.contains("n2"))
         }
 
-        @Test func stressReportsAndChecks() async throws {
+        @Test func stressVerifiesResponsesAndReportsStatistics() async throws {
             // On a busy machine any rate is an overload, and servers would rightly refuse a part of it.
             let cluster = try await Cluster.own(.serverOptions(["--max-wait", "0"]))
             let latencyLog = cluster.directory.appending(path: "latencies").path
@@ -248,7 +248,7 @@ extension Specification {
         }
 
         /// What a cluster holds, copied through the shell, TTLs included.
-        @Test func contentsAreTheShellsInput() async throws {
+        @Test func contentsOutputIsValidShellSetInput() async throws {
             let cluster = try await Cluster.own(.shards(1))
             try await cluster.fill(["set a 1", "set b 2 3600000"])
             let contents = try await cluster.run("contents", "1")

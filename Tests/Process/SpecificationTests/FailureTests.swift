@@ -9,7 +9,7 @@ extension Specification {
     /// Replicas that die or hang.
     @Suite(.serialized)
     struct FailureTests {
-        @Test func aKilledReplicaFailsNoGet() async throws {
+        @Test func getsSucceedWhenReplicaIsKilled() async throws {
             let cluster = try await Cluster.own()
             try await cluster.fill((0..<50).map { "set key\($0) value\($0)" })
             let client = try cluster.patientClient()
@@ -30,7 +30,7 @@ extension Specification {
             await client.close()
         }
 
-        @Test func aHungReplicaCostsAnAttemptAndNotTheCall() async throws {
+        @Test func readsAndWritesSucceedDespiteHungReplica() async throws {
             let cluster = try await Cluster.own()
             #expect(try await cluster.set("k", "v").exitCode == 0)
             cluster.server("n1").signal(SIGSTOP)
@@ -49,7 +49,7 @@ extension Specification {
         }
 
         /// More than a server takes in advance of one connection.
-        @Test(.slow) func manyWritesCostNoReplica() async throws {
+        @Test(.slow) func highWriteVolumeDoesNotEvictReplicas() async throws {
             let cluster = try await Cluster.own()
             let client = try cluster.patientClient()
             let value = [UInt8](repeating: 1, count: 1 << 20)
@@ -58,7 +58,7 @@ extension Specification {
             #expect(!cluster.logs.contains("went on without"), "\(cluster.logs)")
         }
 
-        @Test func oneOfTwoReplicasTakesWritesAloneAndTheOtherComesBack() async throws {
+        @Test func soleSurvivorAcceptsWritesAndRestartedReplicaCatchesUp() async throws {
             let cluster = try await Cluster.own(.mapFile([[1, 2]]))
             cluster.server("n2").signal(SIGKILL)
             _ = try await cluster.server("n2").finish()
@@ -110,7 +110,7 @@ extension Specification {
             #expect(values == (0..<100).map { "value\($0)" })
         }
 
-        @Test(.slow) func aBatchOfWritesMayBeLargerThanOneRequest() async throws {
+        @Test(.slow) func replicationBatchMayExceedClientRequestSizeLimit() async throws {
             let limits = ["--max-key-bytes", "100", "--max-value-bytes", "1000"]
             let cluster = try await Cluster.own(.initOptions(limits))
             let client = try cluster.patientClient()

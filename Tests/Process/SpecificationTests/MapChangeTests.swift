@@ -10,7 +10,7 @@ extension Specification {
     /// Shard maps that change under running servers.
     @Suite(.serialized)
     struct MapChangeTests {
-        @Test func oneStepMoveLosesNothing() async throws {
+        @Test func moveToDisjointReplicaSetLosesNoData() async throws {
             let cluster = try await Cluster.own(.mapFile([[1], [1]]), .nodes(2), .noDisks)
             // In full, a shard has more than 4 MiB, which is larger than any page.
             let count = inputSize(small: 100, full: 1500)
@@ -124,7 +124,7 @@ extension Specification {
             #expect(try await cluster.get("k").text == "v")
         }
 
-        @Test func mapFilesNamedOrReplacedInAnyWayAreFollowed() async throws {
+        @Test func mapReloadsAfterSymlinkSwapWithRelativeOrUnnormalizedPath() async throws {
             let cluster = try await Cluster.unstarted(.mapFile([[1]]), .nodes(2), .noTLS)
             let directory = cluster.directory
             // As Kubernetes does: map.json → data/map.json, data → the newest directory.

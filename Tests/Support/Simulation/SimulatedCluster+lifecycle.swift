@@ -20,7 +20,7 @@ extension SimulatedCluster {
             let task = SimulatedTask(on: process.name, as: process, in: self) { [self] task in
                 do { try await enroll(process, task) } catch {
                     if task.isCancelled { return }
-                    if (error as? Admission.Objection)?.isLeftOut == true { return refuse(process.name) }
+                    if (error as? RegistrationCheck.Objection)?.isLeftOut == true { return refuse(process.name) }
                     after(100) { self.enroll(process) }
                 }
             }

@@ -326,7 +326,7 @@ package final class SimulatedLoop: @unchecked Sendable {
         if wait < 60 { planPass(in: UInt64(max(1, wait))) }
     }
 
-    fileprivate func take(_ answer: LateAnswer) {
+    fileprivate func take(_ answer: DeferredResponse) {
         if let connection = natives[answer.connection] { return deliver(answer.frames, to: connection) }
         guard let connection = ports[answer.connection] else { return }
         connection.lateFrames += answer.frames
@@ -335,10 +335,10 @@ package final class SimulatedLoop: @unchecked Sendable {
 }
 
 /// Takes the responses that a handler gives after their batch.
-private final class Mailbox: LateAnswers, @unchecked Sendable {
+private final class Mailbox: DeferredResponseSink, @unchecked Sendable {
     unowned var loop: SimulatedLoop?
 
     func wake() { loop?.planPass() }
 
-    func send(_ answer: LateAnswer) { loop?.take(answer) }
+    func send(_ answer: DeferredResponse) { loop?.take(answer) }
 }

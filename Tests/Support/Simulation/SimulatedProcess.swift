@@ -50,7 +50,7 @@ package final class SimulatedProcess {
     private(set) var diskIncarnation: UInt64 = 0
 
     /// The write-ahead log, or nil if the records are kept in memory only.
-    private(set) var log: RecordLog?
+    private(set) var log: WriteAheadLog?
     /// When it next flushes unasked, and until when its disk is busy, by the cluster's time.
     var nextFlush: UInt64 = 0
     var diskBusyUntil: UInt64 = 0

@@ -8,8 +8,8 @@ internal import SimulatedDisk
 
 /// What a simulated process finds on its machine's disk, and the log that goes on there.
 struct StoredData {
-    let log: RecordLog
-    let found: FoundRecords
+    let log: WriteAheadLog
+    let found: ReplayedShards
 
     /// - Parameters:
     ///   - fileBytes: the room for records in each file of the log.
@@ -25,7 +25,7 @@ struct StoredData {
         bufferBytes: Int?,
         now: MonotonicTime
     ) throws {
-        var configuration = RecordLog.Configuration()
+        var configuration = WriteAheadLog.Configuration()
         // A history fills several. Each begins with the node's copy of the registry.
         configuration.segmentBytes = fileBytes + (2 + cluster.shardCount) * 768
         configuration.frameBytes = frameBytes
@@ -35,7 +35,7 @@ struct StoredData {
             identity: LogIdentity(cluster: cluster.name, node: node),
             configuration: configuration
         )
-        found = try FoundRecords(
+        found = try ReplayedShards(
             logReplay,
             pool: pool,
             routing: cluster.routing,

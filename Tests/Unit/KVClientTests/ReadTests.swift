@@ -11,7 +11,7 @@ import Testing
         #expect(cluster.network.arrivals.map(\.node) == ["n1"])
     }
 
-    @Test func aMissingKeyIsAnAnswer() throws {
+    @Test func missingKeyDoesNotTriggerFailover() throws {
         let cluster = try TestCluster(["n1", "n2"])
         #expect(try cluster.get() == nil)
         #expect(cluster.network.arrivals.count == 1)
@@ -27,7 +27,7 @@ import Testing
     }
 
     /// n1 hangs: after its share of the deadline n2 is asked too, and n1 is left out from then on.
-    @Test func aHungReplicaCostsItsShareAndIsThenAvoided() throws {
+    @Test func hungReplicaIsEjectedAfterAttemptTimeout() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.store("v")
         cluster.network.script("n1", .hang)
@@ -40,7 +40,7 @@ import Testing
     }
 
     /// The shard's primary has died, and n1 waits for the next one before it answers. The others hang.
-    @Test func aReplicaThatNeedsLongIsNotGivenUp() throws {
+    @Test func slowResponseIsAcceptedAfterOtherReplicasAreTried() throws {
         let cluster = try TestCluster(["n1", "n2", "n3"])
         cluster.store("v")
         cluster.network.script("n1", .serveLate(900))
@@ -53,7 +53,7 @@ import Testing
     }
 
     /// After a while one read tries the node again, and no other until that one's outcome is known.
-    @Test func aHungReplicaIsProbedByOneReadAndComesBack() throws {
+    @Test func ejectedReplicaIsProbedByOneReadAndRestoredOnSuccess() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.network.script("n1", .hang, .hang, .serve)
         _ = try cluster.get()
@@ -71,7 +71,7 @@ import Testing
     }
 
     /// A node that has never had the shard says nothing of the one that has it.
-    @Test func anUnreachableReplicaIsNoMissingKey() throws {
+    @Test func unreachableReplicaYieldsUnavailableRatherThanNotFound() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.network.script("n1", .fail(refused))
         cluster.network.script("n2", .fail(RPCError(.notFound, "not here", reason: .notHosted)))
@@ -79,7 +79,7 @@ import Testing
         #expect(failure?.code == .unavailable)
     }
 
-    @Test func theLastErrorStandsForAllAndNamesEachReplica() throws {
+    @Test func failureUsesLastErrorCodeAndListsEachReplica() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.network.script("n1", .fail(refused))
         cluster.network.script("n2", .fail(RPCError(.internal, "broken")))
@@ -90,7 +90,7 @@ import Testing
         #expect(failure?.isIndeterminate == false)
     }
 
-    @Test func anErrorOfTheRequestIsNotTriedElsewhere() throws {
+    @Test func invalidArgumentIsNotRetriedOnOtherReplicas() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.network.script("n1", .fail(RPCError(.invalidArgument, "too long")))
         #expect(throws: CallFailure.self) { try cluster.get() }
@@ -108,7 +108,7 @@ import Testing
         #expect(cluster.now == start + 20)
     }
 
-    @Test func neverReadyEndsByTheDeadline() throws {
+    @Test func readFailsByDeadlineIfReplicaIsNeverReady() throws {
         let cluster = try TestCluster(["n1"])
         cluster.network.script("n1", .fail(notReady))
         let start = cluster.now
@@ -128,7 +128,7 @@ import Testing
         #expect(cluster.network.arrivals.map(\.node) == ["n1", "n2", "n3", "n4"])
     }
 
-    @Test func aDeadClusterIsToldAtOnce() throws {
+    @Test func readFailsImmediatelyWhenAllNodesRefuseConnections() throws {
         let cluster = try TestCluster(["n1"])
         for node in ["n1", "n2", "n3", "n4"] { cluster.network.script(node, .fail(refused)) }
         let start = cluster.now
@@ -149,14 +149,14 @@ import Testing
         #expect(failure?.message == "shard 1 has no node in the shard map")
     }
 
-    @Test func anEmptyKeyIsRefusedHere() throws {
+    @Test func emptyKeyIsRejectedClientSide() throws {
         let cluster = try TestCluster(["n1"])
         let failure = #expect(throws: CallFailure.self) { try cluster.get("") }
         #expect(failure?.code == .invalidArgument)
         #expect(cluster.network.arrivals.isEmpty)
     }
 
-    @Test func aCancelledReadEndsAtOnceAndItsNodesAreTold() throws {
+    @Test func cancelledReadFailsImmediatelyAndCancelsInFlightRequests() throws {
         let cluster = try TestCluster(["n1", "n2"])
         for node in ["n1", "n2"] { cluster.network.script(node, .hang) }
         let read = cluster.startGet()
@@ -198,7 +198,7 @@ import Testing
         #expect(cluster.network.cancelled == ["n1"])
     }
 
-    @Test func aNodeThatAHedgeHasOvertakenIsAvoidedUntilItsNextSignOfLife() throws {
+    @Test func nodeThatLosesToHedgeIsAvoidedUntilItResponds() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.network.script("n1", .hang, .serve)
         for _ in 0..<5 { _ = try cluster.get(isHedged: true) }
@@ -218,7 +218,7 @@ import Testing
     }
 
     /// More reads are on their way to n1 than the budget has hedges. The first hedges show that n1 is silent.
-    @Test func theHedgesOfASilentNodeNeedNoBudget() throws {
+    @Test func hedgesForUnresponsiveNodeBypassRetryBudget() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.network.script("n1", .hang)
         cluster.network.script("n2", .serveLate(1))
@@ -228,7 +228,7 @@ import Testing
         #expect(cluster.now == start + 41)
     }
 
-    @Test func readsOfDistantReplicasAreSoonHedgedNoMore() throws {
+    @Test func hedgeDelayAdaptsToHighLatencyReplicas() throws {
         let cluster = try TestCluster(["n1", "n2"])
         for node in ["n1", "n2"] { cluster.network.script(node, .serveLate(50)) }
         for _ in 0..<100 { _ = try cluster.get(isHedged: true) }
@@ -236,14 +236,14 @@ import Testing
     }
 
     /// A thousand reads were on their way when their node was cut off.
-    @Test func whatFollowsASilentNodeNeedsNoBudget() throws {
+    @Test func failoverFromUnresponsiveNodeBypassesRetryBudget() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.network.script("n1", .hang)
         let reads = (0..<1000).map { _ in cluster.startGet() }
         for read in reads { #expect(throws: Never.self) { try cluster.end(of: read) } }
     }
 
-    @Test func hedgesTakeFromTheBudget() throws {
+    @Test func hedgesConsumeRetryBudget() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.network.script("n1", .hang)
         let before = cluster.client.retryBudget.saved(now: cluster.world.monotonicMicroseconds)
@@ -253,7 +253,7 @@ import Testing
 
     /// n1 hangs, or it only takes longer than the hedge: what it sends to others is a sign that it lives.
     @Test(arguments: [false, true])
-    func aNodeThatIsAlwaysOvertakenIsLeftOutIfItIsSilent(isSlow: Bool) throws {
+    func nodeThatAlwaysLosesToHedgesIsEjectedOnlyIfUnresponsive(isSlow: Bool) throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.network.script("n1", .hang)
         let node = cluster.client.nodes.state(of: "n1")
@@ -270,7 +270,7 @@ import Testing
     // MARK: Calls by tasks
 
     /// The usual call waits for one answer; whatever else happens goes the same way as without tasks.
-    @Test func tasksReadTheSame() async throws {
+    @Test func asyncReadsFailOverLikeCallbackReads() async throws {
         let cluster = try TestCluster(["n1", "n2"], isPrompt: true)
         cluster.store("v")
         let request = GetRequest(key: Array("k".utf8))
@@ -285,7 +285,7 @@ import Testing
         }
     }
 
-    @Test func aTaskThatIsCancelledEndsItsRead() async throws {
+    @Test func taskCancellationCancelsRead() async throws {
         let cluster = try TestCluster(["n1", "n2"], isPrompt: true)
         cluster.network.script("n1", .hang)
         let read = Task {

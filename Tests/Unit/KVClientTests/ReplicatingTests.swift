@@ -14,7 +14,7 @@ import Testing
         return cluster
     }
 
-    @Test func aWriteEndsAtTheLastReceipt() throws {
+    @Test func writeCompletesOnceAllFollowersAcknowledge() throws {
         let cluster = try cluster()
         cluster.network.script("n1", .serveLate(20))
         cluster.network.script("n3", .serveLate(5))
@@ -25,7 +25,7 @@ import Testing
         #expect(cluster.network.arrivals.allSatisfy { $0.time == start } && cluster.network.cancelled.isEmpty)
     }
 
-    @Test func tasksReplicateToo() async throws {
+    @Test func asyncWriteCompletesOnFollowerAcks() async throws {
         let cluster = try cluster(isPrompt: true)
         cluster.network.script("n1", .hang)
         _ = try await cluster.client.write(SetRequest(key: [1], value: []), timeoutMilliseconds: 1000)
@@ -33,7 +33,7 @@ import Testing
     }
 
     @Test(arguments: [TestNetwork.Behaviour.hang, .fail(refused), .cut])
-    func withoutAllReceiptsAWriteEndsAtThePrimarysAnswer(behaviour: TestNetwork.Behaviour) throws {
+    func writeWaitsForPrimaryWhenFollowerAckIsMissing(behaviour: TestNetwork.Behaviour) throws {
         let cluster = try cluster()
         cluster.network.script("n1", .serveLate(20))
         cluster.network.script("n2", behaviour)
@@ -42,7 +42,7 @@ import Testing
         #expect(cluster.now == start + 20 && cluster.network.sets.count == 1)
     }
 
-    @Test func onlyEqualReceiptsOfTheClientsViewCount() throws {
+    @Test func followerAcksMustAgreeOnVersionAndMatchClientView() throws {
         let route = try #require(try cluster().client.route(of: [1]))
         func ends(_ first: Receipt, _ second: Receipt) throws -> Bool {
             var receipts = try #require(Receipts(for: SetRequest(key: [1]), along: route))
@@ -57,7 +57,7 @@ import Testing
     }
 
     /// The primary accepts a write with any view, so it would never tell the new one.
-    @Test func theClientLearnsTheViewThatItLacks() throws {
+    @Test func clientRefreshesMissingOrStaleView() throws {
         let cluster = try TestCluster(["n1", "n2", "n3"], replicatesWrites: true)
         cluster.network.script("n1", .serveLate(20))
         for (round, number) in [(1, 7), (2, 8)] as [(Int, UInt64)] {
@@ -82,13 +82,13 @@ import Testing
         #expect(cluster.client.writesEndedOnReceipts > 0)
     }
 
-    @Test(arguments: [0, 100]) func aLockIsReplicatedUnlessItMayWait(wait: Int) throws {
+    @Test(arguments: [0, 100]) func clientSendsOnlyNonBlockingLocksToFollowers(wait: Int) throws {
         let cluster = try cluster()
         try cluster.write(LockRequest(key: [1], owner: [1], ttlMilliseconds: 1000, waitMilliseconds: wait))
         #expect(cluster.network.copies.count == (wait == 0 ? 2 : 0))
     }
 
-    @Test func copiesLeaveNoRefusedWriteInDoubt() throws {
+    @Test func followerFailuresDoNotMakeRejectedWriteIndeterminate() throws {
         let cluster = try cluster()
         cluster.network.script("n1", .fail(RPCError(.resourceExhausted, "full", reason: .memoryFull)))
         cluster.network.script("n2", .cut)

@@ -5,13 +5,13 @@ import Testing
 /// Flipped bits and read errors: what they cost, and how the scrubber finds them.
 @Suite struct DamageTests {
     private let disk = SimulatedDisk(seed: 1)
-    private let log: RecordLog
+    private let log: WriteAheadLog
     private let file: String
     private static let shards = 1...40
     private let rows = shards.map { Row("key \($0).", String(repeating: "v", count: 1000), at: UInt64($0)) }
 
-    private static var configuration: RecordLog.Configuration {
-        var configuration = RecordLog.Configuration()
+    private static var configuration: WriteAheadLog.Configuration {
+        var configuration = WriteAheadLog.Configuration()
         configuration.segmentBytes = 64 << 10
         return configuration
     }

@@ -6,7 +6,7 @@ import Testing
 /// A disk in trouble, one story each.
 @Suite struct FailureTests {
     private let disk = SimulatedDisk(seed: 1)
-    private let log: RecordLog
+    private let log: WriteAheadLog
     private let appender: LogAppender
 
     init() throws {
@@ -220,7 +220,7 @@ import Testing
 
     @Test func aLogWithoutAReserveNeedsOneFile() throws {
         let disk = SimulatedDisk(seed: 1)
-        var configuration = RecordLog.Configuration.small
+        var configuration = WriteAheadLog.Configuration.small
         configuration.reservedSegments = 0
         let log = try Loaded(disk, configuration).logReplay.start(now: 0)
         #expect(try log.state == .healthy && !disk.names().contains { $0.hasPrefix("spare") })

@@ -30,7 +30,7 @@ import Testing
         let path = Self.newPath()
         defer { try? FileManager.default.removeItem(atPath: path) }
         let table = Table()
-        var configuration = RecordLog.Configuration.small
+        var configuration = WriteAheadLog.Configuration.small
         configuration.maxBufferedBytes = .max
         let log = try Loaded(FileDisk(path: path, creates: true), configuration).logReplay.start(now: 0)
         await withTaskGroup { group in

@@ -71,7 +71,7 @@ import Testing
         let appender = log.makeAppender()
         let version = Version(rawValue: 5)
         Row("k", "", at: 5).withRecord {
-            let renewal = LogRenewal(key: $0.key, previous: Version(rawValue: 2), version: version, deadline: 9)
+            let renewal = LogExpiryUpdate(key: $0.key, previous: Version(rawValue: 2), version: version, deadline: 9)
             appender.append(together: [LogEntry.renewal(renewal)])
         }
         let events: [ShardEvent] = [
@@ -149,7 +149,7 @@ import Testing
         #expect(files.count == 1)
         let size = try #require(disk.contents(of: files[0])).count
         var counts: Set<Int> = []
-        for end in stride(from: SegmentHeader.size, to: size, by: 8) {
+        for end in stride(from: LogSegmentHeader.size, to: size, by: 8) {
             let loaded = try damaged(files[0]) { bytes in
                 for index in end..<bytes.count { bytes[index] = 0 }
             }
@@ -164,7 +164,7 @@ import Testing
     @Test func damageIsToldFromATornEnd() throws {
         try write()
         let file = try #require(try disk.names().first { $0.hasPrefix("log") })
-        let first = try damaged(file) { $0[SegmentHeader.size + 90] ^= 1 }
+        let first = try damaged(file) { $0[LogSegmentHeader.size + 90] ^= 1 }
         #expect(first.rows.count == 36)
         #expect(first.faults == [.damaged(file: file, bytes: 4096..<(4096 + 64 + 64))])
         let last = try #require(disk.contents(of: file)?.lastIndex { $0 != 0 })
@@ -213,7 +213,7 @@ import Testing
         appender.append(Row("last", "", at: 501))
         #expect(log.flush(now: 0))
         let newest = try #require(try disk.names().filter { $0.hasPrefix("log") }.last)
-        let loaded = try damaged(newest) { $0[SegmentHeader.size] ^= 1 }
+        let loaded = try damaged(newest) { $0[LogSegmentHeader.size] ^= 1 }
         #expect(loaded.rows["copy"] == nil && loaded.rows["last"] != nil && loaded.faults.count == 1)
     }
 }

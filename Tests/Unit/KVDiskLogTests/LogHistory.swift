@@ -88,7 +88,7 @@ struct LogHistory {
     private var now: UInt64 = 1_000_000
     private var counter: UInt64 = 0
 
-    private var log: RecordLog!
+    private var log: WriteAheadLog!
     private var appenders: [LogAppender] = []
     private var sweep: Sweep?
     private var shards = [Shard](repeating: Shard(moments: [Copy()]), count: shardCount)
@@ -105,8 +105,8 @@ struct LogHistory {
         disk = SimulatedDisk(seed: scenario.seed)
     }
 
-    private var configuration: RecordLog.Configuration {
-        var configuration = RecordLog.Configuration()
+    private var configuration: WriteAheadLog.Configuration {
+        var configuration = WriteAheadLog.Configuration()
         configuration.segmentBytes = 8 << 10
         configuration.frameBytes = 512
         if scenario.hasFailures { configuration.maxBufferedBytes = 2 << 10 }
@@ -188,7 +188,12 @@ struct LogHistory {
             }
         case .renewal(let row, let previous):
             row.withRecord {
-                let renewal = LogRenewal(key: $0.key, previous: previous, version: $0.version, deadline: $0.deadline)
+                let renewal = LogExpiryUpdate(
+                    key: $0.key,
+                    previous: previous,
+                    version: $0.version,
+                    deadline: $0.deadline
+                )
                 appender.append(together: [LogEntry.renewal(renewal)], of: shard)
             }
         case .event(let event): appender.append(event, of: shard)

@@ -7,7 +7,7 @@ struct Loaded {
     /// The last record of each key.
     var rows: [String: Row] = [:]
 
-    init(_ disk: any Disk, _ configuration: RecordLog.Configuration = .small) throws(LogError) {
+    init(_ disk: any Disk, _ configuration: WriteAheadLog.Configuration = .small) throws(LogError) {
         logReplay = try LogReplay(disk: disk, identity: .test, configuration: configuration)
         while logReplay.loadNext({ entry in
             guard case .record(let record) = entry else { return }
@@ -16,14 +16,14 @@ struct Loaded {
         }) {}
     }
 
-    var faults: [LogFault] { logReplay.report.faults }
+    var faults: [LogDataLoss] { logReplay.report.faults }
 }
 
 extension LogIdentity {
     static let test = LogIdentity(cluster: "c1", node: "n1")
 }
 
-extension RecordLog.Configuration {
+extension WriteAheadLog.Configuration {
     /// Segments that fill soon.
     static var small: Self {
         var configuration = Self()
@@ -34,7 +34,7 @@ extension RecordLog.Configuration {
     }
 }
 
-extension RecordLog {
+extension WriteAheadLog {
     /// A complete checkpoint of these rows. It reads them after it has begun, as a sweep does.
     func checkpoint(_ rows: @autoclosure () -> some Collection<Row>) throws {
         let checkpoint = try beginCheckpoint(bytes: rows().count * 32)

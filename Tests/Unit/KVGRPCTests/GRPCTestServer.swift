@@ -24,7 +24,7 @@ final class EchoHandler: RequestHandler {
         }
     }
 
-    private final class Steps: LongAnswer {
+    private final class Steps: IncrementalResponse {
         let requestID: UInt32
         var stepsLeft = 100
 
@@ -40,12 +40,12 @@ final class EchoHandler: RequestHandler {
 
     private let writer = ResponseFrames()
     let meter = CallMeter(isShared: true) { SteadyClock.stopwatch }
-    private let answers: any LateAnswers
+    private let answers: any DeferredResponseSink
     private let shared: Shared
     let authenticator: (any Authenticator)?
     private(set) var lateCount = 0
 
-    init(_ answers: any LateAnswers, _ shared: Shared, isGuarded: Bool) {
+    init(_ answers: any DeferredResponseSink, _ shared: Shared, isGuarded: Bool) {
         self.answers = answers
         self.shared = shared
         authenticator = isGuarded ? TwoTokens(shared) : nil
@@ -94,7 +94,7 @@ final class EchoHandler: RequestHandler {
         return nil
     }
 
-    func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
+    func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any IncrementalResponse)? {
         Steps(request.requestID)
     }
 

@@ -66,7 +66,7 @@ extension ClusterState {
     /// Time passes in ticks.
     /// - Parameter heard: the nodes that answer meanwhile, each with the nodes to which its links are down.
     mutating func pass(_ milliseconds: UInt64, heard: [String: [String]] = [:], partners: Set<String> = ["n2", "n3"]) {
-        var neighborhood = Neighborhood()
+        var neighborhood = TopologySummary()
         neighborhood.partners = partners
         for _ in 0..<milliseconds / ReplicationTimes.tick {
             links.advance(to: now + ReplicationTimes.tick)

@@ -41,7 +41,7 @@ import Testing
         }
     }
 
-    @Test func onlyServersGetTombstonesAndValuesPastTheirDeadline() throws {
+    @Test func onlyPeersReceiveTombstonesAndExpiredValues() throws {
         let server = Server(shardCount: 1)
         _ = try server.call(SetRequest(key: [1], value: [1], ttlMilliseconds: 10))
         let second = try server.call(SetRequest(key: [2], value: [2], withVersion: true)).version
@@ -71,7 +71,7 @@ import Testing
     }
 
     /// One shard has a digest of half a megabyte, and many shards have small ones.
-    @Test(arguments: [1, 8, 1000]) func theStatusIsWrittenInSteps(shardCount: Int) throws {
+    @Test(arguments: [1, 8, 1000]) func statusResponseIsBuiltIncrementally(shardCount: Int) throws {
         let (server, twin) = (Server(shardCount: shardCount), Server(shardCount: shardCount))
         let set = SetRequest(key: server.key(shard: shardCount), value: [1], withVersion: true)
         let version = try server.call(set).version
@@ -85,7 +85,7 @@ import Testing
     }
 
     /// A page ends by what was looked at, though there is nothing to show.
-    @Test func tombstonesEndAPage() throws {
+    @Test func skippedTombstonesCountTowardPageScanLimit() throws {
         let server = Server(shardCount: 1)
         for number in 0..<8000 {
             _ = try server.call(SetRequest(key: Array("\(number)".utf8), value: []))
@@ -100,7 +100,7 @@ import Testing
         #expect(pages > 2 && found == 1)
     }
 
-    @Test func whatFitsNoFrameMustBePaged() throws {
+    @Test func oversizedShardContentsRequirePagination() throws {
         let limits = Limits(maxKeyBytes: 100, maxValueBytes: 1000)
         let server = Server(shardCount: 1, limits: limits, memoryLimitBytes: 8 << 20)
         for number in 1...700 {
@@ -117,7 +117,7 @@ import Testing
     }
 
     /// Each step finds its records small enough, but all together are too many.
-    @Test func aPageThatOutgrowsAFrameInALaterStepBeginsAgain() throws {
+    @Test func pageExceedingFrameLimitRestartsWithoutLossOrDuplicates() throws {
         let server = Server(shardCount: 1, limits: Limits(maxKeyBytes: 100, maxValueBytes: 1000))
         for number in 0..<1000 { _ = try server.call(SetRequest(key: Array("\(number)".utf8), value: [1])) }
         var (token, keys): ([UInt8], [[UInt8]]) = ([], [])
@@ -128,7 +128,7 @@ import Testing
         #expect(keys.count == 1000 && Set(keys).count == 1000)
     }
 
-    @Test func foreignPageTokensAreRefused() throws {
+    @Test func staleOrMalformedPageTokensAreRejected() throws {
         let (server, _) = try filled(50)
         let token = try server.call(GetShardContentsRequest(shard: 1, maxPageBytes: 1)).nextPageToken
         #expect(token.count == PageToken.byteCount)

@@ -42,8 +42,8 @@ import Testing
             server.node.flushLog()
         }
         disk.restart()
-        let hint = try #require(try LogReplay(disk: disk, identity: nil).hint(NodeNote.recordCounts))
-        #expect(NodeNote.numbers(hint) == [100])
+        let hint = try #require(try LogReplay(disk: disk, identity: nil).hint(NodeLogMetadata.recordCounts))
+        #expect(NodeLogMetadata.numbers(hint) == [100])
     }
 
     /// The write-ahead log drops the third record, because too much waits for the disk.

@@ -19,7 +19,7 @@ import Testing
         #expect(n1.submit(replicas.set(n1.key(shard: 32), [1])).isWaiting, "another shard takes a small write")
         replicas.settleCommits()
         for server in replicas.all {
-            server.maintain(milliseconds: 2 * Housekeeping.period)
+            server.maintain(milliseconds: 2 * RetentionHistory.period)
             #expect(server.node.budget.replication.load(ordering: .relaxed) == 0)
         }
     }
@@ -120,7 +120,7 @@ import Testing
         #expect((10_000..<14_000).allSatisfy(isTaken))
         #expect((100..<200).contains((9000..<10_000).reversed().prefix(300).count(where: isTaken)))
         #expect(isTaken(14_000))
-        replicas.n1.maintain(milliseconds: 2 * Housekeeping.period)
+        replicas.n1.maintain(milliseconds: 2 * RetentionHistory.period)
         #expect(isTaken(1))
     }
 

@@ -13,8 +13,8 @@ import Testing
 
 /// What a start finds on the disk is what the node had in memory, with the same position.
 @Suite struct PositionTests {
-    private func load(_ disk: SimulatedDisk, shardCount: Int = 1) throws -> FoundRecords {
-        try FoundRecords(
+    private func load(_ disk: SimulatedDisk, shardCount: Int = 1) throws -> ReplayedShards {
+        try ReplayedShards(
             LogReplay(disk: disk, identity: nil),
             pool: MemoryPool(hashSeed: 1),
             routing: KeyRouting(shardCount: shardCount)
@@ -22,7 +22,7 @@ import Testing
     }
 
     /// Flushes the write-ahead log of a node, and reads its disk.
-    private func load(_ index: Int, of replicas: Replicas) throws -> FoundRecords {
+    private func load(_ index: Int, of replicas: Replicas) throws -> ReplayedShards {
         replicas.all[index].node.flushLog()
         return try load(replicas.disks[index])
     }
@@ -128,7 +128,7 @@ import Testing
         try [UInt8]([1]).withUnsafeBytes { key in
             let checkpoint = try log.beginCheckpoint(bytes: 100)
             let (sweep, renewal) = (
-                checkpoint.makeAppender(), LogRenewal(key: key, previous: old, version: new, deadline: 1 << 42)
+                checkpoint.makeAppender(), LogExpiryUpdate(key: key, previous: old, version: new, deadline: 1 << 42)
             )
             sweep.append(LogRecord(key: key, value: key, version: old, deadline: 1, kind: .live))
             sweep.append(.isAt(old), of: 1)

@@ -201,8 +201,8 @@ extension Server {
 
 extension SimulatedDisk {
     /// A log that keeps 4 KiB in memory, and drops what is more.
-    func startLog() throws -> RecordLog {
-        var configuration = RecordLog.Configuration()
+    func startLog() throws -> WriteAheadLog {
+        var configuration = WriteAheadLog.Configuration()
         configuration.segmentBytes = 64 << 10
         configuration.frameBytes = 512
         configuration.maxBufferedBytes = 4 << 10

@@ -102,7 +102,7 @@ import Testing
         #expect(read.response?.value == [1])
     }
 
-    @Test(arguments: [false, true]) func heldAnswersEndWithTheirDeadlineOrTheirReplica(isDropped: Bool) {
+    @Test(arguments: [false, true]) func pendingResponsesEndWithTheirDeadlineOrTheirReplica(isDropped: Bool) {
         let write = n1.submit(replicas.set([1], [1]))
         let read = n1.submit(GetRequest(key: [1]))
         if isDropped { n1.node.replicas.drop(1) } else { n1.now += 5000 }
@@ -204,7 +204,7 @@ import Testing
         #expect(refused ?? 0 > 10_000)
         #expect(isTaken(from: 0), "a write without an id")
         for _ in 0..<3 {
-            replicas.pass(milliseconds: Housekeeping.period)
+            replicas.pass(milliseconds: RetentionHistory.period)
             n1.node.runHousekeeping()
         }
         #expect(isTaken(from: 50_000))
@@ -318,7 +318,7 @@ import Testing
         n1.node.replicas.drop(1)
         replicas.publish([n1]) { ($0.logStart, $0.hasEarlierLog) = ($0.view, true) }
         let cutoff = try #require(n1.submit(earlier).error).callCutoffMilliseconds
-        #expect(cutoff == n1.world.wall.milliseconds + CallTimes.afterLoss)
+        #expect(cutoff == n1.world.wall.milliseconds + DeduplicationTimeouts.afterLoss)
         var next = replicas.set([1], [2])
         next.call.began = cutoff + 1
         #expect(n1.submit(next).response != nil)

@@ -105,7 +105,7 @@ struct RequestIDTests {
         #expect(retry?.code == .unknown && retry?.reason == .tooOld)
         if hasGap {
             #expect(send(increment(id())).error?.reason == .tooOld)
-            replicas.pass(milliseconds: CallTimes.afterLoss)
+            replicas.pass(milliseconds: DeduplicationTimeouts.afterLoss)
         }
         #expect(send(increment(id())).response?.counter == 2)
     }

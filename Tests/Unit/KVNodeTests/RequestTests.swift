@@ -159,12 +159,12 @@ import Testing
     @Test func aCallFromTheFutureIsToldTheServersTime() throws {
         let server = Server()
         var set = SetRequest(key: [1], value: [1], call: CallID(client: 1, number: 1, firstOpen: 1, began: 0))
-        for began in [0, server.world.wall.milliseconds + CallTimes.ahead + 1, .max] {
+        for began in [0, server.world.wall.milliseconds + DeduplicationTimeouts.ahead + 1, .max] {
             set.call.began = began
             let error = #expect(throws: RPCError.self) { try server.call(set) }
             #expect(error?.reason == .tooOld && error?.serverTimeMilliseconds == server.world.wall.milliseconds)
         }
-        set.call.began = server.world.wall.milliseconds + CallTimes.ahead
+        set.call.began = server.world.wall.milliseconds + DeduplicationTimeouts.ahead
         _ = try server.call(set)
     }
 

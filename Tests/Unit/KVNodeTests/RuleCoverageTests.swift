@@ -32,7 +32,9 @@ import Testing
         let (heading, comment) = (#/\*\*([A-Z]\d+)\. /#, #/\s+\/\/\/ ([A-Z]\d+): /#)
         let rules = Set(try lines(of: "docs/replication.md").compactMap { $0.prefixMatch(of: heading)?.1 })
         let switched = Set(
-            try lines(of: "Sources/ControlPlane/KVMembership/Ablation.swift").compactMap { $0.prefixMatch(of: comment)?.1 }
+            try lines(of: "Sources/ControlPlane/KVMembership/Ablation.swift").compactMap {
+                $0.prefixMatch(of: comment)?.1
+            }
         )
         #expect(rules.subtracting(switched).map(String.init).sorted() == exceptions.keys.sorted())
         let ofChanges = try lines(of: "docs/changes.md").compactMap { $0.prefixMatch(of: heading)?.1 }

@@ -42,7 +42,7 @@ final class Server {
         owned: Set<Int>? = nil,
         limits: Limits = Limits(maxKeyBytes: 100, maxValueBytes: 1 << 20),
         memoryLimitBytes: Int = 0,
-        durableLog: RecordLog? = nil,
+        durableLog: WriteAheadLog? = nil,
         ablations: Ablations = [],
         rules: AccessRules? = nil,
         secret: String = "secret",
@@ -293,10 +293,10 @@ struct Pending<Response: Message> {
 }
 
 /// A world with a registry. The test moves its clock, and answers what the node asks of other nodes.
-final class World: NodeEnvironment, LateAnswers {
+final class World: NodeEnvironment, DeferredResponseSink {
     private let registry = Mutex(RegistryTable())
     private let timers = Mutex<[@Sendable () -> Void]>([])
-    private let answers = Mutex<[LateAnswer]>([])
+    private let answers = Mutex<[DeferredResponse]>([])
 
     /// A request to another node.
     struct Sent: Sendable {
@@ -365,12 +365,12 @@ final class World: NodeEnvironment, LateAnswers {
 
     func findEnded(_ processes: [UInt64], _ completion: @escaping @Sendable (Set<UInt64>) -> Void) { completion([]) }
 
-    func send(_ answer: LateAnswer) { answers.withLock { $0.append(answer) } }
+    func send(_ answer: DeferredResponse) { answers.withLock { $0.append(answer) } }
 
     func wake() { isWoken.store(true, ordering: .relaxed) }
 
     /// What was answered later.
-    func takeAnswers() -> [LateAnswer] {
+    func takeAnswers() -> [DeferredResponse] {
         answers.withLock { answers in
             defer { answers = [] }
             return answers

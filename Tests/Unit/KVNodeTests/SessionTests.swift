@@ -104,7 +104,7 @@ import Testing
         _ = replicas.n1.submit(next)
         replicas.settle()
         for server in replicas.all {
-            server.maintain(milliseconds: 2 * Housekeeping.period)
+            server.maintain(milliseconds: 2 * RetentionHistory.period)
             #expect((callBytes(server) < 4096) == (lane != 0))
         }
         let version = replicas.n1.record(key)?.version
@@ -122,7 +122,7 @@ import Testing
         replicas.settle()
         _ = replicas.n1.submit(read)
         replicas.store(key, [2])
-        for server in replicas.all { server.maintain(milliseconds: 2 * Housekeeping.period) }
+        for server in replicas.all { server.maintain(milliseconds: 2 * RetentionHistory.period) }
         #expect(replicas.n1.submit(read).error == nil)
     }
 
@@ -144,7 +144,7 @@ import Testing
         while replicas.n2.node.advanceCheckpoint() {}
         replicas.disks[1].restart()
         let logReplay = try LogReplay(disk: replicas.disks[1], identity: nil)
-        let found = try FoundRecords(
+        let found = try ReplayedShards(
             logReplay,
             pool: MemoryPool(hashSeed: 1),
             routing: replicas.n2.node.cluster.routing

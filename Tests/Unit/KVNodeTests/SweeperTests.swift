@@ -10,7 +10,7 @@ import Testing
     private let store = ShardStore(pool: MemoryPool(hashSeed: 5), stripeCount: 1 << 16, bucketCount: 16)
 
     /// Where little is due, a thread wakes for some slices together, and passes keep their pace all the same.
-    @Test func slicesComeTogether() {
+    @Test func idleSweepBatchesSlicesPerWakeupAndStaysOnSchedule() {
         var sweeper = Sweeper()
         var now = MonotonicTime(milliseconds: 1_000_000)
         // How many there are, the first pass tells.
@@ -21,14 +21,14 @@ import Testing
         #expect((10...101).contains(pauses))
     }
 
-    @Test func passesHurryWhileTombstonesCrowdTheMemory() {
+    @Test func sweepSpeedsUpUnderTombstoneMemoryPressure() {
         var sweeper = Sweeper()
         var now = MonotonicTime(milliseconds: 1_000_000)
         #expect((19...20).contains(sweepForTwoSeconds(&sweeper, now: &now, isCrowded: true).passes))
         #expect(sweepForTwoSeconds(&sweeper, now: &now).passes == 1)
     }
 
-    @Test func passesHurryForAWhileAfterASliceHasSkippedExpiredValues() {
+    @Test func sweepSpeedsUpTemporarilyAfterSkippingExpiredValues() {
         var sweeper = Sweeper()
         var now = MonotonicTime(milliseconds: 1_000_000)
         var saturated = SweepResult()

@@ -22,7 +22,7 @@ import Testing
             return server.record([1])?.version ?? Version.none
         }
         func keepHouse() {
-            server.now += Housekeeping.period
+            server.now += RetentionHistory.period
             server.node.runHousekeeping()
         }
         let first = view(of: server)

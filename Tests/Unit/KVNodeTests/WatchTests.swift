@@ -211,7 +211,7 @@ extension Server {
         let server = Server(memoryLimitBytes: 4 << 20)
         let (room, callers) = (server.handler.waiting.room, server.node.context.callers)
         let other = try #require(callers.caller(encodedGrant: CallerGrant(name: "other").encoded()))
-        var queue = RunQueue()
+        var queue = ReadyWaiterQueue()
         func add(of caller: Caller, on connection: UInt64) -> Bool {
             guard room.hasRoom(for: connection, of: caller, now: server.now) else { return false }
             let waiter = Waiter(in: room)
@@ -231,7 +231,12 @@ extension Server {
         try watch.next()
         for number in 0..<10_000 {
             let key = Array("k\(number)".utf8)
-            _ = server.handler.waiting.room.interests.interest(in: key, isPrefix: false, shards: 1...1, now: server.now)
+            _ = server.handler.waiting.room.watchIndex.watchTarget(
+                in: key,
+                isPrefix: false,
+                shards: 1...1,
+                now: server.now
+            )
         }
         #expect(server.node.budget.waiters.load(ordering: .relaxed) < server.node.budget.maxWaiterBytes / 15)
         server.set("kept", "1")

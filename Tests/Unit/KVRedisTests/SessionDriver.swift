@@ -24,7 +24,7 @@ final class SessionDriver {
         var now: MonotonicTime { .zero }
         var expensiveCalls: [SlowCall] { [] }
         var protectedDatabases: [Int] { [] }
-        var figures: RedisFigures { fatalError("no test sends INFO") }
+        var statistics: RedisStatistics { fatalError("no test sends INFO") }
         var subscribers: any SubscriberRegistry { fatalError("no test subscribes") }
         var audit: AuditLog { fatalError("no test flushes") }
 

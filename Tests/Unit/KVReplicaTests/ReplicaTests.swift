@@ -83,13 +83,13 @@ private final class Host {
     private let table: ShardTable
 
     private var name: String { "n\(number)" }
-    private var shift: ClockShift { ClockShift(theirs: clocks.now.milliseconds, ours: clocks.now) }
+    private var shift: DeadlineConverter { DeadlineConverter(theirs: clocks.now.milliseconds, ours: clocks.now) }
 
     init(_ number: Int) throws {
         self.number = number
         let routing = KeyRouting(shardCount: 1, hashTags: false)
         let identity = LogIdentity(cluster: "test", node: "n\(number)")
-        var configuration = RecordLog.Configuration()
+        var configuration = WriteAheadLog.Configuration()
         configuration.segmentBytes = 64 << 10
         configuration.frameBytes = 512
         let replay = try LogReplay(disk: SimulatedDisk(seed: 1), identity: identity, configuration: configuration)
@@ -145,9 +145,9 @@ private final class Host {
             decoder.reset(firstPayloadBytes: payload.count)
             let mutation = try #require(Mutation.decode(.increment, payload, decoder))
             let write = Write(mutation, owner: .unrestricted)
-            let reply = Reply(frames: .passUnretained(frames), output: .passUnretained(output), requestID: 1)
+            let reply = ResponseWriter(frames: .passUnretained(frames), output: .passUnretained(output), requestID: 1)
             return withReplica {
-                $0.execute(mutation, at: KeyPlace(mutation.key, pool), as: write, now: clocks.now, reply: reply)
+                $0.execute(mutation, at: KeyHashes(mutation.key, pool), as: write, now: clocks.now, reply: reply)
             }
         }
         guard case .reply(let dependency) = outcome else { throw RPCError(.internal, "\(outcome)") }

@@ -2,12 +2,12 @@ import KVShardMap
 import Testing
 
 @Suite struct MapEpochTests {
-    @Test func theMapsOwnNumberCounts() {
+    @Test func declaredEpochOverridesFileModificationTime() {
         #expect(MapEpoch.number(declared: 3, modifiedAtMilliseconds: 50, current: 1, now: 100) == 3)
         #expect(MapEpoch.number(declared: 3, modifiedAtMilliseconds: 50, current: nil, now: 100) == 3)
     }
 
-    @Test func otherwiseTheFilesTimeOrOneMore() {
+    @Test func epochDefaultsToModificationTimeOrCurrentPlusOne() {
         #expect(MapEpoch.number(declared: nil, modifiedAtMilliseconds: 50, current: nil, now: 100) == 50)
         #expect(MapEpoch.number(declared: nil, modifiedAtMilliseconds: 50, current: 7, now: 100) == 50)
         #expect(MapEpoch.number(declared: nil, modifiedAtMilliseconds: 50, current: 50, now: 100) == 51)
@@ -17,7 +17,7 @@ import Testing
         )
     }
 
-    @Test func noMapFollowsTheGreatestNumber() throws {
+    @Test func mapChangeIsRejectedAtMaximumEpoch() throws {
         let greatest = UInt64(Int64.max)
         for modified in [0, 5, .max] as [UInt64] {
             let number = MapEpoch.number(declared: nil, modifiedAtMilliseconds: modified, current: greatest, now: .max)
@@ -54,7 +54,7 @@ import Testing
         .changed(try map(text), epoch: epoch)
     }
 
-    @Test mutating func aMapWithoutEpochIsNumberedByItsFile() throws {
+    @Test mutating func mapWithoutEpochDerivesItFromFileModificationTime() throws {
         #expect(try observe(Self.text("n1")) == changed(Self.text("n1"), epoch: 1000))
         // Touched, or written anew with other spaces: nothing changed.
         #expect(observe(Self.text("n1"), modified: 2000) == .unchanged)
@@ -66,7 +66,7 @@ import Testing
         #expect(try observe(Self.text("n2"), modified: .max) == changed(Self.text("n2"), epoch: 65_000))
     }
 
-    @Test mutating func anEpochOfItsOwnMustRise() throws {
+    @Test mutating func declaredEpochMustIncrease() throws {
         #expect(try observe(Self.text("n1", epoch: 7)) == changed(Self.text("n1", epoch: 7), epoch: 7))
         guard case .refused(let error) = observe(Self.text("n2", epoch: 7)) else { Issue.record("taken"); return }
         #expect(error.description == "epoch: 7 is not above 7, the epoch of the map in force")
@@ -80,13 +80,13 @@ import Testing
         #expect(late.description == "epoch: 10 is not above 1000, the epoch of the map in force")
     }
 
-    @Test mutating func leavingOutTheEpochKeepsTheNumberOfEqualContent() throws {
+    @Test mutating func omittingEpochFromUnchangedMapKeepsCurrentEpoch() throws {
         _ = observe(Self.text("n1", epoch: 7))
         #expect(observe(Self.text("n1")) == .unchanged)
         #expect(follower.epoch == 7)
     }
 
-    @Test mutating func theLastGoodMapStays() throws {
+    @Test mutating func invalidMapIsRejectedAndLastValidMapIsKept() throws {
         let good = Self.text("n1")
         _ = observe(good)
         for bad in ["", "{}", "null", String(good.dropLast(5)), Self.text("n9"), Self.text("n1", numShards: 2)] {
@@ -111,7 +111,7 @@ import Testing
     }
 
     /// A refused file is over when the good content is back, though nothing has changed since.
-    @Test mutating func theSameContentAfterARefusalIsRestored() {
+    @Test mutating func revertingInvalidFileReportsRestoredOnce() {
         _ = observe(Self.text("n1"))
         guard case .refused = observe("{") else {
             Issue.record("a syntax error is refused")
@@ -124,7 +124,7 @@ import Testing
 
     /// Any sequence of files: the number never falls, rises with every change, and the map in force is always one that
     /// was shown.
-    @Test mutating func theNumberNeverGoesBackward() throws {
+    @Test mutating func epochNeverDecreases() throws {
         var random = SeededRandom(seed: 3)
         for _ in 0..<2000 {
             let before = follower

@@ -20,7 +20,7 @@ func map(_ json: String) throws(ShardMapError) -> ShardMap {
          "n10": {"address": "host.example", "port": 65535}}, "shards": {"1": ["n3","n1"], "5": ["n10"], "4": null}}
         """
 
-    @Test func loadsTheSeedForm() throws {
+    @Test func parsesBasicShardMapJSON() throws {
         let map = try map(Self.seedForm)
         #expect(map.epoch == nil)
         #expect(map.numShards == 5)
@@ -33,7 +33,7 @@ func map(_ json: String) throws(ShardMapError) -> ShardMap {
         #expect(map.shards(of: "n9") == [])
     }
 
-    @Test func unknownMembersAreSkipped() throws {
+    @Test func unknownJSONFieldsAreIgnored() throws {
         let text = Self.seedForm.replacing(
             "\"numShards\"",
             with: "\"comment\": [{\"nodes\": 1}, 2], \"epoch\": 12, \"numShards\""
@@ -45,12 +45,12 @@ func map(_ json: String) throws(ShardMapError) -> ShardMap {
         #expect(map.fingerprint == (try KVShardMapTests.map(Self.seedForm)).fingerprint)
     }
 
-    @Test func bracketsOfAnAddressComeOff() throws {
+    @Test func bracketsAreStrippedFromIPv6Address() throws {
         let map = try map(#"{"numShards":1,"nodes":{"a":{"address":"[::1]","port":1}},"shards":{}}"#)
         #expect(map.nodes["a"] == NodeAddress(host: "::1", port: 1))
     }
 
-    @Test func writesStableText() throws {
+    @Test func jsonEncodingIsCanonicalAndRoundTrips() throws {
         let map = try map(Self.seedForm)
         #expect(
             map.json() == """
@@ -85,7 +85,7 @@ func map(_ json: String) throws(ShardMapError) -> ShardMap {
         )
     }
 
-    @Test func valuesInCodeFollowTheSameRules() {
+    @Test func initializerRejectsInvalidShardCountShardOrEpoch() {
         #expect(throws: ShardMapError.self) { try ShardMap(numShards: 0, nodes: [:], members: [:]) }
         #expect(throws: ShardMapError.self) { try ShardMap(numShards: 2, nodes: [:], members: [3: []]) }
         #expect(throws: ShardMapError.self) { try ShardMap(epoch: .max, numShards: 1, nodes: [:], members: [:]) }
@@ -98,7 +98,7 @@ func map(_ json: String) throws(ShardMapError) -> ShardMap {
         )
     }
 
-    @Test func addressesAreReadAsTheyAreWritten() {
+    @Test func addressParsingRoundTripsAndRejectsMalformedInput() {
         for text in ["localhost:9000", "127.0.0.1:0", "[::1]:9000"] {
             #expect(NodeAddress(parsing: text)?.description == text)
         }

@@ -7,7 +7,7 @@ import Testing
 
 /// The vectors that all clients are tested with, read by our own codec.
 struct ConformanceTests {
-    @Test func theNumbersAreOurs() throws {
+    @Test func protocolConstantsMatchTestVectors() throws {
         let numbers: NumberVectors = try Vectors.load("numbers.json")
         #expect(numbers.protocolVersion == Preface.version)
         #expect(numbers.headerBytes == FrameHeader.byteCount)
@@ -33,7 +33,7 @@ struct ConformanceTests {
         #expect(numbers.defaultLimits.maxPayloadBytes == Limits().maxPayloadBytes)
     }
 
-    @Test func framesAreEncodedAndDecodedAsWritten() throws {
+    @Test func frameEncodingAndDecodingMatchTestVectors() throws {
         let vectors: FrameVectors = try Vectors.load("frames.json")
         #expect(vectors.preface.bytes == Preface.bytes)
         #expect(vectors.frames.count > 60)
@@ -97,7 +97,7 @@ struct ConformanceTests {
         #expect(Array(output.bytes) == frame.bytes, comment)
     }
 
-    @Test func whatLaterReleasesSendIsTolerated() throws {
+    @Test func frameDecodingIsForwardCompatible() throws {
         let vectors: FrameVectors = try Vectors.load("frames.json")
         for vector in vectors.tolerated {
             let comment = Comment(rawValue: vector.name)
@@ -124,7 +124,7 @@ struct ConformanceTests {
         }
     }
 
-    @Test func lengthsAreCheckedByTheirHeader() throws {
+    @Test func payloadLimitIsEnforcedFromFrameHeaderAlone() throws {
         let vectors: FrameVectors = try Vectors.load("frames.json")
         let limits = Limits(maxKeyBytes: vectors.limits.maxKeyBytes, maxValueBytes: vectors.limits.maxValueBytes)
         #expect(limits.maxPayloadBytes == vectors.limits.maxPayloadBytes)

@@ -100,9 +100,9 @@ struct HostPartsTests {
         func write(
             _ node: String,
             _ records: [(key: UInt8, version: UInt64, kind: RecordKind)],
-            then more: (RecordLog, LogAppender) -> Void = { _, _ in }
+            then more: (WriteAheadLog, LogAppender) -> Void = { _, _ in }
         ) throws {
-            var configuration = RecordLog.Configuration()
+            var configuration = WriteAheadLog.Configuration()
             (configuration.reservedSegments, configuration.segmentBytes) = (0, 1 << 20)
             let disk = try FileDisk(path: "\(folder)/\(node)", creates: true)
             let identity = LogIdentity(cluster: "c", node: node)

@@ -74,7 +74,10 @@ struct ModuleTests {
 
     /// A service cannot answer without one of these types, which private properties keep from it.
     @Test func onlyTheCommitGateAndItsPartsCanReachAConnection() throws {
-        let means: Set = ["ReplyChannel", "ResponseFrames", "ReplyAddress", "LateAnswers", "LongAnswer", "HeldAnswers"]
+        let means: Set = [
+            "ReplyChannel", "ResponseFrames", "ReplyAddress", "DeferredResponseSink", "IncrementalResponse",
+            "PendingResponses",
+        ]
         let wiring = ["Node", "NodeHandler", "LoopContext", "LoopInboxes", "Forwarder", "LoadObserver"]
         for (path, text) in try Self.sources(in: "Sources/DataPlane/KVNode") where !path.contains("/Replies/") {
             let exempted = try Repository.matches(

@@ -33,7 +33,11 @@ struct RecoveryCredentials: ParsableArguments {
             }
         } else {
             let identity = try await identity(of: status).unlocked(by: secret.read())
-            let introducer = Introducer(memberOf: identity, node: "an operator", process: .random(in: 1..<1 << 53))
+            let introducer = PeerAuthenticator(
+                memberOf: identity,
+                node: "an operator",
+                process: .random(in: 1..<1 << 53)
+            )
             options.welcome = { node, hello throws(RPCError) in try introducer.proof(for: node, hello) }
         }
         return NodeConnections(

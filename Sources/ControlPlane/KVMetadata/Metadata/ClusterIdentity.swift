@@ -21,7 +21,7 @@ package struct ClusterIdentity: Sendable, Hashable {
 }
 
 extension ClusterIdentity: RegistryValue {
-    package init(fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryFieldDecoder) throws(RegistryValueError) {
         name = try fields.take("cluster")
         shardCount = try fields.take("numShards")
         hashTags = try fields.take("hashTags")
@@ -31,7 +31,7 @@ extension ClusterIdentity: RegistryValue {
         }
     }
 
-    package func write(to fields: inout RegistryWriter) {
+    package func write(to fields: inout RegistryFieldEncoder) {
         fields.put("cluster", name)
         fields.put("numShards", shardCount)
         fields.put("hashTags", hashTags)

@@ -41,7 +41,7 @@ package struct ClusterPolicy: Sendable, Hashable {
 }
 
 extension ClusterPolicy: RegistryValue {
-    package init(fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryFieldDecoder) throws(RegistryValueError) {
         isPlanned = try fields.take("planned")
         nodeCount = try fields.take("nodes")
         shardCount = try fields.take("numShards")
@@ -55,7 +55,7 @@ extension ClusterPolicy: RegistryValue {
         else { throw RegistryValueError("\"numShards\", \"replicas\" or \"minMembers\" is out of range") }
     }
 
-    package func write(to fields: inout RegistryWriter) {
+    package func write(to fields: inout RegistryFieldEncoder) {
         fields.put("planned", isPlanned)
         fields.put("nodes", nodeCount)
         fields.put("numShards", shardCount)

@@ -215,7 +215,7 @@ package struct SettingsChange: Sendable, Hashable {
 // MARK: As values of the registry
 
 extension ClusterSettings: RegistryValue {
-    package init(fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryFieldDecoder) throws(RegistryValueError) {
         durability = try fields.take("durability")
         limits = try Limits(maxKeyBytes: fields.take("maxKeyBytes"), maxValueBytes: fields.take("maxValueBytes"))
         storedLimits = try Limits(
@@ -234,7 +234,7 @@ extension ClusterSettings: RegistryValue {
         }
     }
 
-    package func write(to fields: inout RegistryWriter) {
+    package func write(to fields: inout RegistryFieldEncoder) {
         fields.put("durability", durability)
         fields.put("maxKeyBytes", limits.maxKeyBytes)
         fields.put("maxValueBytes", limits.maxValueBytes)
@@ -250,7 +250,7 @@ extension ClusterSettings: RegistryValue {
 }
 
 extension NodeCapacity: RegistryObject {
-    package init(fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryFieldDecoder) throws(RegistryValueError) {
         node = try fields.take("node")
         hasDisk = try fields.take("disk")
         requestBytes = try fields.take("requestBytes")
@@ -260,7 +260,7 @@ extension NodeCapacity: RegistryObject {
         formats = oldest...newest
     }
 
-    package func write(to fields: inout RegistryWriter) {
+    package func write(to fields: inout RegistryFieldEncoder) {
         fields.put("node", node)
         fields.put("disk", hasDisk)
         fields.put("requestBytes", requestBytes)
@@ -270,13 +270,13 @@ extension NodeCapacity: RegistryObject {
 }
 
 extension SettingsChange: RegistryValue {
-    package init(fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryFieldDecoder) throws(RegistryValueError) {
         durability = try fields.takeIfPresent("durability")
         maxKeyBytes = try fields.takeIfPresent("maxKeyBytes")
         maxValueBytes = try fields.takeIfPresent("maxValueBytes")
     }
 
-    package func write(to fields: inout RegistryWriter) {
+    package func write(to fields: inout RegistryFieldEncoder) {
         fields.put("durability", durability)
         fields.put("maxKeyBytes", maxKeyBytes)
         fields.put("maxValueBytes", maxValueBytes)

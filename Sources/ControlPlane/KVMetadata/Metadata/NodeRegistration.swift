@@ -32,7 +32,7 @@ package struct NodeRegistration: Sendable, Hashable {
 }
 
 extension NodeRegistration: RegistryValue {
-    package init(fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryFieldDecoder) throws(RegistryValueError) {
         address = NodeAddress(host: try fields.take("address"), port: try fields.take("port"))
         process = try fields.take("process")
         zone = try fields.takeIfPresent("zone")
@@ -44,7 +44,7 @@ extension NodeRegistration: RegistryValue {
         guard address.port <= 65_535 else { throw RegistryValueError("\"port\" is above 65535") }
     }
 
-    package func write(to fields: inout RegistryWriter) {
+    package func write(to fields: inout RegistryFieldEncoder) {
         fields.put("address", address.host)
         fields.put("port", address.port)
         fields.put("process", process)

@@ -13,8 +13,8 @@ package protocol RegistryObject: RegistryField {
     /// The fields that `init(fields:)` did not read.
     var unknownFields: UnknownFields { get set }
 
-    init(fields: inout RegistryReader) throws(RegistryValueError)
-    func write(to fields: inout RegistryWriter)
+    init(fields: inout RegistryFieldDecoder) throws(RegistryValueError)
+    func write(to fields: inout RegistryFieldEncoder)
 }
 
 /// Why a registry value cannot be read.
@@ -35,7 +35,7 @@ package struct UnknownFields: Sendable, Hashable {
 }
 
 /// Decodes the fields of an object by name, and remembers which ones were taken.
-package struct RegistryReader {
+package struct RegistryFieldDecoder {
     private let members: [JSONValue.Member]
     private var isTaken: [Bool]
 
@@ -79,7 +79,7 @@ package struct RegistryReader {
 }
 
 /// Collects the fields of an object.
-package struct RegistryWriter {
+package struct RegistryFieldEncoder {
     fileprivate var members: [JSONValue.Member] = []
 
     fileprivate init(_ object: some RegistryObject) {
@@ -96,11 +96,11 @@ package struct RegistryWriter {
 
 extension RegistryObject {
     package init(jsonValue: JSONValue) throws(RegistryValueError) {
-        var reader = try RegistryReader(jsonValue)
+        var reader = try RegistryFieldDecoder(jsonValue)
         self = try reader.takeObject()
     }
 
-    package var jsonValue: JSONValue { .object(RegistryWriter(self).members) }
+    package var jsonValue: JSONValue { .object(RegistryFieldEncoder(self).members) }
 }
 
 /// The format number of all values that this release reads and writes.
@@ -109,7 +109,7 @@ private let registryFormat = 1
 extension RegistryValue {
     /// - Throws: if the value is malformed, or has a format that this release does not know.
     package init(json: [UInt8]) throws(RegistryValueError) {
-        var reader = try RegistryReader((try? JSONParser.parse(json)) ?? .null)
+        var reader = try RegistryFieldDecoder((try? JSONParser.parse(json)) ?? .null)
         let format: Int = try reader.take("format")
         guard format == registryFormat else {
             throw RegistryValueError("it has format \(format), and this release reads format \(registryFormat)")
@@ -120,7 +120,7 @@ extension RegistryValue {
     /// The value as JSON. Equal values have equal bytes, so a retried write can tell from the stored bytes whether its
     /// first attempt succeeded.
     package var json: [UInt8] {
-        var writer = RegistryWriter(self)
+        var writer = RegistryFieldEncoder(self)
         writer.put("format", registryFormat)
         return JSONValue.object(writer.members).canonicalBytes
     }

@@ -273,7 +273,7 @@ package struct ShardView: Sendable, Hashable {
 // MARK: In the registry
 
 extension ShardView: RegistryValue {
-    package init(fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryFieldDecoder) throws(RegistryValueError) {
         number = try fields.take("view")
         members = try fields.take("members")
         joining = try fields.takeIfPresent("joining") ?? []
@@ -300,7 +300,7 @@ extension ShardView: RegistryValue {
         }
     }
 
-    package func write(to fields: inout RegistryWriter) {
+    package func write(to fields: inout RegistryFieldEncoder) {
         fields.put("view", number)
         fields.put("members", members)
         fields.put("joining", joining.isEmpty ? nil : joining)
@@ -324,7 +324,7 @@ extension ShardView: RegistryValue {
 }
 
 extension ShardView.Replica: RegistryObject {
-    package init(fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryFieldDecoder) throws(RegistryValueError) {
         node = try fields.take("node")
         incarnation = try fields.take("incarnation")
         process = try fields.take("process")
@@ -332,7 +332,7 @@ extension ShardView.Replica: RegistryObject {
         disk = try fields.takeIfPresent("disk")
     }
 
-    package func write(to fields: inout RegistryWriter) {
+    package func write(to fields: inout RegistryFieldEncoder) {
         fields.put("node", node)
         fields.put("incarnation", incarnation)
         fields.put("process", process)
@@ -342,14 +342,14 @@ extension ShardView.Replica: RegistryObject {
 }
 
 extension ShardView.Former: RegistryObject {
-    package init(fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryFieldDecoder) throws(RegistryValueError) {
         replica = try fields.take("replica")
         leftIn = try fields.take("leftIn")
         wallMilliseconds = try fields.take("leftAtMs")
         if let position: UInt64 = try fields.takeIfPresent("holderFloor") { minPosition = Version(rawValue: position) }
     }
 
-    package func write(to fields: inout RegistryWriter) {
+    package func write(to fields: inout RegistryFieldEncoder) {
         fields.put("replica", replica)
         fields.put("leftIn", leftIn)
         fields.put("leftAtMs", wallMilliseconds)
@@ -358,19 +358,19 @@ extension ShardView.Former: RegistryObject {
 }
 
 extension ShardView.Gap: RegistryObject {
-    package init(fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryFieldDecoder) throws(RegistryValueError) {
         view = try fields.take("view")
         position = Version(rawValue: try fields.take("position"))
     }
 
-    package func write(to fields: inout RegistryWriter) {
+    package func write(to fields: inout RegistryFieldEncoder) {
         fields.put("view", view)
         fields.put("position", position.rawValue)
     }
 }
 
 extension ShardView.Loss: RegistryObject {
-    package init(fields: inout RegistryReader) throws(RegistryValueError) {
+    package init(fields: inout RegistryFieldDecoder) throws(RegistryValueError) {
         kind = try fields.take("kind")
         view = try fields.take("view")
         nodes = try fields.take("nodes")
@@ -378,7 +378,7 @@ extension ShardView.Loss: RegistryObject {
         wallMilliseconds = try fields.take("atMs")
     }
 
-    package func write(to fields: inout RegistryWriter) {
+    package func write(to fields: inout RegistryFieldEncoder) {
         fields.put("kind", kind)
         fields.put("view", view)
         fields.put("nodes", nodes)

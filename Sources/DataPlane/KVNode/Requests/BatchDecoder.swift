@@ -13,7 +13,7 @@ final class BatchDecoder {
     private let locator: KeyLocator
     private let deadlines: CallDeadlines
     private let decoder = RequestDecoder()
-    private let commands = UnsafeMutablePointer<Command>.allocate(capacity: ServerConnection.batchLimit)
+    private let commands = UnsafeMutablePointer<DecodedRequest>.allocate(capacity: ServerConnection.batchLimit)
     private let identified = UnsafeMutablePointer<NodeRequest>.allocate(capacity: ServerConnection.batchLimit)
 
     // Copied from the loop's context, to save each request an indirection.
@@ -33,7 +33,7 @@ final class BatchDecoder {
     }
 
     /// The commands of the last batch. They are valid until the next call of `decode`.
-    var decoded: UnsafePointer<Command> { UnsafePointer(commands) }
+    var decoded: UnsafePointer<DecodedRequest> { UnsafePointer(commands) }
     /// The requests of those commands, with their callers.
     var decodedRequests: UnsafePointer<NodeRequest> { UnsafePointer(identified) }
 
@@ -60,13 +60,13 @@ final class BatchDecoder {
 
     /// Decodes a write again that has waited since its authorization. It invalidates the last batch.
     @inline(never)
-    func decode(authorized request: NodeRequest) -> Command {
+    func decode(authorized request: NodeRequest) -> DecodedRequest {
         decoder.reset(firstPayloadBytes: request.payload.count)
         return command(request, .admitted)
     }
 
     @inline(__always)
-    private func command(_ request: NodeRequest, _ verdict: AccessControl.Verdict) -> Command {
+    private func command(_ request: NodeRequest, _ verdict: AccessControl.Verdict) -> DecodedRequest {
         if verdict == .denied { return .denied }
         switch request.method.path {
         case .get:
@@ -89,7 +89,7 @@ final class BatchDecoder {
 
     /// Decodes a replicating client's copy of a write, and checks it like the write itself.
     @inline(never)
-    private func replicate(_ frame: NodeRequest, _ verdict: AccessControl.Verdict) -> Command {
+    private func replicate(_ frame: NodeRequest, _ verdict: AccessControl.Verdict) -> DecodedRequest {
         guard let request = ReplicateRequest.Borrowed(frame.payload, decoder) else { return .refused(.malformed) }
         let method = Method(rawValue: UInt16(clamping: request.writeMethod))
         guard method.path == .write else { return .refused(.notReplicable) }
@@ -111,14 +111,14 @@ final class BatchDecoder {
         _ payload: UnsafeRawBufferPointer,
         _ verdict: AccessControl.Verdict,
         of request: NodeRequest
-    ) -> Command {
+    ) -> DecodedRequest {
         guard let mutation = Mutation.decode(method, payload, decoder) else {
             return .refused(method == .transact && decoder.isFull ? .invalid(.longTransaction) : .malformed)
         }
         if verdict == .limited, !mutation.allKeys(satisfy: { access.allows($0, to: .write, on: request.connection) }) {
             return .denied
         }
-        if verdict != .admitted, !LayoutWrites(access: access).admit(mutation, request) { return .layoutDenied }
+        if verdict != .admitted, !RedisLayoutGuard(access: access).admit(mutation, request) { return .layoutDenied }
         return command(at: locator.locate(mutation), key: mutation.key) { .write(mutation, $0) }
     }
 
@@ -126,8 +126,8 @@ final class BatchDecoder {
     private func command(
         at location: KeyLocator.Location,
         key: @autoclosure () -> UnsafeRawBufferPointer,
-        _ command: (Target) -> Command
-    ) -> Command {
+        _ command: (KeyLocation) -> DecodedRequest
+    ) -> DecodedRequest {
         switch location {
         case .here(let target): command(target)
         case .elsewhere(let shard): .elsewhere(key: key(), shard: shard)

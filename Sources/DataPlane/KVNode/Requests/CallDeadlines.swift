@@ -8,7 +8,7 @@ import KVWire
 /// has given up (rule S11 of docs/replication.md).
 ///
 /// A call's timeout counts from the arrival of its bytes. That misses the time for which they could not arrive, or lay
-/// deep in a pipeline while the process stood still. So around `Absences`, a write counts as being as old as it may be.
+/// deep in a pipeline while the process stood still. So around `OutageHistory`, a write counts as being as old as it may be.
 final class CallDeadlines {
     /// Tells from the arrivals on one connection which bytes cannot be old. TCP keeps their order, so once any have got
     /// through, all that were waiting follow within some round trips.
@@ -37,12 +37,12 @@ final class CallDeadlines {
 
     private let node: Node
     private let access: AccessControl
-    private var network = AbsenceLog.Contents()
+    private var network = OutageRecorder.Contents()
     @exclusivity(unchecked) private var revision = 0
-    /// When this loop stood still. Its whole machine may have, so these are absences too.
-    private var stalls = Absences()
+    /// When this loop stood still. Its whole machine may have, so these are outages too.
+    private var stalls = OutageHistory()
     @exclusivity(unchecked) private var ranAt: MonotonicTime
-    @exclusivity(unchecked) private var hasAbsences = false
+    @exclusivity(unchecked) private var hasOutages = false
     private var connections: [UInt64: Progress] = [:]
 
     init(_ loop: LoopContext) {
@@ -59,16 +59,16 @@ final class CallDeadlines {
     private func refresh(now: MonotonicTime) {
         let last = exchange(&ranAt, with: now)
         let hasStalled = now > last + Self.stallMilliseconds
-        guard hasAbsences || hasStalled || revision != node.absences.revision else { return }
+        guard hasOutages || hasStalled || revision != node.outages.revision else { return }
         if hasStalled { stalls.update(silentSince: last, now: now) }
         stalls.update(silentSince: nil, now: now)
-        if exchange(&revision, with: node.absences.revision) != revision { network = node.absences.contents }
-        hasAbsences = (!stalls.isEmpty || network != AbsenceLog.Contents()) && !node.ablations.contains(.absences)
-        if !hasAbsences { connections = [:] }
+        if exchange(&revision, with: node.outages.revision) != revision { network = node.outages.contents }
+        hasOutages = (!stalls.isEmpty || network != OutageRecorder.Contents()) && !node.ablations.contains(.absences)
+        if !hasOutages { connections = [:] }
     }
 
     func noteBacklog(of connection: UInt64) {
-        if hasAbsences { connections[connection, default: Progress()].backlogAt = ranAt }
+        if hasOutages { connections[connection, default: Progress()].backlogAt = ranAt }
     }
 
     func forget(_ connection: UInt64) { connections[connection] = nil }
@@ -76,7 +76,7 @@ final class CallDeadlines {
     /// Shortens a request's timeout by its age, and marks it if it is too old to write.
     @inline(__always)
     func apply(to request: inout NodeRequest, now: StopwatchTime) {
-        if hasAbsences || now.nanoseconds(since: request.call.startedAt) >= 1_000_000 { shorten(&request, now: now) }
+        if hasOutages || now.nanoseconds(since: request.call.startedAt) >= 1_000_000 { shorten(&request, now: now) }
     }
 
     @inline(never)
@@ -89,7 +89,7 @@ final class CallDeadlines {
             limit = UInt64(call.timeoutMilliseconds)
             request.setTimeLeft(limit - min(limit, call.waitedMilliseconds(now: now)))
         }
-        guard hasAbsences, case let delay = delay(of: call, now: now), delay > Self.graceMilliseconds,
+        guard hasOutages, case let delay = delay(of: call, now: now), delay > Self.graceMilliseconds,
             request.method.writeRequest != nil
         else { return }
         let left = limit - min(limit, delay - Self.graceMilliseconds)
@@ -105,9 +105,9 @@ final class CallDeadlines {
         }
     }
 
-    /// For how many milliseconds absences may have held a call up.
+    /// For how many milliseconds outages may have held a call up.
     private func delay(of call: ClientCall, now stopwatch: StopwatchTime) -> UInt64 {
-        let path = call.port == .peer ? network.peers[access.node(of: call.connection)] ?? Absences() : network.own
+        let path = call.port == .peer ? network.peers[access.node(of: call.connection)] ?? OutageHistory() : network.own
         if path.isEmpty, stalls.isEmpty { return 0 }
         var arrivedAt = ranAt.earlier(by: stopwatch.nanoseconds(since: call.arrivedAt) / 1_000_000)
         // While another node's heartbeats are late, so may all its bytes be.

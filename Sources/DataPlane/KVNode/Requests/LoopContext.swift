@@ -13,7 +13,7 @@ import KVWire
 /// It also lists the shards that the loop must visit before its pass (iteration) ends, to replicate new writes or to
 /// send the answers that were held until a commit.
 final class LoopContext {
-    /// The limit on the estimated time of one step of a `LongAnswer`, in nanoseconds. Other requests wait during a
+    /// The limit on the estimated time of one step of a `IncrementalResponse`, in nanoseconds. Other requests wait during a
     /// step.
     static let stepBudget = 4000
 
@@ -35,7 +35,7 @@ final class LoopContext {
     let settings: NodeSettings
     let routing: KeyRouting
 
-    private let answers: any LateAnswers
+    private let answers: any DeferredResponseSink
     private let readSection: EpochReclamation.ReadSection
     /// The shards that other threads want this loop to visit.
     private let inbox: LoopInboxes.Inbox

@@ -26,7 +26,7 @@ package final class Node: Sendable {
     let disk: NodeDisk
     let reporter: StatusReporter
     let info: NodeInfo
-    let absences: AbsenceLog
+    let outages: OutageRecorder
     let forwarder: Forwarder
     let rebuilder: RegistryRebuilder
     let proofs: MembershipProofs
@@ -34,10 +34,10 @@ package final class Node: Sendable {
     package let redis: RedisSupport
     package let redisMasters = RedisMasterTracker()
     let subscriberReporter: SubscriberReporter
-    private let copies: Copies
+    private let copies: ShardCopyManager
     private let quarantine: QuarantineWriter
     private let checkpointer: Checkpointer?
-    private let damage: DamageWatch
+    private let damage: ScrubberDriver
     let planner: PlannerDriver
     /// The revision under which this process has registered, or 0.
     private let claimedIncarnation = Atomic<UInt64>(0)
@@ -84,8 +84,8 @@ package final class Node: Sendable {
         slices: SliceSizes = SliceSizes(),
         ablations: Ablations = [],
         bucketCount: Int? = nil,
-        log: RecordLog? = nil,
-        found: FoundRecords? = nil,
+        log: WriteAheadLog? = nil,
+        found: ReplayedShards? = nil,
         quarantineFolder: (any QuarantineFolder)? = nil,
         environment: any NodeEnvironment,
         report: @escaping @Sendable (ReplicationEvent) -> Void = { _ in }
@@ -110,7 +110,7 @@ package final class Node: Sendable {
             report: report
         )
         let bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: cluster.shardCount)
-        copies = Copies(copyOptions)
+        copies = ShardCopyManager(copyOptions)
         replicas = LocalReplicas(context, copies: found?.copies ?? [:], bucketCount: bucketCount)
         quarantine = QuarantineWriter(context, replicas: replicas, folder: quarantineFolder)
         membership = MembershipDriver(
@@ -124,9 +124,9 @@ package final class Node: Sendable {
         )
         checkpointer = Checkpointer(context, replicas: replicas, membership: membership)
         disk = NodeDisk(context, replicas: replicas, membership: membership, checkpointer: checkpointer)
-        damage = DamageWatch(context)
+        damage = ScrubberDriver(context)
         info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: now) { environment.stopwatch }
-        absences = AbsenceLog(noticeMilliseconds: times.isolation)
+        outages = OutageRecorder(noticeMilliseconds: times.isolation)
         rebuilder = RegistryRebuilder(context, membership: membership, location: registry)
         let subscribers = SubscriberDirectory(process: process, times: times, clock: context.clock)
         redis = RedisSupport(
@@ -173,7 +173,7 @@ package final class Node: Sendable {
     /// - Parameters:
     ///   - answers: receives the responses that are not ready by the end of their batch.
     ///   - rules: the ACL, or nil if clients need no token.
-    package func makeHandler(answers: any LateAnswers, rules: AccessRules? = nil) -> NodeHandler {
+    package func makeHandler(answers: any DeferredResponseSink, rules: AccessRules? = nil) -> NodeHandler {
         NodeHandler(node: self, answers: answers, rules: rules)
     }
 
@@ -182,7 +182,7 @@ package final class Node: Sendable {
         membership.updateClock()
         membership.step(.tick(memoryPercent: context.memoryPercent))
         let (silent, isCutOff) = membership.read { ($0.silentNodes, $0.isCutOff) }
-        absences.update(silent: silent, isCutOff: isCutOff, now: environment.now)
+        outages.update(silent: silent, isCutOff: isCutOff, now: environment.now)
         membership.read(redisMasters.update)
         forwarder.tick()
         subscriberReporter.advance()
@@ -261,11 +261,11 @@ package final class Node: Sendable {
     /// The memory of the records, and of the work in progress.
     package var usedMemoryBytes: Int { pool.allocatedBytes + budget.usedWorkingBytes }
 
-    package var redisFigures: RedisFigures {
-        var figures = redis.figures
-        figures.expiredKeys = table.settings.expiredRedisKeys.load(ordering: .relaxed)
-        figures.process = process
-        return figures
+    package var redisStatistics: RedisStatistics {
+        var statistics = redis.statistics
+        statistics.expiredKeys = table.settings.expiredRedisKeys.load(ordering: .relaxed)
+        statistics.process = process
+        return statistics
     }
 
     /// The Redis databases that refuse flushes.
@@ -389,7 +389,7 @@ package final class Node: Sendable {
 
     package var replicationGauges: ReplicationGauges { reporter.replicationGauges }
 
-    package var checkpointSlices: CheckpointSlices { checkpointer?.slices ?? CheckpointSlices() }
+    package var checkpointSlices: CheckpointSliceStatistics { checkpointer?.slices ?? CheckpointSliceStatistics() }
 
     /// The calls since the start, by port and command.
     package var callTotals: [CallMeter.Total] { info.callTotals }

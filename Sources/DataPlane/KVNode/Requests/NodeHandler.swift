@@ -32,24 +32,24 @@ package final class NodeHandler: RequestHandler {
     private let locks: LockService
     private let runs: RunService
     /// Nil on a node without a disk.
-    private let flushes: FlushWatch?
+    private let flushes: FlushTracker?
     private let receiver: ReplicationReceiver
     /// Replicates the node's writes. It is nil on all event loops but the first.
     private let sender: ReplicationSender?
-    private let commitQuestions: CommitQuestions
+    private let commitIndexPoller: CommitIndexPoller
     private let maintenance: LoopMaintenance
     @exclusivity(unchecked) private var observer: LoadObserver
     @exclusivity(unchecked) private var lastPassAt: MonotonicTime
 
     // Copied from the parts above, to save each request an indirection.
-    private let commands: UnsafePointer<Command>
+    private let commands: UnsafePointer<DecodedRequest>
     private let decodedRequests: UnsafePointer<NodeRequest>
     package let meter: CallMeter
     private let counts: RequestCounts
     private let needsTokens: Bool
     private let lease: UInt64
 
-    init(node: Node, answers: any LateAnswers, rules: AccessRules?) {
+    init(node: Node, answers: any DeferredResponseSink, rules: AccessRules?) {
         self.node = node
         lease = node.times.lease
         lastPassAt = node.environment.now
@@ -70,10 +70,10 @@ package final class NodeHandler: RequestHandler {
         reads = ReadService(gate: gate, locator: KeyLocator(loop.table))
         locks = LockService(loop, gate: gate, router: router, waiting: waiting)
         runs = RunService(loop, executor: runExecutor, gate: gate)
-        flushes = FlushWatch(loop)
+        flushes = FlushTracker(loop)
         receiver = ReplicationReceiver(loop, flushes: flushes)
         sender = loop.index == 0 ? ReplicationSender(loop) : nil
-        commitQuestions = CommitQuestions(loop)
+        commitIndexPoller = CommitIndexPoller(loop)
         maintenance = LoopMaintenance(loop, gate: gate)
         let seed = node.context.secretNumber(for: "samples of loop \(loop.index)")
         observer = LoadObserver(loop, runs: runExecutor, seed: seed)
@@ -98,7 +98,7 @@ package final class NodeHandler: RequestHandler {
         repeat {
             dispatch(
                 answered,
-                Exchange(request: decodedRequests + answered, now: now, output: output),
+                ActiveRequest(request: decodedRequests + answered, now: now, output: output),
                 begunAt: begunAt
             )
             answered += 1
@@ -120,19 +120,23 @@ package final class NodeHandler: RequestHandler {
             let count = decoder.decode(UnsafeBufferPointer(rebasing: requests[first...]), now: begunAt)
             for index in 0..<count {
                 channel.lateBytes = 0
-                dispatch(index, Exchange(request: decodedRequests + index, now: now, output: output), begunAt: begunAt)
+                dispatch(
+                    index,
+                    ActiveRequest(request: decodedRequests + index, now: now, output: output),
+                    begunAt: begunAt
+                )
                 answered(first + index, lateBytes)
             }
             first += count
         }
     }
 
-    package func begin(_ frame: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
+    package func begin(_ frame: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any IncrementalResponse)? {
         var request = access.identify(frame).request
         let begunAt = beginBatch(now: now)
         deadlines.apply(to: &request, now: begunAt)
         return withUnsafePointer(to: request) { request in
-            let exchange = Exchange(request: request, now: now, output: output)
+            let exchange = ActiveRequest(request: request, now: now, output: output)
             let start = output.count
             let rest = loop.withStores { beginCold(exchange) }
             record(exchange, .cold, from: start, begunAt: begunAt)
@@ -151,8 +155,8 @@ package final class NodeHandler: RequestHandler {
     /// - Parameter start: where its response begins in the output, unless that is deferred.
     @inline(__always)
     private func record(
-        _ exchange: Exchange,
-        _ command: @autoclosure () -> Command,
+        _ exchange: ActiveRequest,
+        _ command: @autoclosure () -> DecodedRequest,
         from start: Int,
         begunAt: StopwatchTime
     ) {
@@ -180,7 +184,7 @@ package final class NodeHandler: RequestHandler {
     /// Executes one decoded command. Services return a refusal instead of writing the error response themselves, so
     /// that the error message is built while no lock is held.
     @inline(__always)
-    private func dispatch(_ index: Int, _ exchange: Exchange, begunAt: StopwatchTime) {
+    private func dispatch(_ index: Int, _ exchange: ActiveRequest, begunAt: StopwatchTime) {
         var start = channel.output(of: exchange).count
         let refusal: Refusal?
         switch commands[index] {
@@ -189,7 +193,7 @@ package final class NodeHandler: RequestHandler {
         case .write(.touch(let touch), let target) where touch.hasSlack:
             refusal = reads.touch(touch, at: target, exchange)
         case .write(let mutation, let target):
-            refusal = gate.execute(mutation, at: target.place, of: target.shard, exchange)
+            refusal = gate.execute(mutation, at: target.hashes, of: target.shard, exchange)
         case .replicate(let mutation, let shard):
             gate.serveReceipt(for: mutation, of: shard, exchange)
             refusal = nil
@@ -218,10 +222,10 @@ package final class NodeHandler: RequestHandler {
     }
 
     /// Executes a write that has waited for its primary to take over.
-    private func resumeWrite(_ exchange: Exchange) {
+    private func resumeWrite(_ exchange: ActiveRequest) {
         let refusal = loop.withStores { () -> Refusal? in
             switch decoder.decode(authorized: exchange.request.pointee) {
-            case .write(let mutation, let target): gate.execute(mutation, at: target.place, of: target.shard, exchange)
+            case .write(let mutation, let target): gate.execute(mutation, at: target.hashes, of: target.shard, exchange)
             case .run: runs.run(exchange)
             case .elsewhere(_, let shard): .notHosted(shard: shard)
             case .refused(let found): found
@@ -233,18 +237,18 @@ package final class NodeHandler: RequestHandler {
     }
 
     @inline(never)
-    private func deny(_ exchange: Exchange) {
+    private func deny(_ exchange: ActiveRequest) {
         let error = access.denial(of: exchange.request.pointee.method, on: exchange.request.pointee.connection)
         loop.responder.fail(error, exchange)
     }
 
     @inline(never)
-    private func denyLayout(_ exchange: Exchange) {
-        loop.responder.fail(access.audited(LayoutWrites.refusal, on: exchange.request.pointee.connection), exchange)
+    private func denyLayout(_ exchange: ActiveRequest) {
+        loop.responder.fail(access.audited(RedisLayoutGuard.refusal, on: exchange.request.pointee.connection), exchange)
     }
 
     @inline(never)
-    private func beginCold(_ exchange: Exchange) -> LongReply? {
+    private func beginCold(_ exchange: ActiveRequest) -> LongReply? {
         let request = exchange.request.pointee
         do throws(RPCError) {
             guard let method = ColdMethod(request.method) else {
@@ -286,7 +290,7 @@ package final class NodeHandler: RequestHandler {
         gate.checkDeadlines(now: now)
         let stopwatch = gate.dueAt == .max ? .zero : meter.now
         loop.visitDueShards { visit($0, now: now, stopwatch: stopwatch) }
-        commitQuestions.send()
+        commitIndexPoller.send()
         if let log = node.context.log, log.records.isBusy, log.records.state == .healthy { log.flushSoon() }
         var dueAt = min(flushes?.request(now: now) ?? .max, sender?.send(now: now) ?? .max, gate.dueAt)
         if let room = waiting.existing { dueAt = min(dueAt, room.dueAt) }
@@ -300,7 +304,7 @@ package final class NodeHandler: RequestHandler {
         let progress = loop.withReplica(shard) { replica in
             replica.noteVisit(by: loop.loopBit)
             if isHolding { replica.notifyOfProgress(loop.loopBit) }
-            if isHolding, !replica.role.isPrimary { commitQuestions.ask(for: &replica) }
+            if isHolding, !replica.role.isPrimary { commitIndexPoller.ask(for: &replica) }
             // Only the loop that sends the entries asks for their flush, so that they share it as they share a message.
             if sender != nil, replica.role.isPrimary, replica.needsFlush { flushes?.follow(&replica) }
             sender?.collect(from: &replica, now: now)
@@ -352,7 +356,7 @@ package final class NodeHandler: RequestHandler {
 
     package func isAnonymous(connection: UInt64) -> Bool { needsTokens && !access.isKnown(connection) }
 
-    package func account(of connection: UInt64) -> Account? { access.account(of: connection) }
+    package func account(of connection: UInt64) -> SchedulingAccount? { access.account(of: connection) }
 
     package var accessRevision: UInt64 { access.revision }
 

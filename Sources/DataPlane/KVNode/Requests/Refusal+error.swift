@@ -152,10 +152,11 @@ extension Refusal {
         let time = node.clock.wall.milliseconds
         let age = time - min(time, idTime)
         let cause =
-            age < CallTimes.ahead
+            age < DeduplicationTimeouts.ahead
             ? "the shard has just restarted, or has dropped the result, so it cannot tell whether this request_id has run"
             : "the request_id is \(age / 1000) s old by the clock of \(node.name), and the shard may have forgotten it"
-        let clock = age < CallTimes.ahead ? "" : ", and the caller's clock is behind or the id is not a UUIDv7"
+        let clock =
+            age < DeduplicationTimeouts.ahead ? "" : ", and the caller's clock is behind or the id is not a UUIDv7"
         return RPCError(
             .unknown,
             "outcome unknown: \(cause). After a retry, read the key. If this was the first attempt, nothing was "

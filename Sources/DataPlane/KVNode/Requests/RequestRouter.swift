@@ -25,7 +25,7 @@ final class RequestRouter {
     /// Answers a request with the error for `refusal`. A request for another node's shard is forwarded instead, if it
     /// allows that (`isRouted`).
     @inline(never)
-    func refuse(_ refusal: Refusal, _ exchange: Exchange) {
+    func refuse(_ refusal: Refusal, _ exchange: ActiveRequest) {
         var refusal = refusal
         if case .notHosted(let shard) = refusal, exchange.request.pointee.isRouted {
             guard let other = forward(exchange.request.pointee, of: shard, now: exchange.now) else { return }
@@ -95,7 +95,7 @@ final class RequestRouter {
     private func forward(_ lock: LockRequest, _ frame: NodeRequest, of shard: Int, now: MonotonicTime) {
         let wait = min(
             UInt64(clamping: lock.waitMilliseconds),
-            CallTimes.longestLockWait,
+            DeduplicationTimeouts.longestLockWait,
             WaitingRoom.latestEnd(of: frame, now: now).milliseconds(since: now)
         )
         var lock = lock

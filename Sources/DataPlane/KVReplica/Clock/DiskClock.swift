@@ -56,14 +56,14 @@ package final class DiskClock: Sendable {
     private static let notStarted = Int64.min
 
     package let inherited: Inherited
-    private let records: RecordLog
+    private let records: WriteAheadLog
     private let state = Mutex(State())
     /// Twice the offset of new deadlines, plus 1 if they are relative. One number lets both change together.
     private let scale = Atomic<Int64>(DiskClock.notStarted)
 
-    init(_ records: RecordLog, now: MonotonicTime) {
+    init(_ records: WriteAheadLog, now: MonotonicTime) {
         self.records = records
-        inherited = Inherited(note: NodeNote.numbers(records.note(NodeNote.clock) ?? []), now: now)
+        inherited = Inherited(note: NodeLogMetadata.numbers(records.note(NodeLogMetadata.clock) ?? []), now: now)
     }
 
     // MARK: Deadlines
@@ -158,7 +158,7 @@ package final class DiskClock: Sendable {
         }
         state.noted = (now, shape, jump)
         let readings = offsets.map { $0.map { WallTime(now, $0).milliseconds } ?? 0 }
-        records.setNote(NodeNote.clock, to: NodeNote.bytes(readings + [UInt64(jump), isUniform ? 1 : 0]))
+        records.setNote(NodeLogMetadata.clock, to: NodeLogMetadata.bytes(readings + [UInt64(jump), isUniform ? 1 : 0]))
     }
 
     // MARK: Checkpoints

@@ -25,7 +25,7 @@ struct CallResult {
 struct KeptResponse: BitwiseCopyable {
     private struct Loan {
         let place: Int
-        let value: SharedValues.Pointer
+        let value: ResultValueReferences.Pointer
     }
 
     /// The header of a large response's heap block. The loans (references to stored values) and the response follow it.
@@ -61,7 +61,7 @@ struct KeptResponse: BitwiseCopyable {
         _ result: CallResult,
         lane: UInt64,
         in store: ShardStore?,
-        _ shared: inout SharedValues,
+        _ shared: inout ResultValueReferences,
         counting bytes: inout Int,
         mayAllocate: () -> Bool
     ) {
@@ -78,7 +78,7 @@ struct KeptResponse: BitwiseCopyable {
         _ result: CallResult,
         lane: UInt64,
         in store: ShardStore?,
-        _ shared: inout SharedValues,
+        _ shared: inout ResultValueReferences,
         counting bytes: inout Int
     ) {
         var loanCount = 0
@@ -115,7 +115,7 @@ struct KeptResponse: BitwiseCopyable {
 
     /// Frees and forgets a response on the heap. An inline response stays.
     @inline(__always)
-    mutating func release(_ shared: inout SharedValues, counting bytes: inout Int) {
+    mutating func release(_ shared: inout ResultValueReferences, counting bytes: inout Int) {
         guard let block else { return }
         for loan in loans { shared.release(loan.value) }
         deallocate(block, block.pointee.bytes, counting: &bytes)

@@ -83,7 +83,7 @@ package struct DeduplicationTable: ~Copyable {
     /// The latest start time of any call in the table, or 0 if the table is empty.
     private(set) var newestBegan: UInt64 = 0
     /// The values to which responses refer.
-    var shared = SharedValues()
+    var shared = ResultValueReferences()
     /// The memory of the slots and the outcomes, and that of the large responses.
     private var tableBytes = 0
     private var responseBytes = 0
@@ -257,8 +257,8 @@ package struct DeduplicationTable: ~Copyable {
     /// Lowers a cutoff that only a wrong clock explains to where it would be after a loss of the table. The forgotten
     /// calls stay refused: those with a right time by the new cutoff, and the others as too far ahead.
     mutating func correctCutoff(at agreed: WallTime) {
-        if cutoff > (agreed + 3 * CallTimes.afterLoss).milliseconds {
-            cutoff = (agreed + CallTimes.afterLoss).milliseconds
+        if cutoff > (agreed + 3 * DeduplicationTimeouts.afterLoss).milliseconds {
+            cutoff = (agreed + DeduplicationTimeouts.afterLoss).milliseconds
         }
     }
 

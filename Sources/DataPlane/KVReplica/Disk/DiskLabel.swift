@@ -18,13 +18,13 @@ package struct DiskLabel: Sendable {
         self.incarnation = incarnation
     }
 
-    var bytes: [UInt8] { NodeNote.bytes([id, incarnation]) }
+    var bytes: [UInt8] { NodeLogMetadata.bytes([id, incarnation]) }
 }
 
 extension DiskLabel {
     /// Decodes the label from its note in the write-ahead log. Returns nil if there is no label.
     package init?(_ note: [UInt8]?) {
-        let numbers = NodeNote.numbers(note ?? [])
+        let numbers = NodeLogMetadata.numbers(note ?? [])
         guard numbers.count == 2 else { return nil }
         self.init(id: numbers[0], incarnation: numbers[1])
     }
@@ -44,13 +44,13 @@ package struct CleanStop: Sendable {
         self.callCeilings = callCeilings
     }
 
-    package var bytes: [UInt8] { NodeNote.bytes([intactSince] + callCeilings.map { $0 ?? .max }) }
+    package var bytes: [UInt8] { NodeLogMetadata.bytes([intactSince] + callCeilings.map { $0 ?? .max }) }
 }
 
 extension CleanStop {
     /// Returns nil if there is no such note.
     package init?(_ note: [UInt8]?) {
-        let numbers = NodeNote.numbers(note ?? [])
+        let numbers = NodeLogMetadata.numbers(note ?? [])
         guard let first = numbers.first else { return nil }
         self.init(intactSince: first, callCeilings: numbers.dropFirst().map { $0 == .max ? nil : $0 })
     }

@@ -31,7 +31,7 @@ package final class NodeLog: Sendable {
         var wakeUp: (@Sendable () -> Void)?
     }
 
-    package let records: RecordLog
+    package let records: WriteAheadLog
     /// Whether the write-ahead log was damaged when it was read, so that even its notes may be stale.
     package let wasDamagedAtStart: Bool
     package let clock: DiskClock
@@ -49,7 +49,7 @@ package final class NodeLog: Sendable {
     private static let maxFailures = 4
 
     package init(
-        _ records: RecordLog,
+        _ records: WriteAheadLog,
         process: UInt64,
         routing: KeyRouting,
         now: MonotonicTime
@@ -59,9 +59,9 @@ package final class NodeLog: Sendable {
         clock = DiskClock(records, now: now)
         records.note(routing)
         wasDamagedAtStart = records.damage.count > 0
-        let found = DiskLabel(records.note(NodeNote.label)) ?? DiskLabel(id: process)
+        let found = DiskLabel(records.note(NodeLogMetadata.label)) ?? DiskLabel(id: process)
         currentLabel = Mutex(found)
-        records.setNote(NodeNote.label, to: found.bytes)
+        records.setNote(NodeLogMetadata.label, to: found.bytes)
     }
 
     /// A new label is durable after the next flush.
@@ -69,7 +69,7 @@ package final class NodeLog: Sendable {
         get { currentLabel.withLock { $0 } }
         set {
             currentLabel.withLock { $0 = newValue }
-            records.setNote(NodeNote.label, to: newValue.bytes)
+            records.setNote(NodeLogMetadata.label, to: newValue.bytes)
         }
     }
 

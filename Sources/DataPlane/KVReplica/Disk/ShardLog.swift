@@ -49,7 +49,7 @@ struct ShardLog {
         let logged = logged(record, version)
         if record.renewed.isNone { return .record(logged) }
         return .renewal(
-            LogRenewal(key: record.key, previous: record.renewed, version: version, deadline: logged.deadline)
+            LogExpiryUpdate(key: record.key, previous: record.renewed, version: version, deadline: logged.deadline)
         )
     }
 

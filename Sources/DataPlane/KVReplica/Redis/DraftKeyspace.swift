@@ -180,10 +180,10 @@ final class DraftKeyspace: Keyspace {
         state.pointee.draft.delete(item)
     }
 
-    var wantsEvents: Bool { settings.interests.wantsEvents }
+    var wantsEvents: Bool { settings.watchIndex.wantsEvents }
 
     func note(_ event: KeyEvent, of key: Bytes) {
-        guard wantsEvents, settings.interests.wants(event), !isReadOnly else { return }
+        guard wantsEvents, settings.watchIndex.wants(event), !isReadOnly else { return }
         events.append((event, recordKey(key, in: .key)))
     }
 
@@ -225,7 +225,7 @@ final class DraftKeyspace: Keyspace {
         guard !item.hasValue, Self.isComplement(watched), !Self.isComplement(version) else {
             return item.version.rawValue != watched
         }
-        let record = state.pointee.draft.store.stripe(item.place.hash).find(item.key, hash: item.place.hash)
+        let record = state.pointee.draft.store.stripe(item.hashes.hash).find(item.key, hash: item.hashes.hash)
         return record?.version.rawValue ?? 0 > ~watched
     }
 
@@ -313,10 +313,10 @@ final class DraftKeyspace: Keyspace {
             return last
         }
         if count == index.capacity { index.resize(to: 8 * count, &state.pointee.draft, in: &memory) }
-        let place = KeyPlace(key, settings.pool)
-        let slot = index.slot(of: key, hash: place.hash)
+        let hashes = KeyHashes(key, settings.pool)
+        let slot = index.slot(of: key, hash: hashes.hash)
         if let known = slot.pointee { return known }
-        let (item, version) = state.pointee.draft.add(key, at: place)
+        let (item, version) = state.pointee.draft.add(key, at: hashes)
         state.pointee.newestVersionRead = max(state.pointee.newestVersionRead, version)
         slot.pointee = item
         return item
@@ -338,7 +338,7 @@ private struct ItemIndex {
         slots.initialize(repeating: nil, count: 2 * capacity)
         for index in 0..<draft.count {
             let item = draft.item(at: index)
-            slot(of: item.key, hash: item.place.hash).pointee = item
+            slot(of: item.key, hash: item.hashes.hash).pointee = item
         }
     }
 
@@ -346,7 +346,7 @@ private struct ItemIndex {
     func slot(of key: Bytes, hash: UInt64) -> UnsafeMutablePointer<Slot> {
         let mask = 2 * capacity - 1
         var position = Int(truncatingIfNeeded: hash) & mask
-        while let item = slots[position], item.place.hash != hash || !item.key.hasSameBytes(as: key) {
+        while let item = slots[position], item.hashes.hash != hash || !item.key.hasSameBytes(as: key) {
             position = (position + 1) & mask
         }
         return slots + position

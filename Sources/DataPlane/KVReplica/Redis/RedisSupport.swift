@@ -79,7 +79,7 @@ package final class RedisSupport: Sendable {
     }
 
     @inline(__always)
-    func count(_ lookups: RedisFigures.Lookups) {
+    func count(_ lookups: RedisStatistics.Lookups) {
         if lookups.hits > 0 { hits.wrappingAdd(lookups.hits, ordering: .relaxed) }
         if lookups.misses > 0 { misses.wrappingAdd(lookups.misses, ordering: .relaxed) }
     }
@@ -100,13 +100,13 @@ package final class RedisSupport: Sendable {
     package func noteUsedMemory(bytes: Int) { peakMemoryBytes.max(bytes, ordering: .relaxed) }
 
     /// The figures of INFO, as far as this object has them.
-    package var figures: RedisFigures {
-        var figures = RedisFigures()
-        figures.lookups.hits = hits.load(ordering: .relaxed)
-        figures.lookups.misses = misses.load(ordering: .relaxed)
-        figures.peakMemoryBytes = peakMemoryBytes.load(ordering: .relaxed)
-        (figures.channels, figures.patterns) = subscribers.ownTopicCounts
-        return figures
+    package var statistics: RedisStatistics {
+        var statistics = RedisStatistics()
+        statistics.lookups.hits = hits.load(ordering: .relaxed)
+        statistics.lookups.misses = misses.load(ordering: .relaxed)
+        statistics.peakMemoryBytes = peakMemoryBytes.load(ordering: .relaxed)
+        (statistics.channels, statistics.patterns) = subscribers.ownTopicCounts
+        return statistics
     }
 
     /// How often each limit was exceeded since the node started.

@@ -16,7 +16,7 @@ package final class RunExecutor {
         let partition: RedisPartition
         /// The key of the record that says whether the database is sharded. It begins with the partition's hash tag.
         let layoutKey: Bytes
-        let layoutPlace: KeyPlace
+        let layoutPlace: KeyHashes
         let tag: Bytes
         let shard: Int
 
@@ -26,7 +26,7 @@ package final class RunExecutor {
             memory.copyBytes(from: key)
             self.partition = partition
             layoutKey = Bytes(memory)
-            layoutPlace = KeyPlace(layoutKey, settings.pool)
+            layoutPlace = KeyHashes(layoutKey, settings.pool)
             tag = Bytes(rebasing: layoutKey.dropLast(RecordSpace.layout.separator.utf8CodeUnitCount))
             shard = settings.shard(of: tag)
         }
@@ -142,7 +142,7 @@ package final class RunExecutor {
     /// Announces the key events of a Run whose entry has been applied, and makes room for its messages and scripts.
     func finish(_ draft: borrowing Draft, in replica: inout ShardReplica) {
         for (event, record) in keyspace.events {
-            table.settings.interests.note(event, of: record, draft.version, shard: shard)
+            table.settings.watchIndex.note(event, of: record, draft.version, shard: shard)
         }
         renewScripts(in: &replica, now: draft.now)
         if draft.mayUseAllowances { replica.retention.trim(database, after: draft, in: &replica) }
@@ -174,7 +174,7 @@ package final class RunExecutor {
     /// - Returns: whether the caller's ACL has refused a key.
     package func end() -> Bool {
         replies.clear()
-        support.count(exchange(&interpreter.lookups, with: RedisFigures.Lookups()))
+        support.count(exchange(&interpreter.lookups, with: RedisStatistics.Lookups()))
         return keyspace.end()
     }
 

@@ -248,7 +248,7 @@ package struct FollowerPosition: BitwiseCopyable {
 
 /// Converts deadlines from another node's monotonic clock to this node's. A converted deadline is late by the message's
 /// transit time, and never early.
-package struct ClockShift {
+package struct DeadlineConverter {
     /// The other node's monotonic time when it sent the message, in milliseconds.
     let theirs: UInt64
     let ours: MonotonicTime

@@ -48,7 +48,7 @@ extension CallID {
 }
 
 /// Time limits for the deduplication tables, in milliseconds.
-package enum CallTimes {
+package enum DeduplicationTimeouts {
     /// The minimum time for which a call's result is kept, unless its client promises not to retry the call.
     static let retention: UInt64 = 60_000
     /// How far a call's time may be ahead of the primary's wall clock.
@@ -69,15 +69,15 @@ extension ShardReplica {
 
     /// Runs a write against the newest records, committed or not. All that it writes becomes one entry.
     /// - Parameters:
-    ///   - place: the hashes of the mutation's `key`.
+    ///   - hashes: the hashes of the mutation's `key`.
     ///   - reply: may have been written to even if the write is refused.
     package mutating func execute(
         _ mutation: Mutation,
-        at place: KeyPlace,
+        at hashes: KeyHashes,
         as write: Write,
         now: MonotonicTime,
-        reply: borrowing Reply
-    ) -> Outcome {
+        reply: borrowing ResponseWriter
+    ) -> RequestDisposition {
         guard role.isPrimary, let store else { return .needsPrimary() }
         if let early = admit(write, now: now, reply) { return early }
         let header = nextHeader(call: write.call, flags: [])
@@ -86,7 +86,7 @@ extension ShardReplica {
             var draft = Draft(
                 version: header.version,
                 store: store,
-                firstPlace: place,
+                firstPlace: hashes,
                 steps: steps,
                 scratch: scratch,
                 now: now
@@ -122,7 +122,7 @@ extension ShardReplica {
         _ response: Draft.Response,
         as write: Write,
         now: MonotonicTime,
-        _ reply: borrowing Reply
+        _ reply: borrowing ResponseWriter
     ) throws(Refusal) {
         let renews = !hasJoiningReplica || !keeps(.wholeRecords)
         var totals = draft.totals(response, renews: renews)
@@ -157,9 +157,9 @@ extension ShardReplica {
         let entry = ReplicationEntry(start: start)
         precondition(entry.bytes <= totals.entryBytes, "an entry fits the room that was reserved for it")
         tail.giveBack(totals.entryBytes - entry.bytes)
-        let place = isSingle ? draft.items.pointee.place : nil
+        let hashes = isSingle ? draft.items.pointee.hashes : nil
         let ignoresLimit = !totals.leavesLimitToStore
-        guard applyLast(entry, at: place, ignoresLimit: ignoresLimit, namesEvents: draft.namesEvents, now: now) else {
+        guard applyLast(entry, at: hashes, ignoresLimit: ignoresLimit, namesEvents: draft.namesEvents, now: now) else {
             precondition(isSingle, "the system has no memory for the rest of a transaction")
             throw .memoryFull
         }
@@ -177,13 +177,13 @@ extension ShardReplica {
         at step: RefusedStep,
         _ write: Write,
         now: MonotonicTime,
-        _ reply: borrowing Reply
-    ) -> Outcome {
+        _ reply: borrowing ResponseWriter
+    ) -> RequestDisposition {
         // The refusal may rest on the expiry of a value, which must therefore never come back.
         var body: [UInt8] = []
         for index in 0..<draft.count {
             let item = draft.item(at: index)
-            if hasExpired(item.key, item.place, now: now) {
+            if hasExpired(item.key, item.hashes, now: now) {
                 body.append(ReplicationEntry.Record(key: item.key))
             }
         }
@@ -209,7 +209,7 @@ extension ShardReplica {
 
     /// Returns the earlier result of a retried write, or a refusal. Returns nil if the write should be executed.
     @inline(__always)
-    private func admit(_ write: Write, now: MonotonicTime, _ reply: borrowing Reply) -> Outcome? {
+    private func admit(_ write: Write, now: MonotonicTime, _ reply: borrowing ResponseWriter) -> RequestDisposition? {
         switch keeps(.deduplication) ? calls.find(write.call, digest: write.digest) : .new {
         case .known(let version, let kept):
             if let step = kept.refusedStep {
@@ -256,12 +256,14 @@ extension ShardReplica {
     @inline(__always)
     func refusal(of write: Write, now: MonotonicTime) -> Refusal? {
         let wall = settings.wall(at: now)
-        if write.call.began > wall.milliseconds &+ CallTimes.ahead, write.call.began - 1 > calls.cutoff {
+        if write.call.began > wall.milliseconds &+ DeduplicationTimeouts.ahead, write.call.began - 1 > calls.cutoff {
             return write.hasRequestID ? .clockAhead(idTime: write.call.began) : tooOld(write)
         }
         // Reject an old id even if an idle shard's cutoff is still below it. Otherwise a client with a slow clock would
         // work at first, and fail only under load.
-        if write.hasRequestID, write.call.began &+ CallTimes.retention < wall.milliseconds { return tooOld(write) }
+        if write.hasRequestID, write.call.began &+ DeduplicationTimeouts.retention < wall.milliseconds {
+            return tooOld(write)
+        }
         if !hasEnoughMembers { return .notReady(shard: shard) }
         guard hasRoom else { return .overloaded }
         if write.hasAssignedID { return nil }
@@ -307,11 +309,11 @@ extension ShardReplica {
     var refusalToAppend: Refusal { isBlocked ? .notReady(shard: shard) : .overloaded }
 
     /// Whether the key has a value that has expired.
-    func hasExpired(_ key: UnsafeRawBufferPointer, _ place: KeyPlace, now: MonotonicTime) -> Bool {
-        guard let stripe = store?.stripe(place.hash) else { return false }
+    func hasExpired(_ key: UnsafeRawBufferPointer, _ hashes: KeyHashes, now: MonotonicTime) -> Bool {
+        guard let stripe = store?.stripe(hashes.hash) else { return false }
         stripe.lock()
         defer { stripe.unlock() }
-        return stripe.find(key, hash: place.hash).map { $0.kind == .live && $0.isExpired(at: now) } ?? false
+        return stripe.find(key, hash: hashes.hash).map { $0.kind == .live && $0.isExpired(at: now) } ?? false
     }
 
     // MARK: Entries without a call
@@ -325,7 +327,8 @@ extension ShardReplica {
         if replicaState.hasEarlierLog, last.count == 0, keeps(.lossCutoff) { callsLostAt = now }
         showCopy(logStart: replicaState.logStart, now: now)
         // This node's clock may be behind, so each view until the first commit goes by the clocks heard since.
-        var cutoff = callsLostAt.map { (settings.clock.latest(at: $0) + CallTimes.afterLoss).milliseconds } ?? 0
+        var cutoff =
+            callsLostAt.map { (settings.clock.latest(at: $0) + DeduplicationTimeouts.afterLoss).milliseconds } ?? 0
         // If the shard was recovered from a copy with all earlier writes, no call that began after that copy's newest
         // one has taken effect, so the cutoff need not be higher.
         if let ceiling = inheritedCallCeiling, !replicaState.isAfterGap { cutoff = min(cutoff, ceiling) }
@@ -342,7 +345,7 @@ extension ShardReplica {
         var records: [UInt8] = []
         for key in keys where mayAppend {
             key.withUnsafeBytes { key in
-                guard hasExpired(key, KeyPlace(key, settings.pool), now: now) else { return }
+                guard hasExpired(key, KeyHashes(key, settings.pool), now: now) else { return }
                 if RecordGroup(ofRecord: key)?.kind == .key { settings.expiredRedisKeys.add(1, ordering: .relaxed) }
                 let tombstone = ReplicationEntry.Record(key: key)
                 if !records.isEmpty, records.count + tombstone.bytes > settings.messageBytes {
@@ -391,7 +394,7 @@ extension ShardReplica {
         var bytes: [UInt8] = []
         bytes.append(bytesOf: header)
         bytes += body
-        let shift = ClockShift(theirs: now.milliseconds, ours: now)
+        let shift = DeadlineConverter(theirs: now.milliseconds, ours: now)
         bytes.withUnsafeBytes { apply(ReplicationEntry(start: $0.baseAddress!), shift: shift, now: now) }
         replicate()
     }

@@ -4,7 +4,7 @@ package import KVStorage
 import Synchronization
 
 /// The history from which a replica decides when old tombstones and the results kept for retries can be removed.
-package struct Housekeeping {
+package struct RetentionHistory {
     /// The newest call and the newest version at one moment. Once the retention time has passed, the
     /// primary can forget the results of the calls up to that one.
     struct CallSample {
@@ -90,7 +90,7 @@ extension ShardReplica {
             now: now.milliseconds,
             tombstoneRetentionMilliseconds: isCrowded ? 0 : settings.slices.tombstoneMilliseconds,
             removable: removable,
-            maxExpiryLagMilliseconds: isCrowded || settings.interests.wantsEvents ? 0 : lag,
+            maxExpiryLagMilliseconds: isCrowded || settings.watchIndex.wantsEvents ? 0 : lag,
             budget: budget
         ) { key in
             guard mayExpire, bytes < settings.slices.expiredBytes else { return false }
@@ -130,13 +130,13 @@ extension ShardReplica {
         }
         for (key, version, deadline) in changes {
             key.withUnsafeBytes { key in
-                let place = KeyPlace(key, settings.pool)
-                let stripe = records.store.stripe(place.hash)
+                let hashes = KeyHashes(key, settings.pool)
+                let stripe = records.store.stripe(hashes.hash)
                 stripe.lock()
                 stripe.renew(
                     key,
-                    hash: place.hash,
-                    fingerprint: place.fingerprint,
+                    hash: hashes.hash,
+                    fingerprint: hashes.fingerprint,
                     from: version,
                     to: version,
                     expiresAt: deadline
@@ -163,7 +163,7 @@ extension ShardReplica {
     /// Whether the primary has used a quarter of the versions of its view, and should ask for a new view number.
     package var needsNewView: Bool { role.isPrimary && last.view == view && last.count > settings.slices.viewEntries }
 
-    /// Frees old call results, snapshots and buffers. It is called once every `Housekeeping.period`.
+    /// Frees old call results, snapshots and buffers. It is called once every `RetentionHistory.period`.
     package mutating func runHousekeeping(now: MonotonicTime) {
         if settings.isObserved { checkTables() }
         housekeeping.commits = (readable, housekeeping.commits.newer)
@@ -180,13 +180,13 @@ extension ShardReplica {
         // an unknown outcome, but never runs twice.
         if settings.budget.forgetsCallsEarly, earlier <= commit, mayAppend {
             RareBranch.callsForgottenEarly.reach()
-            let hasWaiters = now < housekeeping.lockWaitsUntil + Housekeeping.period
-            let age = Housekeeping.period + (hasWaiters ? CallTimes.longestLockWait : 0)
+            let hasWaiters = now < housekeeping.lockWaitsUntil + RetentionHistory.period
+            let age = RetentionHistory.period + (hasWaiters ? DeduplicationTimeouts.longestLockWait : 0)
             let cutoff = min(calls.newestBegan, settings.wall(at: now).earlier(by: age).milliseconds)
             if cutoff > calls.cutoff { append(cutoff: cutoff, now: now) }
         }
         if let sample = housekeeping.calls {
-            let retention = CallTimes.retention
+            let retention = DeduplicationTimeouts.retention
             // Keep the calls while their writes are unacknowledged, because their clients may still retry them.
             guard now >= sample.at + retention, sample.last <= commit, mayAppend else { return }
             // Cap the cutoff by this node's clock, so that a client with a fast clock cannot expire other clients'

@@ -12,14 +12,14 @@ extension ShardReplica {
     ///   - respond: writes the reply from the key's record, which is nil if it has no value.
     package mutating func read(
         key: UnsafeRawBufferPointer,
-        at place: KeyPlace,
+        at hashes: KeyHashes,
         returnsValue: Bool,
         now: MonotonicTime,
         respond: (RecordView?) -> Void
-    ) -> Outcome {
-        guard let stripe = store?.stripe(place.hash) else { return .refuse(.notHosted(shard: shard)) }
+    ) -> RequestDisposition {
+        guard let stripe = store?.stripe(hashes.hash) else { return .refuse(.notHosted(shard: shard)) }
         let hasLease = hasLease(at: now)
-        let isExpired = hasExpired(key, place, now: now) && keeps(.primaryExpires)
+        let isExpired = hasExpired(key, hashes, now: now) && keeps(.primaryExpires)
         var needed = Version.none
         if role.isPrimary, isExpired || !hasLease && keeps(.emptyEntry) {
             guard mayAppend else { return .refuse(refusalToAppend) }
@@ -30,7 +30,7 @@ extension ShardReplica {
         }
         stripe.lock()
         defer { stripe.unlock() }
-        let record = stripe.find(key, hash: place.hash)
+        let record = stripe.find(key, hash: hashes.hash)
         guard role.isPrimary || hasLease && !isExpired else {
             return .needsPrimary(answerBytes: returnsValue ? record?.value.count ?? 0 : 0)
         }
@@ -42,11 +42,11 @@ extension ShardReplica {
     /// `needsPrimary`, and the Touch must be executed as a write.
     package func read(
         _ touch: TouchWrite,
-        at place: KeyPlace,
+        at hashes: KeyHashes,
         as write: Write,
         now: MonotonicTime,
-        reply: borrowing Reply
-    ) -> Outcome {
+        reply: borrowing ResponseWriter
+    ) -> RequestDisposition {
         // An earlier attempt may have written, and then its result counts (S5).
         guard role.isPrimary, hasLease(at: now), let store,
             write.hasAssignedID || calls.find(write.call, digest: write.digest).isNew
@@ -55,14 +55,14 @@ extension ShardReplica {
             var draft = Draft(
                 version: .none,
                 store: store,
-                firstPlace: place,
+                firstPlace: hashes,
                 steps: 1,
                 scratch: scratch,
                 now: now
             )
             let response = draft.makeResponse()
             let view = keeps(.ownDeadline) ? view : nil
-            guard let version = touch.read(in: &draft, at: place, view: view, response) else { return .needsPrimary() }
+            guard let version = touch.read(in: &draft, at: hashes, view: view, response) else { return .needsPrimary() }
             reply.write(response, maxBytes: draft.maxBytes(of: response))
             return .reply(after: dependency(on: version, .read))
         }
@@ -71,7 +71,9 @@ extension ShardReplica {
     /// Executes the current Run of `runs`, which only reads. Usually the replica's lease and commit prove that all the
     /// records were current at one moment. Otherwise the primary must execute it and append an empty entry, whose
     /// commit gives that proof.
-    package mutating func read(_ runs: RunExecutor, now: MonotonicTime, reply: borrowing Reply) -> Outcome {
+    package mutating func read(_ runs: RunExecutor, now: MonotonicTime, reply: borrowing ResponseWriter)
+        -> RequestDisposition
+    {
         let hasLease = hasLease(at: now)
         guard let store, role.isPrimary || hasLease else { return .needsPrimary() }
         return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: 1), alignment: 8) { scratch in

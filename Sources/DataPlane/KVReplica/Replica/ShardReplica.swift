@@ -24,7 +24,7 @@ package final class ReplicaSettings: Sendable {
     let clock: ClusterClock
     /// When this process began, if its clients may come from an earlier run of the cluster (R1).
     let runBeganAt: MonotonicTime?
-    package let interests: Interests
+    package let watchIndex: WatchIndex
     let lanes = Lanes()
     /// How many Redis keys this node's primaries have removed because they had expired.
     package let expiredRedisKeys = Atomic(0)
@@ -48,7 +48,7 @@ package final class ReplicaSettings: Sendable {
         self.observer = observer
         isObserved = observer != nil
         self.pool = pool
-        interests = Interests(pool: pool, budget: budget, slices: slices)
+        watchIndex = WatchIndex(pool: pool, budget: budget, slices: slices)
         self.log = log
         self.ablations = ablations
         self.routing = routing
@@ -186,7 +186,7 @@ package struct ShardReplica: ~Copyable {
 
     /// The other replicas, while this one is the primary.
     package private(set) var followers = Followers()
-    var housekeeping = Housekeeping()
+    var housekeeping = RetentionHistory()
     private var loops = LoopSignals()
 
     init(
@@ -436,7 +436,7 @@ package struct ShardReplica: ~Copyable {
     package mutating func receive(
         _ batch: EntryBatch,
         _ entries: UnsafeRawBufferPointer,
-        shift: ClockShift,
+        shift: DeadlineConverter,
         now: MonotonicTime
     ) -> Bool {
         if now < leaseWaitEnd || role.refusesEntries { return false }
@@ -463,7 +463,7 @@ package struct ShardReplica: ~Copyable {
     }
 
     /// Applies those of the entries that follow `last` without a gap.
-    package mutating func extend(_ entries: UnsafeRawBufferPointer, shift: ClockShift, now: MonotonicTime) {
+    package mutating func extend(_ entries: UnsafeRawBufferPointer, shift: DeadlineConverter, now: MonotonicTime) {
         ReplicationEntry.forEach(in: entries) { entry in
             let header = entry.header
             guard header.previous == last || !keeps(.inOrder), header.version > last, header.version.view <= view
@@ -473,13 +473,13 @@ package struct ShardReplica: ~Copyable {
     }
 
     /// Copies an entry into the tail, with its deadlines by this node's clock, and applies it.
-    mutating func apply(_ entry: ReplicationEntry, shift: ClockShift, now: MonotonicTime) {
+    mutating func apply(_ entry: ReplicationEntry, shift: DeadlineConverter, now: MonotonicTime) {
         let copy = tail.reserve(entry.bytes)
         copy.copyMemory(from: entry.start, byteCount: entry.bytes)
         entry.forEachRecord { record, offset in
             guard record.deadline != 0 else { return }
-            let place = offset + MemoryLayout<ReplicationEntry.RecordHeader>.offset(of: \.deadline)!
-            copy.storeBytes(of: shift.convert(record.deadline), toByteOffset: place, as: UInt64.self)
+            let hashes = offset + MemoryLayout<ReplicationEntry.RecordHeader>.offset(of: \.deadline)!
+            copy.storeBytes(of: shift.convert(record.deadline), toByteOffset: hashes, as: UInt64.self)
         }
         // A replica stores accepted entries regardless of its memory limit (R13). If the system itself is out of
         // memory, `last` does not advance, and the primary resends the entry.
@@ -488,13 +488,13 @@ package struct ShardReplica: ~Copyable {
 
     /// Applies the entry at the end of the tail, and makes it the last one.
     /// - Parameters:
-    ///   - place: the hashes of its key, if it has only one and they are known.
+    ///   - hashes: the hashes of its key, if it has only one and they are known.
     ///   - ignoresLimit: false only at the primary, for an entry with at most one record.
     ///   - namesEvents: see `Draft.namesEvents`.
     /// - Returns: false if there is no memory for a record. The entry is then removed from the tail.
     mutating func applyLast(
         _ entry: ReplicationEntry,
-        at place: KeyPlace? = nil,
+        at hashes: KeyHashes? = nil,
         ignoresLimit: Bool,
         namesEvents: Bool = false,
         now: MonotonicTime
@@ -524,7 +524,7 @@ package struct ShardReplica: ~Copyable {
                 record,
                 header.version,
                 in: store,
-                at: place,
+                at: hashes,
                 ignoresLimit: ignoresLimit,
                 logs: !isLoggedTogether,
                 namesEvents: namesEvents,
@@ -763,25 +763,27 @@ extension ShardReplica {
         _ record: ReplicationEntry.Record,
         _ version: Version,
         in store: ShardStore,
-        at place: KeyPlace? = nil,
+        at hashes: KeyHashes? = nil,
         ignoresLimit: Bool,
         logs: Bool = true,
         namesEvents: Bool = false,
         now: MonotonicTime
     ) -> Bool {
-        let place = place ?? KeyPlace(record.key, settings.pool)
-        if calls.shared.count > 0, record.renewed.isNone { copyForResults(before: record, hash: place.hash, in: store) }
-        let stripe = store.stripe(place.hash)
+        let hashes = hashes ?? KeyHashes(record.key, settings.pool)
+        if calls.shared.count > 0, record.renewed.isNone {
+            copyForResults(before: record, hash: hashes.hash, in: store)
+        }
+        let stripe = store.stripe(hashes.hash)
         stripe.lock()
-        if !snapshots.isEmpty { saveForSnapshots(record.key, hash: place.hash, in: stripe, now: now) }
+        if !snapshots.isEmpty { saveForSnapshots(record.key, hash: hashes.hash, in: stripe, now: now) }
         let before =
-            settings.interests.wantsEvents ? valueState(of: record.key, place.hash, in: stripe, now: now) : nil
+            settings.watchIndex.wantsEvents ? valueState(of: record.key, hashes.hash, in: stripe, now: now) : nil
         let outcome =
             record.renewed.isNone
             ? stripe.merge(
                 key: record.key,
-                hash: place.hash,
-                fingerprint: place.fingerprint,
+                hash: hashes.hash,
+                fingerprint: hashes.fingerprint,
                 value: record.value,
                 version: version,
                 expiresAt: record.deadline,
@@ -791,8 +793,8 @@ extension ShardReplica {
             )
             : stripe.renew(
                 record.key,
-                hash: place.hash,
-                fingerprint: place.fingerprint,
+                hash: hashes.hash,
+                fingerprint: hashes.fingerprint,
                 from: record.renewed,
                 to: version,
                 expiresAt: record.deadline
@@ -800,12 +802,12 @@ extension ShardReplica {
         stripe.unlock()
         switch outcome {
         case .outOfMemory:
-            for snapshot in snapshots { snapshot.didNotReplace(record.key, hash: place.hash) }
+            for snapshot in snapshots { snapshot.didNotReplace(record.key, hash: hashes.hash) }
             return false
         // A joining replica may get a new deadline for a value that it lacks. It copies both later (S8).
         case .superseded: return true
         case .stored, .unchanged:
-            settings.interests.note(record, version, hash: place.hash, shard: shard)
+            settings.watchIndex.note(record, version, hash: hashes.hash, shard: shard)
             if let before { noteEvents(of: record, version, replacing: before, areNamed: namesEvents) }
             store.bookmarkIfRoot(record.key, kind: record.kind)
             store.listIfScript(record.key, version: version, deadline: record.kind == .live ? record.deadline : 0)
@@ -837,12 +839,12 @@ extension ShardReplica {
             if keeps(.primaryRemovals) { eventGap = max(eventGap, version) }
             return
         }
-        let interests = settings.interests
-        if old == .expired, record.renewed.isNone { interests.note(.expired, of: record.key, version, shard: shard) }
+        let watchIndex = settings.watchIndex
+        if old == .expired, record.renewed.isNone { watchIndex.note(.expired, of: record.key, version, shard: shard) }
         guard !areNamed, record.kind == .live || old == .live else { return }
         let event: KeyEvent =
             record.kind != .live ? .del : record.renewed.isNone ? .set : record.deadline == 0 ? .persist : .expire
-        interests.note(event, of: record.key, version, shard: shard)
+        watchIndex.note(event, of: record.key, version, shard: shard)
     }
 
     /// Copies a key's value before it is overwritten, if results that are kept for retries refer to it (S5).
@@ -857,16 +859,16 @@ extension ShardReplica {
 
 /// The two hashes of a key.
 @usableFromInline
-package struct KeyPlace {
+package struct KeyHashes {
     /// The node's seeded hash (`MemoryPool.hash`), which locates the key in the hash tables.
     @usableFromInline package let hash: UInt64
     /// The cluster-wide hash (`RoutingHash.fingerprint`), which is used for routing and digests.
     @usableFromInline package let fingerprint: UInt64
 }
 
-extension KeyPlace {
+extension KeyHashes {
     /// The placeholder for a Run, which finds and hashes its keys as it executes.
-    package static var unknown: KeyPlace { KeyPlace(hash: 0, fingerprint: 0) }
+    package static var unknown: KeyHashes { KeyHashes(hash: 0, fingerprint: 0) }
 
     @inline(__always)
     package init(_ key: UnsafeRawBufferPointer, _ pool: MemoryPool) {

@@ -12,7 +12,7 @@ package struct Draft {
     /// The state of one key, as the call sees it.
     struct ItemState {
         let key: UnsafeRawBufferPointer
-        let place: KeyPlace
+        let hashes: KeyHashes
         fileprivate(set) var value = UnsafeRawBufferPointer(start: nil, count: 0)
         /// The value's version, or `.none` if the key has no value.
         fileprivate(set) var version = Version.none
@@ -35,7 +35,7 @@ package struct Draft {
         fileprivate let state: UnsafeMutablePointer<ItemState>
 
         @inline(__always) var key: UnsafeRawBufferPointer { state.pointee.key }
-        @inline(__always) var place: KeyPlace { state.pointee.place }
+        @inline(__always) var hashes: KeyHashes { state.pointee.hashes }
         @inline(__always) var value: UnsafeRawBufferPointer { state.pointee.value }
         @inline(__always) var version: Version { state.pointee.version }
         @inline(__always) var deadline: UInt64 { state.pointee.deadline }
@@ -80,7 +80,7 @@ package struct Draft {
     private let records: Unmanaged<ShardStore>
     let now: MonotonicTime
     /// The hashes of the first key that the call names.
-    private let firstPlace: KeyPlace
+    private let firstPlace: KeyHashes
     private(set) var items: UnsafeMutablePointer<ItemState>
     private(set) var count = 0
     private let returned: UnsafeMutablePointer<Returned>
@@ -101,7 +101,7 @@ package struct Draft {
     init(
         version: Version,
         store: ShardStore,
-        firstPlace: KeyPlace,
+        firstPlace: KeyHashes,
         steps: Int,
         scratch: UnsafeMutableRawBufferPointer,
         now: MonotonicTime
@@ -157,21 +157,21 @@ package struct Draft {
     /// Returns a key's item, looking it up on first use. An expired value is marked for deletion, because the call's
     /// result relies on the key being absent.
     mutating func find(_ key: UnsafeRawBufferPointer) -> Item {
-        let place = count == 0 ? firstPlace : KeyPlace(key, store.pool)
-        for index in 0..<count where items[index].place.hash == place.hash && items[index].key.hasSameBytes(as: key) {
+        let hashes = count == 0 ? firstPlace : KeyHashes(key, store.pool)
+        for index in 0..<count where items[index].hashes.hash == hashes.hash && items[index].key.hasSameBytes(as: key) {
             return item(at: index)
         }
-        return add(key, at: place).item
+        return add(key, at: hashes).item
     }
 
     /// Looks up a key that has no item yet. `items` must have room for it.
     /// - Returns: the new item, and the version of the key's record, even if that is a tombstone or has expired.
     @inline(__always)
-    mutating func add(_ key: UnsafeRawBufferPointer, at place: KeyPlace) -> (item: Item, recordVersion: Version) {
-        var item = ItemState(key: key, place: place)
+    mutating func add(_ key: UnsafeRawBufferPointer, at hashes: KeyHashes) -> (item: Item, recordVersion: Version) {
+        var item = ItemState(key: key, hashes: hashes)
         var recordVersion = Version.none
-        let stripe = records._withUnsafeGuaranteedRef { $0.stripe(place.hash) }
-        if let record = stripe.find(key, hash: place.hash) {
+        let stripe = records._withUnsafeGuaranteedRef { $0.stripe(hashes.hash) }
+        if let record = stripe.find(key, hash: hashes.hash) {
             recordVersion = record.version
             item.storedBytes = Self.recordOverhead + key.count + record.value.count
             if record.hasValue(at: now) {
@@ -249,7 +249,7 @@ package struct Draft {
 
     func delete(_ item: Item) {
         let old = item.state.pointee
-        item.state.pointee = ItemState(key: old.key, place: old.place, storedBytes: old.storedBytes)
+        item.state.pointee = ItemState(key: old.key, hashes: old.hashes, storedBytes: old.storedBytes)
         item.state.pointee.isWritten = old.hasValue || old.isWritten
         item.state.pointee.hadValue = old.hadValue
     }

@@ -75,7 +75,7 @@ struct RecordArchive: Sendable {
     /// such collections.
     var onDamage: (@Sendable (String) -> Void)?
     /// The rounds that continue the only directory, which is a full backup.
-    var rounds: (chain: BackupChain, folder: RoundFolder)?
+    var incrementals: (chain: BackupChain, folder: IncrementalBackupFolder)?
     private let disks: [(path: String, disk: any Disk)]
     /// Whether a thread of its own reads the records, one batch ahead. Otherwise all are read at once.
     let readsAhead: Bool
@@ -146,12 +146,13 @@ struct RecordArchive: Sendable {
                 }
             }
             directory.routing = logReplay.routing
-            directory.hasSavedWrites = logReplay.notes[NodeNote.savedWrites] != nil
+            directory.hasSavedWrites = logReplay.notes[NodeLogMetadata.savedWrites] != nil
             survey.directories.append(directory)
             survey.faults += logReplay.report.faults.map { "\(disks[index].path): \($0)" }
             if let label = BackupLabel(logReplay) { survey.backups.append((disks[index].path, label)) }
             survey.hasDistinctKeys =
-                disks.count == 1 && logReplay.notes[Self.distinctKeysNote] != nil && rounds?.chain.hasChanges != true
+                disks.count == 1 && logReplay.notes[Self.distinctKeysNote] != nil
+                && incrementals?.chain.hasChanges != true
             survey.clusters.insert(logReplay.report.identity.cluster)
         }
         return survey
@@ -185,8 +186,8 @@ struct RecordArchive: Sendable {
         do {
             let logReplay = try LogReplay(disk: disks[index].disk, identity: nil)
             while logReplay.loadNext(body) {}
-            if let rounds, let routing = logReplay.routing {
-                try rounds.chain.read(from: rounds.folder, routing: routing) { body(.record($0)) }
+            if let incrementals, let routing = logReplay.routing {
+                try incrementals.chain.read(from: incrementals.folder, routing: routing) { body(.record($0)) }
             }
             return logReplay
         } catch { throw CommandFailure("\(disks[index].path): \(error)") }

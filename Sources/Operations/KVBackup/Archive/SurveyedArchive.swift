@@ -33,7 +33,7 @@ package struct SurveyedArchive: Sendable {
             }
             let point = try RestorePoint(in: series, at: time)
             archive = try RecordArchive([point.entry.path], selecting: selection)
-            archive.rounds = (point.chain, point.rounds)
+            archive.incrementals = (point.chain, point.incrementals)
             reach = CalendarTime(milliseconds: point.chain.reach)
             faults = point.faults
             point.warnings.forEach(warn)

@@ -31,7 +31,7 @@ final class DialedConnection {
     let node: String
     let address: NodeAddress
     /// On whose account the other node serves the connection.
-    let account: Account
+    let account: SchedulingAccount
     /// The traffic class that the connection serves, or has served last.
     var trafficClass: TrafficClass
     let token: UInt64

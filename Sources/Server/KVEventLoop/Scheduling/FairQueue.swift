@@ -1,5 +1,5 @@
 /// An element's standing in a `FairQueue`.
-struct Share {
+struct FairQueueState {
     /// The virtual time at which the element's next turn is due, in nanoseconds. It grows by the time that it uses.
     var due: UInt64 = 0
     /// Decides between elements that are due at the same time: the lower number goes first.
@@ -11,15 +11,15 @@ struct Share {
     var isQueued: Bool { index >= 0 }
 }
 
-protocol Contender {
-    var share: Share { get nonmutating set }
+protocol FairQueueElement {
+    var share: FairQueueState { get nonmutating set }
 }
 
 /// Start-time fair queuing (Goyal, Vin and Cheng, 1996): the element that has used the least time goes next. An idle
 /// element saves up nothing, because it returns at the virtual time of the element that was served last.
 ///
 /// It is a binary heap whose elements know their positions, so that any of them can leave in logarithmic time.
-struct FairQueue<Element: Contender>: ~Copyable {
+struct FairQueue<Element: FairQueueElement>: ~Copyable {
     /// When the element that was served last was due.
     private(set) var virtualTime: UInt64 = 0
     private var heap = UnsafeMutableBufferPointer<Element>.allocate(capacity: 16)

@@ -4,7 +4,7 @@ import KVServerProtocol
 import KVWire
 
 /// A connection's standing with its loop's `Scheduler`.
-struct Schedule {
+struct SchedulingState {
     /// The first turns of a connection cost it nothing, so that a handshake that has begun ends before others begin.
     fileprivate static let freeTurns = 3
 
@@ -16,7 +16,7 @@ struct Schedule {
     var wasHeldBack = false
     /// Whether the connection has had a turn since `waitingSince`.
     fileprivate var isUnderWay = false
-    fileprivate var share: Share
+    fileprivate var share: FairQueueState
     /// It is nil until the connection has been added to a scheduler.
     fileprivate var caller: CallerQueue?
     fileprivate var turnCount = 0
@@ -25,7 +25,7 @@ struct Schedule {
     /// The number of the round in which the connection had its last turn.
     fileprivate var round: UInt64 = 0
 
-    init(number: UInt64) { share = Share(number: number) }
+    init(number: UInt64) { share = FairQueueState(number: number) }
 
     var isQueued: Bool { share.isQueued }
 
@@ -46,11 +46,11 @@ struct Schedule {
 
 /// The connections of one caller that wait for a turn. It is a pointer that the scheduler owns, so that a request needs
 /// no reference counting.
-private struct CallerQueue: Contender, Equatable {
-    struct Waiter: Contender {
+private struct CallerQueue: FairQueueElement, Equatable {
+    struct Waiter: FairQueueElement {
         let connection: Connection.Pointer
 
-        var share: Share {
+        var share: FairQueueState {
             get { connection.pointee.schedule.share }
             nonmutating set { connection.pointee.schedule.share = newValue }
         }
@@ -59,7 +59,7 @@ private struct CallerQueue: Contender, Equatable {
     struct State: ~Copyable {
         /// Nil for the connections that have not authenticated.
         let id: CallerID?
-        var share: Share
+        var share: FairQueueState
         var shedder: LoadShedder
         var waiters = FairQueue<Waiter>()
         /// After a turn that took longer than a round, the caller lets other work pass for as long again.
@@ -74,10 +74,10 @@ private struct CallerQueue: Contender, Equatable {
         state = .allocate(capacity: 1)
         // The nodes' own requests, such as those that copy shards, are few at a time, and none can be done without.
         let shedder = LoadShedder(maxWaitMilliseconds: id == .nodes ? 0 : maxWaitMilliseconds)
-        state.initialize(to: State(id: id, share: Share(number: id?.rawValue ?? .max), shedder: shedder))
+        state.initialize(to: State(id: id, share: FairQueueState(number: id?.rawValue ?? .max), shedder: shedder))
     }
 
-    var share: Share {
+    var share: FairQueueState {
         get { state.pointee.share }
         nonmutating set { state.pointee.share = newValue }
     }
@@ -97,7 +97,7 @@ private struct CallerQueue: Contender, Equatable {
 /// The loop alternates between other nodes' heartbeats and replication, which never wait here, and *rounds* of about
 /// 2 ms for everything else. In a round, callers take *turns*: the one that has used the least time goes next. A caller
 /// is a name of the access list, and all connections that have not authenticated count as one. Within a caller's turn
-/// its connections are served by the same rule. A round is longer if the callers have waited for long (`MinimumRound`).
+/// its connections are served by the same rule. A round is longer if the callers have waited for long (`MinimumClientTime`).
 ///
 /// A request is never interrupted, so a turn may overrun. Its caller then waits that much longer for the next.
 ///
@@ -119,7 +119,7 @@ struct Scheduler: ~Copyable {
     private var callers: [CallerID: CallerQueue] = [:]
     private var waiting = FairQueue<CallerQueue>()
     private var round: UInt64 = 0
-    private var minimum = MinimumRound()
+    private var minimum = MinimumClientTime()
 
     /// The caller whose turn it is, when that began, and how much of it has gone into refusals.
     private var caller: CallerQueue?
@@ -145,7 +145,7 @@ struct Scheduler: ~Copyable {
 
     /// Sets on whose account a connection is served. It must not be queued.
     /// - Parameter account: nil while the connection has not authenticated.
-    mutating func assign(_ connection: Connection.Pointer, to account: Account?) {
+    mutating func assign(_ connection: Connection.Pointer, to account: SchedulingAccount?) {
         let id: CallerID? =
             switch account {
             case nil: nil
@@ -281,7 +281,7 @@ struct Scheduler: ~Copyable {
         connection.pointee.schedule.turnCount += 1
         // A short turn costs as much as a whole one. So a node's connection, which forwards the requests of many
         // clients, gets a whole turn for each single request of the others.
-        if connection.pointee.schedule.turnCount > Schedule.freeTurns || used > Self.roundNanoseconds {
+        if connection.pointee.schedule.turnCount > SchedulingState.freeTurns || used > Self.roundNanoseconds {
             connection.pointee.schedule.share.due += max(used, Self.turnNanoseconds)
         }
         guard wantsAnotherTurn else { return }

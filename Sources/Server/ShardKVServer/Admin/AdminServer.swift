@@ -25,7 +25,7 @@ package final class AdminServer: Sendable {
 
     /// Provides the data for the responses. Both functions may block for a long time.
     struct Source: Sendable {
-        var reading: @Sendable () -> NodeReading
+        var reading: @Sendable () -> MetricsSnapshot
         /// - Parameter isFresh: if true, a cached status must not be used.
         var cluster: @Sendable (_ isFresh: Bool) -> ClusterStatus?
         var watchdog = Watchdog()

@@ -44,7 +44,7 @@ final class EventRecorder: Sendable {
     private let lastStall = Atomic(MonotonicTime.zero)
 
     /// - Parameter found: what the node has read from its disk, if it has one.
-    init(_ node: Node, found: FoundRecords?, now: MonotonicTime) {
+    init(_ node: Node, found: ReplayedShards?, now: MonotonicTime) {
         self.node = node
         guard let found, found.incarnation > 0 else { return }
         let text = found.wasClosed ? "restarted" : "restarted after an unclean stop"

@@ -24,7 +24,7 @@ package enum ShutdownFailure: Error, CustomStringConvertible {
             "the disk lacks records: \(reason); repair it, and stop no other node until this one runs again"
         case .lastCopyLost(let shards):
             "the records of \(shards.listedShards) are lost: this process had their last copy, and no --data-dir"
-        case .leftOut(let node): Admission.leftOut(node)
+        case .leftOut(let node): RegistrationCheck.leftOut(node)
         case .registrationLost: "the registry was rebuilt while this server was starting: start it again"
         }
     }

@@ -92,7 +92,7 @@ final class Checkers {
     func checkLeases() { for checker in shards { checker.checkLeases() } }
 
     /// A process has loaded these copies from a node's disk.
-    func note(_ found: FoundRecords, on node: String) {
+    func note(_ found: ReplayedShards, on node: String) {
         for (shard, position) in found.positions.sorted(by: { $0.key < $1.key }) {
             self[shard].checkCopy(found.observedValues(of: shard), at: position, on: "the disk of \(node)")
         }
@@ -101,7 +101,7 @@ final class Checkers {
     /// A checkpoint has replaced a part of the log. Checks the copies that a power cut would now leave.
     func noteCheckpoint(on disk: SimulatedDisk, of node: String) {
         guard let replay = try? LogReplay(disk: disk.flushedCopy(), identity: nil),
-            let found = try? FoundRecords(
+            let found = try? ReplayedShards(
                 replay,
                 pool: MemoryPool(hashSeed: 1, shape: cluster.thresholds.storage),
                 routing: cluster.identity.routing,

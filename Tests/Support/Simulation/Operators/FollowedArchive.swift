@@ -19,7 +19,7 @@ package final class FollowedArchive {
 
     package init(_ cluster: SimulatedCluster) { self.cluster = cluster }
 
-    private var rounds: RoundFolder { RoundFolder(disk) }
+    private var rounds: IncrementalBackupFolder { IncrementalBackupFolder(disk) }
     var times: [UInt64] { rounds.times }
 
     package var needsFullBackup: Bool {
@@ -32,8 +32,15 @@ package final class FollowedArchive {
         let reader = try await ShardReader(session)
         let name = cluster.identity.name
         instants.merge([clock.milliseconds: cluster.instant()], uniquingKeysWith: min)
-        _ = try await RoundWriter(reader, of: name, after: rounds.newest(of: name), in: rounds, time: clock, id: 1)
-            .run()
+        _ = try await IncrementalBackupWriter(
+            reader,
+            of: name,
+            after: rounds.newest(of: name),
+            in: rounds,
+            time: clock,
+            id: 1
+        )
+        .run()
     }
 
     func takeFullBackup(_ session: SimulatedSession) async throws {
@@ -68,7 +75,7 @@ package final class FollowedArchive {
             if case .shard(let shard, .isErased) = entry { shards[shard - 1] = [:] }
         }) {}
         let chain = chain(of: full.label, through: time)
-        try chain.read(from: RoundFolder(disk.flushedCopy()), routing: cluster.identity.routing, take)
+        try chain.read(from: IncrementalBackupFolder(disk.flushedCopy()), routing: cluster.identity.routing, take)
         return zip(shards, chain.shards).map { (Array($0.values), instants[$1.reach]!) }
     }
 

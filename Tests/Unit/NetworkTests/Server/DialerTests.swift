@@ -72,12 +72,12 @@ struct DialerTests {
     private final class Forwarder: RequestHandler, @unchecked Sendable {
         private let dialer: Dialer
         let meter = CallMeter { SteadyClock.stopwatch }
-        private let answers: any LateAnswers
+        private let answers: any DeferredResponseSink
         private let thread = pthread_self()
         private var ready: [(connection: UInt64, frame: [UInt8])] = []
         private(set) var lateCount = 0
 
-        init(_ dialer: Dialer, _ answers: any LateAnswers) {
+        init(_ dialer: Dialer, _ answers: any DeferredResponseSink) {
             self.dialer = dialer
             self.answers = answers
         }

@@ -15,7 +15,7 @@ final class EchoHandler: RequestHandler {
     private let writer = ResponseFrames()
     let meter = CallMeter(isShared: true) { SteadyClock.stopwatch }
     private let counters: Counters
-    private let answers: (any LateAnswers)?
+    private let answers: (any DeferredResponseSink)?
     private(set) var lateCount = 0
     private(set) var lateBytes = 0
     private var members: Set<UInt64> = []
@@ -53,13 +53,13 @@ final class EchoHandler: RequestHandler {
         }
     }
 
-    init(counters: Counters = Counters(), answers: (any LateAnswers)? = nil) {
+    init(counters: Counters = Counters(), answers: (any DeferredResponseSink)? = nil) {
         self.counters = counters
         self.answers = answers
         counters.loops.add(1, ordering: .relaxed)
     }
 
-    func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any LongAnswer)? {
+    func begin(_ request: RequestFrame, now: MonotonicTime, output: OutputBuffer) -> (any IncrementalResponse)? {
         SteppedAnswer(request, counters: counters)
     }
 
@@ -150,7 +150,7 @@ final class EchoHandler: RequestHandler {
 }
 
 /// Answers what may take long in a number of steps, its payload's first byte.
-final class SteppedAnswer: LongAnswer {
+final class SteppedAnswer: IncrementalResponse {
     private let requestID: UInt32
     private let writer = ResponseFrames()
     private var stepsLeft: Int

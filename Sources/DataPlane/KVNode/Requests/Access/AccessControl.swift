@@ -75,7 +75,7 @@ final class AccessControl: Authenticator {
 
     func grant(of connection: UInt64) -> CallerGrant? { entry(connection).caller?.grant }
 
-    func account(of connection: UInt64) -> Account? {
+    func account(of connection: UInt64) -> SchedulingAccount? {
         let entry = entry(connection)
         if entry.credentials.isMember || rules == nil { return entry.credentials.memberAccount }
         return entry.caller.map { .caller($0.id) }

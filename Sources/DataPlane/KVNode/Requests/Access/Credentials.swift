@@ -14,7 +14,7 @@ struct Credentials {
     /// The name under which a member has introduced itself.
     var node = ""
     /// What a member has said that the connection is for.
-    var memberAccount = Account.caller(.unrestricted)
+    var memberAccount = SchedulingAccount.caller(.unrestricted)
     /// The DNS names in the caller's verified certificate. They are used only if it has sent no token.
     var certificateNames: [String] = []
     var token: TokenDigest?

@@ -8,21 +8,21 @@ package import KVWire
 /// The steps by which a new process becomes a node of its cluster: it finds the cluster, seeks admission, waits for a
 /// rebuild if the registry has lost writes, and registers. A server opens its files and ports between these steps.
 ///
-/// The steps throw a `RegistryError`, or an `Admission.Objection` that ends the start.
+/// The steps throw a `RegistryError`, or an `RegistrationCheck.Objection` that ends the start.
 package struct Enrollment: Sendable {
     /// Connects to the servers at these addresses, and returns the HELLO of each one that answers.
     package typealias Greeting = @Sendable ([String: NodeAddress]) async -> [Hello]
 
     /// What the registry had when the process was admitted, or when it was told to wait for a rebuild.
     package struct Ticket: Sendable {
-        fileprivate let admission: Admission
-        fileprivate let objection: Admission.Objection?
+        fileprivate let admission: RegistrationCheck
+        fileprivate let objection: RegistrationCheck.Objection?
 
         package var entries: [RegistryEntry] { admission.entries }
         package var needsRebuild: Bool { objection != nil }
 
         /// Why the process must wait for a rebuild, given the incarnation that last wrote to its disk.
-        package func objection(withDiskOf incarnation: UInt64) -> Admission.Objection? {
+        package func objection(withDiskOf incarnation: UInt64) -> RegistrationCheck.Objection? {
             objection ?? admission.objection(ofDisk: incarnation)
         }
     }
@@ -81,7 +81,11 @@ package struct Enrollment: Sendable {
     /// - Throws: an objection, unless a rebuild would end it and this node can take part in that.
     package func seekAdmission(_ remembered: RegistryCopy) async throws -> Ticket {
         let hellos = await greet(try await addressesInUse()).filter { $0.process != process }
-        let admission = Admission(node: name, registry: registry.location, entries: try await registry.read().entries)
+        let admission = RegistrationCheck(
+            node: name,
+            registry: registry.location,
+            entries: try await registry.read().entries
+        )
         let ofServers = hellos.compactMap { admission.objection(of: $0) }
         let objections = ofServers.filter { !$0.needsRebuild } + ofServers + [admission.objection(of: remembered)]
         guard let objection = objections.compactMap(\.self).first(where: isHeeded) else {
@@ -91,7 +95,7 @@ package struct Enrollment: Sendable {
         return Ticket(admission: admission, objection: objection)
     }
 
-    private func isHeeded(_ objection: Admission.Objection) -> Bool {
+    private func isHeeded(_ objection: RegistrationCheck.Objection) -> Bool {
         if objection.isLeftOut { return !ablations.contains(.generation) }
         return !(objection.needsRebuild && ablations.contains(.admission))
     }
@@ -114,7 +118,7 @@ package struct Enrollment: Sendable {
     ///   - incarnation: the one that last wrote to the node's disk.
     ///   - didRecall: is called when the node has the other nodes' addresses from its copy.
     package func awaitRebuild(
-        because first: Admission.Objection,
+        because first: RegistrationCheck.Objection,
         _ node: Node,
         withDiskOf incarnation: UInt64,
         didRecall: () -> Void

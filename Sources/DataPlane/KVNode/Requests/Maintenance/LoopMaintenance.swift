@@ -35,7 +35,7 @@ final class LoopMaintenance {
         let isReleased = node.replicas.reclamation.release(budget: Self.releaseBudget)
         if now >= trimAt {
             gate.trim()
-            trimAt = now + Housekeeping.period
+            trimAt = now + RetentionHistory.period
         }
         var pause = min(sweepIfDue(now: now), trees.slice(now: now) ?? .max)
         if node.budget.isHalfFull { pause = min(pause, Self.crowdingCheckInterval) }

@@ -21,11 +21,11 @@ struct ContentsService {
     }
 
     /// Returns the object that writes the page in steps, or nil if the request is answered or forwarded.
-    func contents(_ request: GetShardContentsRequest, _ exchange: Exchange) throws(RPCError) -> LongReply? {
+    func contents(_ request: GetShardContentsRequest, _ exchange: ActiveRequest) throws(RPCError) -> LongReply? {
         let frame = exchange.request.pointee
         let now = exchange.now
         let shard = request.shard
-        let maxBytes = ContentsAnswer.maxBytes(for: request, loop)
+        let maxBytes = ContentsPageBuilder.maxBytes(for: request, loop)
         func refusal(_ refusal: Refusal) -> RPCError { refusal.error(method: .getShardContents, node: node) }
         guard node.isShard(shard) else {
             guard frame.isRouted else { throw refusal(.notHosted(shard: shard)) }
@@ -54,7 +54,7 @@ struct ContentsService {
                 throw store == nil ? refusal(.notHosted(shard: shard)) : node.directory.notReady(shard)
             }
             let answerBytes =
-                request.maxPageBytes == 0 ? maxBytes : min(request.maxPageBytes, ContentsAnswer.maxPageBytes)
+                request.maxPageBytes == 0 ? maxBytes : min(request.maxPageBytes, ContentsPageBuilder.maxPageBytes)
             if let other = router.forward(frame, of: shard, answerBytes: answerBytes, now: now) {
                 throw refusal(other)
             }
@@ -63,7 +63,7 @@ struct ContentsService {
         guard let store else { throw node.directory.notReady(shard) }
         if request.snapshot, request.copy == nil {
             let token = try token(request.pageToken)
-            let page = try SnapshotAnswer(
+            let page = try SnapshotPageBuilder(
                 loop,
                 request,
                 token: token,
@@ -82,7 +82,7 @@ struct ContentsService {
             throw .shardTooLarge(shard, limit: maxBytes)
         }
         let expires = role.isPrimary && !request.staleAllowed
-        let page = ContentsAnswer(
+        let page = ContentsPageBuilder(
             loop,
             request,
             store: store,
@@ -112,7 +112,7 @@ struct ContentsService {
         _ request: GetShardContentsRequest,
         cursor: ScanCursor,
         after dependency: Dependency,
-        _ exchange: Exchange
+        _ exchange: ActiveRequest
     ) {
         let replicaID = dependency.replicaID
         var dependency = dependency

@@ -19,7 +19,7 @@ struct ScanService {
     }
 
     /// Returns the object that writes the page in steps, or nil if the request was forwarded or answered.
-    func scan(_ request: ScanRequest, _ frame: NodeRequest, now: MonotonicTime) throws(RPCError) -> ScanAnswer? {
+    func scan(_ request: ScanRequest, _ frame: NodeRequest, now: MonotonicTime) throws(RPCError) -> ScanPageBuilder? {
         var request = request
         let shards = try loop.shards(of: request.prefix, isPrefix: true, for: .scan)
         let numeric = NumericCursor(for: request, shards: shards, of: node.shardCount)
@@ -36,9 +36,9 @@ struct ScanService {
         }
         if shard != token.shard { token = ScanToken(shard: shard, isForwarded: token.isForwarded) }
         let asked = request.maxPageBytes == 0 ? 256 << 10 : request.maxPageBytes
-        request.maxPageBytes = min(asked, ContentsAnswer.maxPageBytes)
+        request.maxPageBytes = min(asked, ContentsPageBuilder.maxPageBytes)
         if let place = scanPlace(numeric?.redeem(token) ?? token, now: now) {
-            return ScanAnswer(loop, service: self, request, for: frame.caller, at: place, shards: shards, now: now)
+            return ScanPageBuilder(loop, service: self, request, for: frame.caller, at: place, shards: shards, now: now)
         }
         if token.isForwarded { throw node.directory.notReady(token.shard) }
         guard node.forwarder.hasRoom(for: request.maxPageBytes, of: frame.caller) else { throw Overload.error }
@@ -73,7 +73,7 @@ struct ScanService {
     ///
     /// Only the primary answers, because only it can expire values. A cursor is valid only in the hash table that it
     /// came from, so a token from another table restarts the shard.
-    func scanPlace(_ token: ScanToken, now: MonotonicTime) -> ScanAnswer.Place? {
+    func scanPlace(_ token: ScanToken, now: MonotonicTime) -> ScanPageBuilder.Place? {
         loop.withReplica(token.shard) { replica in
             guard let store = replica.records, replica.role.isPrimary,
                 let proof = replica.confirmPage(now: now)

@@ -14,22 +14,22 @@ final class ReplicationReceiver {
 
     private let loop: LoopContext
     private let node: Node
-    private let flushes: FlushWatch?
+    private let flushes: FlushTracker?
     /// The buffer of the last response, which the next one reuses to avoid an allocation.
     @exclusivity(unchecked) private var spareBytes: [UInt8] = []
 
-    init(_ loop: LoopContext, flushes: FlushWatch?) {
+    init(_ loop: LoopContext, flushes: FlushTracker?) {
         self.loop = loop
         node = loop.node
         self.flushes = flushes
     }
 
     /// Applies an AppendEntries request, and answers with each shard's newest applied and flushed versions.
-    func receive(_ request: AppendEntriesRequest.Borrowed, _ exchange: Exchange) -> Refusal? {
+    func receive(_ request: AppendEntriesRequest.Borrowed, _ exchange: ActiveRequest) -> Refusal? {
         let batches = request.batches
         guard loop.table.checkAndPrefetch(batches) else { return .malformed }
         if !request.views.isEmpty { node.membership.take(views: request.views.map { $0.copied() }) }
-        let shift = ClockShift(theirs: request.now, ours: exchange.now)
+        let shift = DeadlineConverter(theirs: request.now, ours: exchange.now)
         var response = AppendEntriesResponse(positions: Swift.exchange(&spareBytes, with: []))
         var flush: UInt64 = 0
         EntryBatch.forEach(in: batches) { batch, entries in

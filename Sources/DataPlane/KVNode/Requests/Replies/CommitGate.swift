@@ -34,14 +34,14 @@ final class CommitGate {
     private let receipts: ReceiptQueue
     private let takeovers: TakeoverQueue
     private let runs: RunExecutor
-    private let held = UnsafeMutablePointer<HeldAnswers>.allocate(capacity: 1)
+    private let held = UnsafeMutablePointer<PendingResponses>.allocate(capacity: 1)
     /// For each shard, the numbers of the watchers whose changes wait.
     @exclusivity(unchecked) private var watchers: [Int: [(number: Int, dependency: Dependency)]] = [:]
     @exclusivity(unchecked) private var deadlineCheckAt = MonotonicTime.zero
 
     // Copied from the parts above, to save each request an indirection.
     private let table: ShardTable
-    private let answers: any LateAnswers
+    private let answers: any DeferredResponseSink
     private let longestCall: UInt64
 
     init(_ loop: LoopContext, router: RequestRouter, takeovers: TakeoverQueue, runs: RunExecutor, channel: ReplyChannel)
@@ -57,7 +57,7 @@ final class CommitGate {
         answers = channel.answers
         longestCall = node.times.longestCall
         let client = node.context.secretNumber(for: "calls of loop \(loop.index)")
-        held.initialize(to: HeldAnswers(shardCount: node.shardCount, client: client, budget: node.budget))
+        held.initialize(to: PendingResponses(shardCount: node.shardCount, client: client, budget: node.budget))
     }
 
     deinit { held.deinitialize(count: 1).deallocate() }
@@ -66,21 +66,24 @@ final class CommitGate {
 
     /// Answers a Get without the shard's lock, if its record is committed. Returns whether it did.
     @inline(__always)
-    func serveIfCommitted(_ get: GetRequest.Borrowed, at target: Target, _ exchange: Exchange) -> Bool {
+    func serveIfCommitted(_ get: GetRequest.Borrowed, at target: KeyLocation, _ exchange: ActiveRequest) -> Bool {
         table.readCommitted(get, at: target, now: exchange.now, reply: channel.reply(to: exchange))
     }
 
     /// Runs `body` under the shard's lock, and then sends, holds or forwards the request, as its outcome demands.
     /// - Returns: a refusal with which the caller must answer, or nil if the gate has taken over.
     @inline(__always)
-    func serve(_ call: Call, _ exchange: Exchange, _ body: (inout ShardReplica, borrowing Reply) -> Outcome) -> Refusal?
-    {
+    func serve(
+        _ call: Call,
+        _ exchange: ActiveRequest,
+        _ body: (inout ShardReplica, borrowing ResponseWriter) -> RequestDisposition
+    ) -> Refusal? {
         serve(call, exchange) { replica, reply, _ in body(&replica, reply) }
     }
 
     /// Serves a write. Unlike a read, it needs its id before it executes, and must know by then whether there is memory
     /// to hold its reply.
-    func execute(_ mutation: Mutation, at place: KeyPlace, of shard: Int, _ exchange: Exchange) -> Refusal? {
+    func execute(_ mutation: Mutation, at hashes: KeyHashes, of shard: Int, _ exchange: ActiveRequest) -> Refusal? {
         var write = Write(mutation, owner: exchange.request.pointee.callOwner)
         write.heldBytes =
             held.pointee.bytes(of: shard, .write) + (write.hasAssignedID ? exchange.request.pointee.payload.count : 0)
@@ -94,7 +97,7 @@ final class CommitGate {
             let before = replica.appendedBytes
             let outcome = replica.execute(
                 mutation,
-                at: place,
+                at: hashes,
                 as: write,
                 now: exchange.now,
                 reply: reply
@@ -115,8 +118,8 @@ final class CommitGate {
     @inline(__always)
     private func serve(
         _ call: Call,
-        _ exchange: Exchange,
-        _ body: (inout ShardReplica, borrowing Reply, inout Notes) -> Outcome
+        _ exchange: ActiveRequest,
+        _ body: (inout ShardReplica, borrowing ResponseWriter, inout Notes) -> RequestDisposition
     ) -> Refusal? {
         let start = channel.output(of: exchange).count
         var notes = Notes(key: call.key)
@@ -159,7 +162,7 @@ final class CommitGate {
     }
 
     @inline(never)
-    private func refuse(_ refusal: Refusal, after dependency: Dependency?, of shard: Int, _ exchange: Exchange)
+    private func refuse(_ refusal: Refusal, after dependency: Dependency?, of shard: Int, _ exchange: ActiveRequest)
         -> Refusal?
     {
         let request = exchange.request.pointee
@@ -193,21 +196,21 @@ final class CommitGate {
     // MARK: Pages
 
     /// Answers with a response that is too large to encode under the shard's lock.
-    func send(_ response: some Message, after dependency: Dependency, _ exchange: Exchange) {
+    func send(_ response: some Message, after dependency: Dependency, _ exchange: ActiveRequest) {
         let start = channel.output(of: exchange).count
         channel.reply(to: exchange).write(response)
         finish(from: start, after: dependency, exchange)
     }
 
     /// Answers with a page that is written in steps.
-    func begin(_ page: some ShardPage, _ exchange: Exchange) -> LongReply {
+    func begin(_ page: some ShardPage, _ exchange: ActiveRequest) -> LongReply {
         LongReply(page, to: exchange.request.pointee, on: channel) { exchange, start in
             self.finish(from: start, after: page.dependency, exchange)
         }
     }
 
     /// Holds the frame that begins at `start` if it must wait. The caller does not hold the shard's lock.
-    private func finish(from start: Int, after dependency: Dependency, _ exchange: Exchange) {
+    private func finish(from start: Int, after dependency: Dependency, _ exchange: ActiveRequest) {
         guard mustWait(for: dependency) else { return }
         if let refusal = hold(from: start, until: dependency, Notes(), exchange) { router.refuse(refusal, exchange) }
     }
@@ -219,7 +222,7 @@ final class CommitGate {
     // MARK: Receipts and watches
 
     /// Answers a replicating client's copy of a write, once this replica has the primary's entry for it (S10).
-    func serveReceipt(for mutation: Mutation, of shard: Int, _ exchange: Exchange) {
+    func serveReceipt(for mutation: Mutation, of shard: Int, _ exchange: ActiveRequest) {
         receipts.receive(mutation, of: shard, exchange)
     }
 
@@ -245,7 +248,9 @@ final class CommitGate {
     /// Removes the frame that begins at `start` from the output, and keeps it until its dependency is met.
     /// - Returns: a refusal if there is no memory for it.
     @inline(__always)
-    private func hold(from start: Int, until dependency: Dependency, _ notes: Notes, _ exchange: Exchange) -> Refusal? {
+    private func hold(from start: Int, until dependency: Dependency, _ notes: Notes, _ exchange: ActiveRequest)
+        -> Refusal?
+    {
         guard let need = dependency.need else { return nil }
         let request = exchange.request.pointee
         let output = channel.output(of: exchange)
@@ -259,8 +264,8 @@ final class CommitGate {
             }
             loop.look(at: dependency.shard)
         }
-        let subject = request.method == .run ? CallSubject(runs) : CallSubject(request.method, key: notes.key)
-        let answer = HeldAnswers.Held(
+        let subject = request.method == .run ? SlowCallSummary(runs) : SlowCallSummary(request.method, key: notes.key)
+        let answer = PendingResponses.Held(
             version: dependency.version,
             replicaID: dependency.replicaID,
             call: request.call,
@@ -298,7 +303,7 @@ final class CommitGate {
         now: MonotonicTime,
         stopwatch: StopwatchTime,
         wake: (Int) -> Void,
-        observe: (HeldAnswers.Released) -> Void
+        observe: (PendingResponses.Released) -> Void
     ) {
         receipts.visit(shard, now: now)
         takeovers.visit(shard, now: now)
@@ -342,7 +347,7 @@ final class CommitGate {
 
     @inline(never)
     private func fail(
-        _ answer: HeldAnswers.Held,
+        _ answer: PendingResponses.Held,
         of shard: Int,
         _ request: UnsafeRawBufferPointer,
         now: MonotonicTime

@@ -32,9 +32,9 @@ struct ResponseParts<Response: Message>: ~Copyable {
 }
 
 /// Runs a `SteppedResponse`, and frames it.
-final class LongReply: LongAnswer {
+final class LongReply: IncrementalResponse {
     /// Is called once the frame that begins at `start` of the exchange's output is complete.
-    typealias Completion = (Exchange, _ start: Int) -> Void
+    typealias Completion = (ActiveRequest, _ start: Int) -> Void
 
     private let source: any SteppedResponse
     /// The request, without its payload.
@@ -64,13 +64,13 @@ final class LongReply: LongAnswer {
         do throws(RPCError) {
             guard try advance(source) else { return false }
             channel.frames.endFrame(request.requestID, from: start, in: output)
-            withUnsafePointer(to: request) { completion(Exchange(request: $0, now: now, output: output), start) }
+            withUnsafePointer(to: request) { completion(ActiveRequest(request: $0, now: now, output: output), start) }
         } catch {
             output.truncate(to: start)
             channel.frames.error(request.requestID, error, to: output)
         }
         withUnsafePointer(to: request) {
-            channel.endCall(Exchange(request: $0, now: now, output: output), from: start, now: channel.meter.now)
+            channel.endCall(ActiveRequest(request: $0, now: now, output: output), from: start, now: channel.meter.now)
         }
         return true
     }

@@ -31,7 +31,7 @@ final class ReceiptQueue {
 
     /// Answers a copy now, or lets it wait for its write.
     @inline(never)
-    func receive(_ mutation: Mutation, of shard: Int, _ exchange: Exchange) {
+    func receive(_ mutation: Mutation, of shard: Int, _ exchange: ActiveRequest) {
         let copy = Write(mutation, owner: exchange.request.pointee.callOwner)
         let limits = loop.node.context.slices
         var mayWait = count < limits.waitersOfLoop && waiters[shard]?.count ?? 0 < limits.waitersOfShard

@@ -4,7 +4,7 @@ import KVServerProtocol
 import KVWire
 
 /// A request that is being answered.
-struct Exchange {
+struct ActiveRequest {
     let request: UnsafePointer<NodeRequest>
     /// The time of the event loop's current pass.
     let now: MonotonicTime
@@ -25,7 +25,7 @@ struct Exchange {
 final class ReplyChannel {
     let frames = ResponseFrames()
     /// Delivers the responses that were not ready by the end of their batch.
-    let answers: any LateAnswers
+    let answers: any DeferredResponseSink
     let meter: CallMeter
     private let sharedMeter: CallMeter
     /// The number of requests so far whose answer was deferred.
@@ -33,7 +33,7 @@ final class ReplyChannel {
     /// The expected size of the current batch's deferred answers. It counts as their connection's memory.
     @exclusivity(unchecked) var lateBytes = 0
 
-    init(answers: any LateAnswers, meter: CallMeter, sharedMeter: CallMeter) {
+    init(answers: any DeferredResponseSink, meter: CallMeter, sharedMeter: CallMeter) {
         self.answers = answers
         self.meter = meter
         self.sharedMeter = sharedMeter
@@ -41,7 +41,7 @@ final class ReplyChannel {
 
     /// Counts a native call if its response begins at `start` of the output. A deferred one is counted when it is sent.
     @inline(__always)
-    func endCall(_ exchange: Exchange, from start: Int, now: @autoclosure () -> StopwatchTime) {
+    func endCall(_ exchange: ActiveRequest, from start: Int, now: @autoclosure () -> StopwatchTime) {
         let output = output(of: exchange)
         guard output.count > start, case .native = exchange.request.pointee.call.port else { return }
         meter.endIfNative(exchange.request.pointee.call, frame: output.base + start, now: now())
@@ -49,11 +49,11 @@ final class ReplyChannel {
 
     /// The buffer that takes the response, unless that is deferred.
     @inline(__always)
-    func output(of exchange: Exchange) -> OutputBuffer { exchange.output.takeUnretainedValue() }
+    func output(of exchange: ActiveRequest) -> OutputBuffer { exchange.output.takeUnretainedValue() }
 
     @inline(__always)
-    func reply(to exchange: Exchange) -> Reply {
-        Reply(frames: .passUnretained(frames), output: exchange.output, requestID: exchange.id)
+    func reply(to exchange: ActiveRequest) -> ResponseWriter {
+        ResponseWriter(frames: .passUnretained(frames), output: exchange.output, requestID: exchange.id)
     }
 
     /// Defers the answer to a request, and returns where to send it. Call it at most once for each request.

@@ -18,16 +18,16 @@ final class Responder {
         longestCall = node.times.longestCall
     }
 
-    func send(_ response: some UngatedResponse, _ exchange: Exchange) {
+    func send(_ response: some UngatedResponse, _ exchange: ActiveRequest) {
         channel.frames.response(exchange.id, response, to: channel.output(of: exchange))
     }
 
-    func fail(_ error: RPCError, _ exchange: Exchange) {
+    func fail(_ error: RPCError, _ exchange: ActiveRequest) {
         channel.frames.error(exchange.id, error, to: channel.output(of: exchange))
     }
 
     /// Answers with a response that is written in steps.
-    func begin(_ source: some SteppedResponse<some UngatedResponse>, _ exchange: Exchange) -> LongReply {
+    func begin(_ source: some SteppedResponse<some UngatedResponse>, _ exchange: ActiveRequest) -> LongReply {
         LongReply(source, to: exchange.request.pointee, on: channel) { _, _ in }
     }
 
@@ -35,9 +35,9 @@ final class Responder {
     func deferReply(to request: NodeRequest) -> DeferredReply { DeferredReply(address: channel.address(of: request)) }
 
     /// Lets `body` answer a deferred request as if it had just arrived.
-    func resume(_ request: NodeRequest, now: MonotonicTime, _ body: (Exchange) -> Void) {
+    func resume(_ request: NodeRequest, now: MonotonicTime, _ body: (ActiveRequest) -> Void) {
         withUnsafePointer(to: request) { request in
-            let exchange = Exchange(request: request, now: now, output: scratch)
+            let exchange = ActiveRequest(request: request, now: now, output: scratch)
             body(exchange)
             channel.endCall(exchange, from: 0, now: channel.meter.now)
         }

@@ -29,7 +29,7 @@ struct ClusterService {
             process: node.process,
             challenge: node.proofs.challenge(of: connection)
         )
-        hello.registry = Admission.hash(ofRegistry: node.info.registry)
+        hello.registry = RegistrationCheck.hash(ofRegistry: node.info.registry)
         hello.registryRevision = node.membership.withCoordinator { $0.registryRevision }
         if let lineage = node.context.lineage, !node.membership.read({ $0.hasAnyDisk }) { hello.lineage = lineage }
         return hello

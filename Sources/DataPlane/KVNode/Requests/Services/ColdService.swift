@@ -10,7 +10,7 @@ import KVWire
 /// Answers one request that is off the hot path, after its permission has been checked.
 struct ColdService {
     let handler: NodeHandler
-    let exchange: Exchange
+    let exchange: ActiveRequest
 
     private var frame: NodeRequest { exchange.request.pointee }
     private var now: MonotonicTime { exchange.now }
@@ -42,11 +42,11 @@ struct ColdService {
             // The details name tokens and clients, as GetTop does.
             if handler.access.verdict(on: .getTop, of: frame.connection) != .allowed { request.withDetails = false }
             if try !relay(request, to: request.node) {
-                return loop.responder.begin(StatusAnswer(loop, request), exchange)
+                return loop.responder.begin(StatusResponseBuilder(loop, request), exchange)
             }
         case .getTop(let request):
             if try !relay(request, to: request.node) {
-                return loop.responder.begin(TopAnswer(loop, for: frame.caller, now: now), exchange)
+                return loop.responder.begin(TopResponseBuilder(loop, for: frame.caller, now: now), exchange)
             }
         case .raiseVersions(let request): try raiseVersions(request)
         case .recover(let request): try recover(request)

@@ -9,12 +9,12 @@ struct ReadService {
     let locator: KeyLocator
 
     @inline(__always)
-    func read(_ get: GetRequest.Borrowed, at target: Target, _ exchange: Exchange) -> Refusal? {
+    func read(_ get: GetRequest.Borrowed, at target: KeyLocation, _ exchange: ActiveRequest) -> Refusal? {
         gate.serveIfCommitted(get, at: target, exchange) ? nil : readUnderLock(get, exchange)
     }
 
     @inline(never)
-    private func readUnderLock(_ get: GetRequest.Borrowed, _ exchange: Exchange) -> Refusal? {
+    private func readUnderLock(_ get: GetRequest.Borrowed, _ exchange: ActiveRequest) -> Refusal? {
         let mayForward = get.view == View.Number.none
         return read(key: get.key, mayForward: mayForward, returnsValue: !get.metadataOnly, exchange) { record, reply in
             reply.write(record, for: get, now: exchange.now)
@@ -30,8 +30,8 @@ struct ReadService {
         key: UnsafeRawBufferPointer,
         mayForward: Bool = false,
         returnsValue: Bool = false,
-        _ exchange: Exchange,
-        respond: (RecordView?, borrowing Reply) -> Void
+        _ exchange: ActiveRequest,
+        respond: (RecordView?, borrowing ResponseWriter) -> Void
     ) -> Refusal? {
         switch locator.locate(key: key) {
         case .refused(let refusal): return refusal
@@ -40,7 +40,7 @@ struct ReadService {
             return gate.serve(.init(shard: target.shard, key: key, mayForward: mayForward), exchange) {
                 replica,
                 reply in
-                replica.read(key: key, at: target.place, returnsValue: returnsValue, now: exchange.now) {
+                replica.read(key: key, at: target.hashes, returnsValue: returnsValue, now: exchange.now) {
                     respond($0, reply)
                 }
             }
@@ -49,7 +49,7 @@ struct ReadService {
 
     /// Answers a Touch with slack like a read if it can, and otherwise like any write.
     @inline(never)
-    func touch(_ touch: TouchWrite, at target: Target, _ exchange: Exchange) -> Refusal? {
+    func touch(_ touch: TouchWrite, at target: KeyLocation, _ exchange: ActiveRequest) -> Refusal? {
         let mutation = Mutation.touch(touch)
         let write = Write(mutation, owner: exchange.request.pointee.callOwner)
         let call = CommitGate.Call(
@@ -59,8 +59,8 @@ struct ReadService {
             needsID: write.hasAssignedID
         )
         let refusal = gate.serve(call, exchange) { replica, reply in
-            replica.read(touch, at: target.place, as: write, now: exchange.now, reply: reply)
+            replica.read(touch, at: target.hashes, as: write, now: exchange.now, reply: reply)
         }
-        return refusal == nil ? nil : gate.execute(mutation, at: target.place, of: target.shard, exchange)
+        return refusal == nil ? nil : gate.execute(mutation, at: target.hashes, of: target.shard, exchange)
     }
 }

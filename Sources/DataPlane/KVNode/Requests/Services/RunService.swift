@@ -19,7 +19,7 @@ final class RunService {
     }
 
     @inline(never)
-    func run(_ exchange: Exchange) -> Refusal? {
+    func run(_ exchange: ActiveRequest) -> Refusal? {
         let mutation = Mutation.run(RunWrite(executor: .passUnretained(runs)))
         do throws(Refusal) {
             try runs.decode(exchange.request.pointee.payload, from: exchange.request.pointee.caller)
@@ -37,7 +37,7 @@ final class RunService {
         return gate.execute(mutation, at: .unknown, of: runs.shard, exchange)
     }
 
-    private func read(_ options: WriteOptions, _ exchange: Exchange) -> Refusal? {
+    private func read(_ options: WriteOptions, _ exchange: ActiveRequest) -> Refusal? {
         let mayForward = options.view == View.Number.none || exchange.request.pointee.isRouted
         let call = CommitGate.Call(shard: runs.shard, key: runs.tag, mayForward: mayForward, needsID: !options.hasID)
         return gate.serve(call, exchange) { replica, reply in
@@ -46,7 +46,7 @@ final class RunService {
     }
 
     @inline(never)
-    private func auditDenial(_ exchange: Exchange) {
+    private func auditDenial(_ exchange: ActiveRequest) {
         let request = exchange.request.pointee
         let text = "\(request.caller.name.debugDescription) may not use a key or a channel of database \(runs.database)"
         loop.access.audit(.denied, request, text)

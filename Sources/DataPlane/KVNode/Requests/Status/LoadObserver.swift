@@ -34,7 +34,7 @@ struct LoadObserver {
     @inline(__always)
     mutating func note(
         _ request: UnsafePointer<NodeRequest>,
-        _ command: @autoclosure () -> Command,
+        _ command: @autoclosure () -> DecodedRequest,
         begunAt: StopwatchTime,
         now: MonotonicTime
     ) {
@@ -49,7 +49,7 @@ struct LoadObserver {
     @inline(__always)
     mutating func noteExecution(
         of request: UnsafePointer<NodeRequest>,
-        _ command: @autoclosure () -> Command,
+        _ command: @autoclosure () -> DecodedRequest,
         nanoseconds: UInt64,
         now: MonotonicTime
     ) {
@@ -70,7 +70,7 @@ struct LoadObserver {
 
     /// Logs a response that had to wait for replication, if the wait was long. Call it for every such response.
     @inline(__always)
-    func note(_ answer: HeldAnswers.Released, now: MonotonicTime) {
+    func note(_ answer: PendingResponses.Released, now: MonotonicTime) {
         let milliseconds = now.milliseconds(since: answer.held.heldAt)
         if milliseconds >= SlowLog.thresholdMilliseconds { noteSlow(answer, milliseconds, now: now) }
     }
@@ -78,7 +78,7 @@ struct LoadObserver {
     mutating func maintain(now: MonotonicTime) { schedule.adapt(now: now) }
 
     @inline(never)
-    private mutating func sample(_ request: NodeRequest, _ command: Command, now: MonotonicTime) {
+    private mutating func sample(_ request: NodeRequest, _ command: DecodedRequest, now: MonotonicTime) {
         schedule.planNext()
         // Skip requests from other nodes, because the forwarding node has already counted them.
         if access.isMember(request.connection) { return }
@@ -90,7 +90,7 @@ struct LoadObserver {
                 samples.add(key: key, hash: hash, isWrite: isWrite, from: client, weight: weight, now: now)
             }
         }
-        let hash = command.target?.place.fingerprint ?? RoutingHash.fingerprint(command.key)
+        let hash = command.target?.hashes.fingerprint ?? RoutingHash.fingerprint(command.key)
         samples.add(
             key: command.key,
             hash: hash,
@@ -112,11 +112,11 @@ struct LoadObserver {
     }
 
     @inline(never)
-    private func log(_ request: NodeRequest, _ command: Command, as call: SlowCall) {
+    private func log(_ request: NodeRequest, _ command: DecodedRequest, as call: SlowCall) {
         if request.method.isForMembers || request.method == .introduce { return }
         var call = call
         let subject =
-            if case .run = command { CallSubject(runs) } else { CallSubject(request.method, key: command.key) }
+            if case .run = command { SlowCallSummary(runs) } else { SlowCallSummary(request.method, key: command.key) }
         subject.describe(in: &call)
         call.caller = client(on: request.connection)
         if request.caller.id != .unrestricted { call.caller.token = request.caller.name }
@@ -124,14 +124,14 @@ struct LoadObserver {
     }
 
     @inline(never)
-    private func noteSlow(_ answer: HeldAnswers.Released, _ milliseconds: UInt64, now: MonotonicTime) {
+    private func noteSlow(_ answer: PendingResponses.Released, _ milliseconds: UInt64, now: MonotonicTime) {
         guard slowLog.wants(milliseconds: milliseconds, now: now) else { return }
         let held = answer.held
         let loopWait = busyPeriod.upperBound.milliseconds(since: max(busyPeriod.lowerBound, held.heldAt))
         let diskWait = answer.diskWaitMilliseconds ?? 0
         let cause: SlowCall.Cause = 2 * loopWait > milliseconds ? .loop : 3 * diskWait > milliseconds ? .disk : .replica
         var call = SlowCall(cause, microseconds: 1000 * milliseconds, endedAt: now)
-        CallSubject(Method(rawValue: held.method), key: answer.key, redis: held.redis).describe(in: &call)
+        SlowCallSummary(Method(rawValue: held.method), key: answer.key, redis: held.redis).describe(in: &call)
         call.caller = access.name(of: held.call.connection)
         if held.caller.id != .unrestricted { call.caller.token = held.caller.name }
         slowLog.add(call)

@@ -106,7 +106,7 @@ final class TakeoverQueue {
 
     /// Lets `execute` answer the writes whose wait is over, for a bounded time.
     @inline(never)
-    func runReady(now: MonotonicTime, _ execute: (Exchange) -> Void) {
+    func runReady(now: MonotonicTime, _ execute: (ActiveRequest) -> Void) {
         let environment = loop.node.environment
         let end = environment.stopwatch.later(byNanoseconds: Self.sliceNanoseconds)
         isResuming = true

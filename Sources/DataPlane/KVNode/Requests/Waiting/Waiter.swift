@@ -25,7 +25,7 @@ class Waiter {
     var request: (connection: UInt64, id: UInt32)?
     var interruption: Interruption?
     /// The key or prefix whose next write wakes the waiter.
-    var awaited: Interest?
+    var awaited: WatchTarget?
     /// Whether a write wakes the waiter only if it is the oldest of such waiters for its key (F3).
     var takesTurns = false
     /// The bytes that the waiter has charged to the node's memory budget.

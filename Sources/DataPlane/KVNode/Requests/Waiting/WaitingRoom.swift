@@ -10,9 +10,9 @@ import Synchronization
 /// so that they do not delay other requests for long.
 final class WaitingRoom {
     /// Delivers events from any thread to the event loop.
-    final class Mailbox: InterestListener {
+    final class Mailbox: WatchTargetListener {
         enum Event: Sendable {
-            case written(Interest)
+            case written(WatchTarget)
             case wake(waiter: Int)
             /// Another node has answered a watcher's request.
             case relayed(waiter: Int, request: Int, Result<WatchResponse, RPCError>)
@@ -32,7 +32,7 @@ final class WaitingRoom {
             if !hadEvents { wake() }
         }
 
-        func wasWritten(_ interest: Interest) { post(.written(interest)) }
+        func wasWritten(_ watchTarget: WatchTarget) { post(.written(watchTarget)) }
 
         fileprivate func take() -> [Event] {
             guard hasEvents.load(ordering: .acquiring) else { return [] }
@@ -58,11 +58,11 @@ final class WaitingRoom {
     private static let passBudget = 200_000
     /// The most idle watchers that are evicted at once.
     private static let maxEvictions = 1000
-    /// How long the successors in a `TurnQueue` give a waiter that has left to use its turn.
+    /// How long the successors in a `WakeupQueue` give a waiter that has left to use its turn.
     private static let turnMilliseconds: UInt64 = 50
 
     let loop: LoopContext
-    let interests: Interests
+    let watchIndex: WatchIndex
     let mailbox: Mailbox
     var random: SeededRandom
     /// The watchers that are kept for their caller's next request, by `WatchCursor.name`.
@@ -75,12 +75,12 @@ final class WaitingRoom {
     private var bytesByConnection: [UInt64: Int] = [:]
     /// The earliest time for the next attempt to free memory by evicting idle watchers.
     private var reliefAt = MonotonicTime.zero
-    private var scheduled = RunQueue()
+    private var scheduled = ReadyWaiterQueue()
     /// The waiting requests, by connection and request id.
     private var requests: [UInt64: [UInt32: Waiter]] = [:]
     private var listeners: [ObjectIdentifier: [Int: Waiter]] = [:]
     /// The listeners that take turns, by interest.
-    private var queues: [ObjectIdentifier: TurnQueue] = [:]
+    private var queues: [ObjectIdentifier: WakeupQueue] = [:]
     private var routes: [Route]
     private var routesDueAt = MonotonicTime.zero
     /// The earliest `dueAt` of any waiter, and the time of the last search for due waiters.
@@ -90,7 +90,7 @@ final class WaitingRoom {
 
     init(_ loop: LoopContext) {
         self.loop = loop
-        interests = loop.table.settings.interests
+        watchIndex = loop.table.settings.watchIndex
         mailbox = Mailbox(wake: loop.wake)
         random = SeededRandom(seed: loop.node.context.secretNumber(for: "watches of loop \(loop.index)"))
         routes = Array(repeating: Route(), count: loop.table.shardCount)
@@ -160,7 +160,7 @@ final class WaitingRoom {
         for name in Array(restingWatchers.keys.prefix(Self.maxEvictions)) {
             restingWatchers.removeValue(forKey: name).map(remove)
         }
-        interests.forgetUnused(now: now, isCrowded: true)
+        watchIndex.forgetUnused(now: now, isCrowded: true)
         return fits
     }
 
@@ -177,31 +177,31 @@ final class WaitingRoom {
     }
 
     /// Wakes the waiter at the next write to a key or prefix. To miss no write, the waiter must read after this call.
-    func listen(_ waiter: Waiter, to interest: Interest, now: MonotonicTime) {
-        interests.listen(to: interest, mailbox, now: now)
-        if waiter.awaited === interest { return }
+    func listen(_ waiter: Waiter, to watchTarget: WatchTarget, now: MonotonicTime) {
+        watchIndex.listen(to: watchTarget, mailbox, now: now)
+        if waiter.awaited === watchTarget { return }
         stopListening(waiter)
-        waiter.awaited = interest
-        let id = ObjectIdentifier(interest)
+        waiter.awaited = watchTarget
+        let id = ObjectIdentifier(watchTarget)
         guard waiter.takesTurns else {
             listeners[id, default: [:]][waiter.number] = waiter
             return
         }
-        queues[id, default: TurnQueue()].insert(waiter)
+        queues[id, default: WakeupQueue()].insert(waiter)
     }
 
     private func stopListening(_ waiter: Waiter) {
-        guard let interest = waiter.awaited.take().map(ObjectIdentifier.init) else { return }
-        if waiter.takesTurns { return leaveQueue(waiter, of: interest) }
-        listeners[interest]?[waiter.number] = nil
-        if listeners[interest]?.isEmpty == true { listeners[interest] = nil }
+        guard let watchTarget = waiter.awaited.take().map(ObjectIdentifier.init) else { return }
+        if waiter.takesTurns { return leaveQueue(waiter, of: watchTarget) }
+        listeners[watchTarget]?[waiter.number] = nil
+        if listeners[watchTarget]?.isEmpty == true { listeners[watchTarget] = nil }
     }
 
-    private func leaveQueue(_ waiter: Waiter, of interest: ObjectIdentifier) {
-        for next in queues[interest]?.remove(waiter) ?? [] where !loop.node.ablations.contains(.passTurn) {
+    private func leaveQueue(_ waiter: Waiter, of watchTarget: ObjectIdentifier) {
+        for next in queues[watchTarget]?.remove(waiter) ?? [] where !loop.node.ablations.contains(.passTurn) {
             schedule(next, at: min(next.dueAt, passBeganAt + Self.turnMilliseconds))
         }
-        if queues[interest]?.isEmpty == true { queues[interest] = nil }
+        if queues[watchTarget]?.isEmpty == true { queues[watchTarget] = nil }
     }
 
     /// The latest time at which a request must stop waiting for its response to arrive before the caller's timeout. It
@@ -294,13 +294,13 @@ final class WaitingRoom {
 
     private func take(_ event: Mailbox.Event, now: MonotonicTime) {
         switch event {
-        case .written(let interest):
-            let listeners = listeners.removeValue(forKey: ObjectIdentifier(interest)) ?? [:]
+        case .written(let watchTarget):
+            let listeners = listeners.removeValue(forKey: ObjectIdentifier(watchTarget)) ?? [:]
             for waiter in listeners.values { waiter.awaited = nil }
             notify(Array(listeners.values))
-            guard let first = queues[ObjectIdentifier(interest)]?.noteWrite() else { return }
+            guard let first = queues[ObjectIdentifier(watchTarget)]?.noteWrite() else { return }
             // Listen again for the rest of the queue, in case the first leaves before it does so itself.
-            interests.listen(to: interest, mailbox, now: now)
+            watchIndex.listen(to: watchTarget, mailbox, now: now)
             first.notice()
         case .wake(let number): waiters[number]?.notice()
         case .relayed(let number, let request, let result):

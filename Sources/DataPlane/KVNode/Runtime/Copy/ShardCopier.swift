@@ -24,7 +24,7 @@ struct ShardCopier: Sendable {
     /// It is greater than those of the shard's earlier attempts.
     let id: UInt64
     let task: NodeTask
-    let copies: Copies
+    let copies: ShardCopyManager
     let membership: MembershipDriver
 
     private var node: NodeContext { handle.node }

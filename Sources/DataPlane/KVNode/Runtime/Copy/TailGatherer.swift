@@ -61,7 +61,7 @@ struct TailGatherer: Sendable {
                 else { return false }
                 return response.entries.withUnsafeBytes { entries in
                     guard ReplicationEntry.check(entries) else { return false }
-                    replica.extend(entries, shift: ClockShift(theirs: response.now, ours: now), now: now)
+                    replica.extend(entries, shift: DeadlineConverter(theirs: response.now, ours: now), now: now)
                     if replica.last > after { RareBranch.entriesGathered.reach() }
                     return entries.isEmpty || replica.last > after
                 }

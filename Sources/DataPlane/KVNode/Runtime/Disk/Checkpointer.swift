@@ -9,7 +9,7 @@ import Synchronization
 
 /// Timing statistics for the slices (short steps) in which checkpoints are written. A slice locks one stripe of a
 /// shard's hash table at a time, which delays requests for that stripe.
-package struct CheckpointSlices: Sendable {
+package struct CheckpointSliceStatistics: Sendable {
     package private(set) var count = 0
     /// How many slices took more than a millisecond.
     package private(set) var slowCount = 0
@@ -67,12 +67,12 @@ final class Checkpointer: Sendable {
     private let replicas: LocalReplicas
     private let membership: MembershipDriver
     private let state = Mutex(State.idle)
-    private let sliceTimes = Mutex(CheckpointSlices())
+    private let sliceTimes = Mutex(CheckpointSliceStatistics())
     /// The records' memory use when `noteRecordCounts` last saved the counts.
     private let countedAtBytes = Atomic(0)
     /// The size of the last checkpoint if it did not fit.
     private let shortage = Mutex<Int?>(nil)
-    private let lastRoom = Mutex<DiskRoom?>(nil)
+    private let lastRoom = Mutex<DiskPressure?>(nil)
     private let measureAt = Atomic(MonotonicTime.zero)
     private let retryAt = Atomic(MonotonicTime.zero)
     /// The memory of the records, or while there are disk copies the most since before those.
@@ -87,13 +87,13 @@ final class Checkpointer: Sendable {
         self.membership = membership
     }
 
-    var slices: CheckpointSlices { sliceTimes.withLock { $0 } }
+    var slices: CheckpointSliceStatistics { sliceTimes.withLock { $0 } }
 
     /// The size of the checkpoint that does not fit on the disk, or nil if there is none.
     var blockedBytes: Int? { shortage.withLock { $0 } }
 
     /// The disk's room at the last measurement, or nil if it is unknown.
-    var room: DiskRoom? { lastRoom.withLock { $0 } }
+    var room: DiskPressure? { lastRoom.withLock { $0 } }
 
     /// Writes one slice, or starts a checkpoint if one is due. It blocks on the disk.
     /// - Parameter isWanted: start a checkpoint however short the write-ahead log is.
@@ -249,7 +249,10 @@ final class Checkpointer: Sendable {
         let noted = countedAtBytes.load(ordering: .relaxed)
         guard abs(bytes - noted) > noted / 16 else { return }
         countedAtBytes.store(bytes, ordering: .relaxed)
-        log.records.setNote(NodeNote.recordCounts, to: NodeNote.bytes(statistics.map { UInt64($0.liveCount) }))
+        log.records.setNote(
+            NodeLogMetadata.recordCounts,
+            to: NodeLogMetadata.bytes(statistics.map { UInt64($0.liveCount) })
+        )
     }
 
     /// The statistics of each shard's replica or kept copy.

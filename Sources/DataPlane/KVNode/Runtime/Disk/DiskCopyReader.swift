@@ -12,17 +12,19 @@ import KVShardMap
 struct DiskCopyReader: Sendable {
     private let routing: KeyRouting
     private var replay: LogReplay
-    private var traces: [Int: CopyTrace]
+    private var traces: [Int: ShardReplayTracker]
     /// How many entries of each shard the second pass has seen.
     private var counts: [Int: Int] = [:]
     /// The copies, once the survey is complete. A shard that damage has touched has none.
-    private(set) var copies: [Int: CopyTrace.Consistent] = [:]
+    private(set) var copies: [Int: ShardReplayTracker.Consistent] = [:]
 
     init(shards: some Sequence<Int>, _ log: NodeLog, routing: KeyRouting) {
         self.routing = routing
         replay = log.records.reread()
         let damaged = replay.report.damagedShards
-        traces = Dictionary(uniqueKeysWithValues: shards.filter { !damaged.contains($0) }.map { ($0, CopyTrace()) })
+        traces = Dictionary(
+            uniqueKeysWithValues: shards.filter { !damaged.contains($0) }.map { ($0, ShardReplayTracker()) }
+        )
     }
 
     /// Surveys the next file, and returns false when none is left.

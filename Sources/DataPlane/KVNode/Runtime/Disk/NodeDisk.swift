@@ -21,7 +21,7 @@ final class NodeDisk: Sendable {
     private let isFailureReported = Atomic(false)
     /// What the coordinator was last told about the disk's room.
     private let wasNearlyFull = Atomic(false)
-    private let verdict: Mutex<DiskVerdict>
+    private let verdict: Mutex<DiskHealth>
 
     init(_ node: NodeContext, replicas: LocalReplicas, membership: MembershipDriver, checkpointer: Checkpointer?) {
         self.node = node
@@ -29,7 +29,7 @@ final class NodeDisk: Sendable {
         self.replicas = replicas
         self.membership = membership
         self.checkpointer = checkpointer
-        verdict = Mutex(DiskVerdict(times: node.times))
+        verdict = Mutex(DiskHealth(times: node.times))
     }
 
     // MARK: Flushing
@@ -64,7 +64,7 @@ final class NodeDisk: Sendable {
         }
         // A node without shards logs nothing, and an empty flush says nothing about its disk.
         if condition == .onProbation {
-            log.records.setNote(NodeNote.probe, to: withUnsafeBytes(of: log.nextFlush) { Array($0) })
+            log.records.setNote(NodeLogMetadata.probe, to: withUnsafeBytes(of: log.nextFlush) { Array($0) })
         }
     }
 
@@ -114,9 +114,9 @@ final class NodeDisk: Sendable {
     func claim(incarnation: UInt64) -> Bool {
         guard let log else { return true }
         log.label = DiskLabel(id: log.diskID, incarnation: incarnation)
-        log.records.setNote(NodeNote.cleanStop, to: [])
+        log.records.setNote(NodeLogMetadata.cleanStop, to: [])
         return log.records.flush(now: node.environment.now.milliseconds)
-            && !log.records.isUnwritten(note: NodeNote.label)
+            && !log.records.isUnwritten(note: NodeLogMetadata.label)
     }
 
     /// Saves the start time of each shard's newest write, which only a clean stop preserves. A recovery then need not
@@ -130,6 +130,6 @@ final class NodeDisk: Sendable {
             }
             return coordinator.intactSince.map { CleanStop(intactSince: $0, callCeilings: ceilings) }
         }
-        if let stop { log.records.setNote(NodeNote.cleanStop, to: stop.bytes) }
+        if let stop { log.records.setNote(NodeLogMetadata.cleanStop, to: stop.bytes) }
     }
 }

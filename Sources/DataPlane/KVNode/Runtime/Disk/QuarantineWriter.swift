@@ -115,7 +115,7 @@ final class QuarantineWriter: Sendable {
     ) throws {
         let disk = try folder.open(QuarantineName.unfinished)
         for file in try disk.names() { try disk.remove(file) }
-        var configuration = RecordLog.Configuration()
+        var configuration = WriteAheadLog.Configuration()
         configuration.reservedSegments = 0
         configuration.segmentBytes = min(configuration.segmentBytes, max(64 << 10, changes.bytes))
         let identity = LogIdentity(cluster: node.cluster.name, node: LogIdentity.backupNode)
@@ -129,7 +129,7 @@ final class QuarantineWriter: Sendable {
             backup.flush(now: 0)
             failure = backup.state.reason
         }
-        if name.after != nil { backup.setNote(NodeNote.savedWrites, to: [1]) }
+        if name.after != nil { backup.setNote(NodeLogMetadata.savedWrites, to: [1]) }
         for (key, version) in changes.hasPurgedDeletes ? loggedDeletes(for: name, log) : [] {
             key.withUnsafeBytes { key in
                 let none = UnsafeRawBufferPointer(start: nil, count: 0)

@@ -26,11 +26,11 @@ final class MembershipDriver: Sendable {
     }
 
     let gate: RegistryGate
-    let memory: JoinMemory
+    let memory: JoinMemoryGuard
     let loader: DiskCopyLoader
     private let node: NodeContext
     private let replicas: LocalReplicas
-    private let copies: Copies
+    private let copies: ShardCopyManager
     private let quarantine: QuarantineWriter
     private let coordinator: Mutex<ReplicationCoordinator>
     /// Whether the process has had to wait for a stale registry.
@@ -40,7 +40,7 @@ final class MembershipDriver: Sendable {
     init(
         _ node: NodeContext,
         replicas: LocalReplicas,
-        copies: Copies,
+        copies: ShardCopyManager,
         quarantine: QuarantineWriter,
         registry: RegistryCopy,
         intactSince: UInt64?,
@@ -51,7 +51,7 @@ final class MembershipDriver: Sendable {
         self.copies = copies
         self.quarantine = quarantine
         gate = RegistryGate(node, copy: registry)
-        memory = JoinMemory(node, reclamation: replicas.reclamation)
+        memory = JoinMemoryGuard(node, reclamation: replicas.reclamation)
         loader = DiskCopyLoader(node, replicas: replicas)
         coordinator = Mutex(
             ReplicationCoordinator(

@@ -72,7 +72,7 @@ package struct PlannerDriver: Sendable {
         _ completion: @escaping @Sendable ([GetStatusResponse]) -> Void
     ) {
         let others = conditions.filter { $0.key != node.name && $0.value.answers }.keys.sorted()
-        let survey = Survey<GetStatusResponse>(awaited: others.count + 1)
+        let survey = ResponseCollector<GetStatusResponse>(awaited: others.count + 1)
         @Sendable func take(_ status: GetStatusResponse?) {
             if let statuses = survey.take(status) { completion(statuses) }
         }

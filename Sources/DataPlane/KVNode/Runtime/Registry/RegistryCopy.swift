@@ -23,10 +23,10 @@ package struct RegistryCopy: Sendable {
 
     /// Decodes the copy from the notes of a node's write-ahead log.
     package init(notes: [String: [UInt8]] = [:]) {
-        generation = NodeNote.numbers(notes[NodeNote.generation] ?? []).first
-        for (name, bytes) in notes where name.hasPrefix(NodeNote.registryPrefix) {
-            guard let revision = NodeNote.numbers(Array(bytes.prefix(8))).first else { continue }
-            let key = String(name.dropFirst(NodeNote.registryPrefix.count))
+        generation = NodeLogMetadata.numbers(notes[NodeLogMetadata.generation] ?? []).first
+        for (name, bytes) in notes where name.hasPrefix(NodeLogMetadata.registryPrefix) {
+            guard let revision = NodeLogMetadata.numbers(Array(bytes.prefix(8))).first else { continue }
+            let key = String(name.dropFirst(NodeLogMetadata.registryPrefix.count))
             byKey[key] = RegistryEntry(key: key, value: Array(bytes.dropFirst(8)), revision: revision)
         }
     }
@@ -65,7 +65,7 @@ package struct RegistryCopy: Sendable {
     mutating func take(_ entry: RegistryEntry) -> (name: String, bytes: [UInt8])? {
         guard entry.revision > byKey[entry.key]?.revision ?? 0 else { return nil }
         byKey[entry.key] = entry
-        return (NodeNote.registryPrefix + entry.key, NodeNote.bytes([entry.revision]) + entry.value)
+        return (NodeLogMetadata.registryPrefix + entry.key, NodeLogMetadata.bytes([entry.revision]) + entry.value)
     }
 }
 

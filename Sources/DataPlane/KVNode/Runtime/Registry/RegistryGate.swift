@@ -84,7 +84,7 @@ final class RegistryGate: Sendable {
 
     private func setGeneration(_ generation: UInt64, in state: inout State) {
         state.copy.generation = generation
-        log?.records.setNote(NodeNote.generation, to: NodeNote.bytes([generation]))
+        log?.records.setNote(NodeLogMetadata.generation, to: NodeLogMetadata.bytes([generation]))
     }
 
     private func record(_ entries: [RegistryEntry], in state: inout State) {

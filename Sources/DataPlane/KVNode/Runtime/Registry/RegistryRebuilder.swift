@@ -99,7 +99,7 @@ final class RegistryRebuilder: Sendable {
                     let plan = try RebuildPlan(round.reports, moved: round.moved)
                     // Another node may still be able to rebuild the registry.
                     if plan.leftOutNodes.contains(node.name) {
-                        throw RPCError(.alreadyExists, Admission.leftOut(node.name))
+                        throw RPCError(.alreadyExists, RegistrationCheck.leftOut(node.name))
                     }
                     try checkNeed(plan.reports)
                     try checkReach(of: given, plan, round)
@@ -180,7 +180,9 @@ final class RegistryRebuilder: Sendable {
         _ completion: @escaping @Sendable (Round) -> Void
     ) {
         if names.isEmpty { return completion(Round()) }
-        let survey = Survey<(node: String, result: Result<GetRegistryCopyResponse, RPCError>)>(awaited: names.count)
+        let survey = ResponseCollector<(node: String, result: Result<GetRegistryCopyResponse, RPCError>)>(
+            awaited: names.count
+        )
         let request = GetRegistryCopyRequest(generation: generation)
         let timeout = UInt32(node.times.bulk)
         for name in names.sorted() {

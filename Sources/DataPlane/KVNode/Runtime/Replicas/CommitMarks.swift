@@ -15,7 +15,7 @@ final class CommitMarks: Sendable {
 
     init(shardCount: Int, log: NodeLog?) {
         self.log = log
-        let noted = NodeNote.numbers(log?.records.note(NodeNote.commits) ?? [])
+        let noted = NodeLogMetadata.numbers(log?.records.note(NodeLogMetadata.commits) ?? [])
         marks = Mutex(noted.count == shardCount ? noted : Array(repeating: 0, count: shardCount))
     }
 
@@ -29,8 +29,8 @@ final class CommitMarks: Sendable {
     func save() {
         guard let records = log?.records else { return }
         marks.withLock { marks in
-            let bytes = NodeNote.bytes(marks)
-            if bytes != records.note(NodeNote.commits) { records.setNote(NodeNote.commits, to: bytes) }
+            let bytes = NodeLogMetadata.bytes(marks)
+            if bytes != records.note(NodeLogMetadata.commits) { records.setNote(NodeLogMetadata.commits, to: bytes) }
         }
     }
 }

@@ -194,7 +194,7 @@ final class LocalReplicas: Sendable {
     func tick(notifying step: (ReplicationInput) -> Void) {
         let now = node.environment.now
         guard beginHousekeeping(now: now) else { return }
-        table.settings.interests.forgetUnused(now: now)
+        table.settings.watchIndex.forgetUnused(now: now)
         for shard in 1...node.shardCount where table.hasReplica(shard) {
             let usedUpView = withReplica(shard) { replica in
                 replica.runHousekeeping(now: now)
@@ -204,10 +204,10 @@ final class LocalReplicas: Sendable {
         }
     }
 
-    /// Returns true once in each `Housekeeping.period`.
+    /// Returns true once in each `RetentionHistory.period`.
     private func beginHousekeeping(now: MonotonicTime) -> Bool {
         guard now >= housekeepingAt.load(ordering: .relaxed) else { return false }
-        housekeepingAt.store(now + Housekeeping.period, ordering: .relaxed)
+        housekeepingAt.store(now + RetentionHistory.period, ordering: .relaxed)
         return true
     }
 }

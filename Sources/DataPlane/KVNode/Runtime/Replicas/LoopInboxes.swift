@@ -6,7 +6,7 @@ import Synchronization
 /// For each event loop, the shards that other threads want it to look at.
 final class LoopInboxes: Sendable {
     final class Inbox: Sendable {
-        fileprivate let state = Mutex<(shards: [Int], loop: (any LateAnswers)?)>(([], nil))
+        fileprivate let state = Mutex<(shards: [Int], loop: (any DeferredResponseSink)?)>(([], nil))
         fileprivate let hasShards = Atomic(false)
 
         /// Moves the shards that were posted since the last call to the end of `shards`.
@@ -28,7 +28,7 @@ final class LoopInboxes: Sendable {
     var hasSharedBits: Bool { sharesBits.load(ordering: .relaxed) }
     var loopCount: Int { state.withLock { $0.loopCount } }
 
-    func add(_ loop: any LateAnswers) -> (index: Int, inbox: Inbox) {
+    func add(_ loop: any DeferredResponseSink) -> (index: Int, inbox: Inbox) {
         state.withLock { state in
             defer { state.loopCount += 1 }
             if state.loopCount > 0 { state.inboxes.append(Inbox()) }

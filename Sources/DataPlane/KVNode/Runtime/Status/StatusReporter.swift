@@ -30,9 +30,9 @@ final class StatusReporter: Sendable {
     private let redis: RedisSupport
     private let replicas: LocalReplicas
     private let membership: MembershipDriver
-    private let copies: Copies
+    private let copies: ShardCopyManager
     private let disk: NodeDisk
-    private let damage: DamageWatch
+    private let damage: ScrubberDriver
     private let quarantine: QuarantineWriter
     private let probe: ReadinessProbe
     private let inputs = Mutex(Inputs())
@@ -44,9 +44,9 @@ final class StatusReporter: Sendable {
         redis: RedisSupport,
         replicas: LocalReplicas,
         membership: MembershipDriver,
-        copies: Copies,
+        copies: ShardCopyManager,
         disk: NodeDisk,
-        damage: DamageWatch,
+        damage: ScrubberDriver,
         quarantine: QuarantineWriter
     ) {
         self.node = node

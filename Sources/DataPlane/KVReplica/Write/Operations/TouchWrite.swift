@@ -34,8 +34,8 @@ package struct TouchWrite: WriteOperation {
     /// Answers a Touch with slack like a read, if it has nothing to write.
     /// - Parameter view: the view of which this replica is the primary, or nil to trust the deadlines of any view.
     /// - Returns: the version of the record that the answer shows, or nil if the Touch must be executed as a write.
-    func read(in draft: inout Draft, at place: KeyPlace, view: UInt64?, _ response: Draft.Response) -> Version? {
-        let (item, recordVersion) = draft.add(request.key, at: place)
+    func read(in draft: inout Draft, at hashes: KeyHashes, view: UInt64?, _ response: Draft.Response) -> Version? {
+        let (item, recordVersion) = draft.add(request.key, at: hashes)
         guard !item.isWritten,
             let holds = try? draft.begin(item, if: request.condition, withValue: request.withValue, response)
         else { return nil }

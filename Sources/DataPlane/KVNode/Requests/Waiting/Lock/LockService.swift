@@ -23,10 +23,10 @@ final class LockService {
     ///
     /// Only a call that the shard admits may wait. A retry leaves a waiting attempt in doubt, and its caller could then
     /// not replace an id that the shard refuses.
-    func lock(_ request: LockRequest.Borrowed, at target: Target, _ exchange: Exchange) -> Refusal? {
+    func lock(_ request: LockRequest.Borrowed, at target: KeyLocation, _ exchange: ActiveRequest) -> Refusal? {
         let hasQueue = loop.node.lockQueues.hasWaiters(for: request.key) && !loop.node.ablations.contains(.lockQueue)
         let write = LockWrite(request: request, turn: hasQueue ? .joining : .unqueued)
-        let refusal = gate.execute(.lock(write), at: target.place, of: target.shard, exchange)
+        let refusal = gate.execute(.lock(write), at: target.hashes, of: target.shard, exchange)
         guard case .lockIsHeld? = refusal else { return refusal }
         let lock = request.copied()
         let frame = exchange.request.pointee
@@ -46,8 +46,8 @@ final class LockService {
                     loop.withStores { () -> Refusal? in
                         guard loop.table.hasReplica(shard) else { return .notHosted(shard: shard) }
                         let write = LockWrite(request: .init(lock), turn: hasTurn ? .first : .behind)
-                        let place = KeyPlace(write.request.key, loop.pool)
-                        return gate.execute(.lock(write), at: place, of: shard, exchange)
+                        let hashes = KeyHashes(write.request.key, loop.pool)
+                        return gate.execute(.lock(write), at: hashes, of: shard, exchange)
                     }
                 }
                 if let refusal { router.refuse(refusal, exchange) }

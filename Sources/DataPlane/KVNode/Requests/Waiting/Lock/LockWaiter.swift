@@ -37,7 +37,7 @@ final class LockWaiter: Waiter {
         let loop = room.loop
         let latestEnd = WaitingRoom.latestEnd(of: frame, now: now)
         let isForwarded = loop.access.isMember(frame.connection)
-        let waitEnd = now + min(UInt64(clamping: lock.waitMilliseconds), CallTimes.longestLockWait)
+        let waitEnd = now + min(UInt64(clamping: lock.waitMilliseconds), DeduplicationTimeouts.longestLockWait)
         self.lock = lock
         self.frame = frame.with(payload: UnsafeRawBufferPointer(start: nil, count: 0))
         self.shard = shard
@@ -76,8 +76,13 @@ final class LockWaiter: Waiter {
         guard expiresAt != nil, interruption == nil, now < place.waitEnd else { return execute(isFirst, now: now) }
         guard now < repeatAt else { return refuse(.lockIsHeld) }
         if isFirst {
-            let interest = room.interests.interest(in: lock.key, isPrefix: false, shards: shard...shard, now: now)
-            room.listen(self, to: interest, now: now)
+            let watchTarget = room.watchIndex.watchTarget(
+                in: lock.key,
+                isPrefix: false,
+                shards: shard...shard,
+                now: now
+            )
+            room.listen(self, to: watchTarget, now: now)
             // Check again: another thread may have released the lock before `listen` subscribed to its key.
             expiresAt = obstacle(isFirst: true, now: now)
         }

@@ -54,7 +54,7 @@ struct ChangeReader {
 
     init(_ loop: LoopContext) { self.loop = loop }
 
-    func changes(for interest: Interest, in shard: Int, from position: WatchPosition, now: MonotonicTime)
+    func changes(for watchTarget: WatchTarget, in shard: Int, from position: WatchPosition, now: MonotonicTime)
         -> ChangeReading
     {
         loop.withStores {
@@ -63,7 +63,8 @@ struct ChangeReader {
                 guard let store = replica.records, replica.role.isMember, loop.table.hasLease(shard, now: now) else {
                     return .unavailable
                 }
-                let journal = interest.isPrefix ? loop.table.settings.interests.journal(of: interest, in: replica) : nil
+                let journal =
+                    watchTarget.isPrefix ? loop.table.settings.watchIndex.journal(of: watchTarget, in: replica) : nil
                 var found = ShardChanges(next: position, of: replica)
                 if position.isFromNow {
                     found.next = WatchPosition(since: replica.lastChange)
@@ -73,7 +74,7 @@ struct ChangeReader {
                 // A member has every committed version. So the cluster has forgotten this one, and its new versions are
                 // lower: the watcher would never hear of them.
                 if position.since.view > replica.view { return .lost }
-                guard let journal else { return read(interest.key, &found, in: &replica, store, now: now) }
+                guard let journal else { return read(watchTarget.key, &found, in: &replica, store, now: now) }
                 let known = position.since.isNone ? position.pass?.through ?? replica.lastChange : position.since
                 if known < replica.start, replica.keeps(.watchPurge) { return .lost }
                 // Reject a pass that ends beyond this replica's newest version. A genuine cursor names only committed
@@ -81,16 +82,16 @@ struct ChangeReader {
                 if position.pass?.through ?? .none > replica.last { return .lost }
                 if position.pass != nil { replica.notePass(after: known, now: now) }
                 let isInJournal = position.pass == nil && position.since >= journal.from
-                if interest.feed?.kind.hasKeyEvents == true {
+                if watchTarget.feed?.kind.hasKeyEvents == true {
                     if isInJournal { return events(in: journal, found, replica) }
                     if journal.isTrimmed(after: position.since) { return .lost }
                 } else if isInJournal, read(journal, &found, replica, store, now: now) {
-                    return hasGap(found, for: interest) ? .lost : .read(found)
+                    return hasGap(found, for: watchTarget) ? .lost : .read(found)
                 }
                 let through = position.pass?.through ?? replica.lastChange
                 found = ShardChanges(next: position, of: replica)
                 let isOld = through < replica.agedCommit
-                let isBehind = interest.feed == nil && (journal.from > through || isOld || position.since.isNone)
+                let isBehind = watchTarget.feed == nil && (journal.from > through || isOld || position.since.isNone)
                 plan = PassPlan(
                     store: store,
                     through: through,
@@ -100,13 +101,13 @@ struct ChangeReader {
                 )
                 return nil
             }
-            return reading ?? continuePass(plan!, interest, now: now)
+            return reading ?? continuePass(plan!, watchTarget, now: now)
         }
     }
 
     /// Whether a watcher of messages or key events has missed one (F1, F2).
-    private func hasGap(_ found: ShardChanges, for interest: Interest) -> Bool {
-        found.hasOmitted && interest.feed != nil && !loop.node.ablations.contains(.messageGaps)
+    private func hasGap(_ found: ShardChanges, for watchTarget: WatchTarget) -> Bool {
+        found.hasOmitted && watchTarget.feed != nil && !loop.node.ablations.contains(.messageGaps)
     }
 
     // MARK: One key
@@ -149,7 +150,7 @@ struct ChangeReader {
     /// Adds the journal's changes to `found`. Returns false if a single write has changed more than fits into a
     /// response.
     private func read(
-        _ journal: Journal,
+        _ journal: WatchJournal,
         _ found: inout ShardChanges,
         _ replica: borrowing ShardReplica,
         _ store: ShardRecords,
@@ -185,7 +186,8 @@ struct ChangeReader {
     }
 
     /// Adds the journal's key events. They are lost if those of a single write do not fit into a response (F2).
-    private func events(in journal: Journal, _ start: ShardChanges, _ replica: borrowing ShardReplica) -> ChangeReading
+    private func events(in journal: WatchJournal, _ start: ShardChanges, _ replica: borrowing ShardReplica)
+        -> ChangeReading
     {
         var found = start
         var through = start.next.since
@@ -216,7 +218,7 @@ struct ChangeReader {
         let found: ShardChanges
     }
 
-    private func continuePass(_ plan: PassPlan, _ interest: Interest, now: MonotonicTime) -> ChangeReading {
+    private func continuePass(_ plan: PassPlan, _ watchTarget: WatchTarget, now: MonotonicTime) -> ChangeReading {
         let since = plan.found.next.since
         let storeID = loop.node.process &+ plan.found.dependency.replicaID &* 0x9E37_79B9_7F4A_7C15
         let start = plan.found.next.pass.flatMap { $0.store == storeID ? $0.cursor : nil } ?? .start
@@ -227,26 +229,26 @@ struct ChangeReader {
         for maxBytes in [slices.changeBytes, 1] {
             found = plan.found
             cursor = plan.store.scan(from: start, since: since, maxBytes: maxBytes, budget: budget) { record in
-                guard record.version > since, interest.covers(record.key) else { return false }
+                guard record.version > since, watchTarget.covers(record.key) else { return false }
                 // The table has no events. It can only show that none has happened before the journal began.
-                if interest.feed?.kind.hasKeyEvents == true {
+                if watchTarget.feed?.kind.hasKeyEvents == true {
                     found.hasOmitted = true
                     return false
                 }
-                if interest.feed != nil, record.kind != .live {
+                if watchTarget.feed != nil, record.kind != .live {
                     if Feed.version(ofMessage: record.key) > since.rawValue { found.hasOmitted = true }
                     return false
                 }
                 found.dependency.include(record.version)
                 guard record.version <= plan.through || plan.isBehind else { return false }
-                guard !since.isNone || interest.feed != nil || record.hasValue(at: now) else { return false }
+                guard !since.isNone || watchTarget.feed != nil || record.hasValue(at: now) else { return false }
                 found.add(WatchResponse.Change(record, now: now))
                 return true
             }
             if found.bytes <= loop.settings.maxResponseBytes { break }
         }
-        if hasGap(found, for: interest) { return .lost }
-        if interest.feed != nil { found.changes.sort(by: Feed.isPublishedEarlier) }
+        if hasGap(found, for: watchTarget) { return .lost }
+        if watchTarget.feed != nil { found.changes.sort(by: Feed.isPublishedEarlier) }
         // Check the tombstone purge version after the scan, so that it also covers tombstones
         // removed during the scan. A watcher below it may have missed a deletion.
         if !since.isNone, since < plan.store.purgeVersion, !loop.node.ablations.contains(.watchPurge) { return .lost }

@@ -30,8 +30,8 @@ struct WatchService {
         let key = feed.flatMap { $0.kind == .pushes ? $0.listKey : nil } ?? request.key
         var shards = try loop.shards(of: key, isPrefix: request.isPrefix, for: .watch)
         if request.isPrefix, feed?.spansPartitions == true { shards = 1...loop.table.shardCount }
-        guard !request.isPrefix || request.key.count <= Interests.maxPrefixBytes else {
-            let limit = Interests.maxPrefixBytes
+        guard !request.isPrefix || request.key.count <= WatchIndex.maxPrefixBytes else {
+            let limit = WatchIndex.maxPrefixBytes
             throw RPCError(
                 .invalidArgument,
                 "the prefix has \(request.key.count) bytes (limit \(limit)): watch a shorter one"
@@ -52,7 +52,7 @@ struct WatchService {
             node.budget.noteRefusal()
             throw Refusal.tooManyWaiters.error(method: .watch, node: node)
         }
-        let interest = room.interests.interest(
+        let watchTarget = room.watchIndex.watchTarget(
             in: key,
             isPrefix: request.isPrefix,
             shards: shards,
@@ -63,7 +63,7 @@ struct WatchService {
             watcher
             ?? Watcher(
                 cursor,
-                of: interest,
+                of: watchTarget,
                 feed: feed,
                 check: check,
                 for: frame.caller,
@@ -71,7 +71,7 @@ struct WatchService {
                 gate: gate,
                 now: now
             )
-        next.begin(request, frame, of: interest, now: now)
+        next.begin(request, frame, of: watchTarget, now: now)
     }
 
     /// The shards that have a channel's messages of these databases, in ascending order.

@@ -67,7 +67,7 @@ final class Watcher: Waiter {
     private let beganAt: MonotonicTime
     /// What the Redis port waits for, or nil in an ordinary watch (F1 to F3).
     private let feed: Feed?
-    private var interest: Interest
+    private var watchTarget: WatchTarget
     private var parts: [Part]
     private var batches: [Batch] = []
     private var poll: Poll?
@@ -86,7 +86,7 @@ final class Watcher: Waiter {
 
     init(
         _ cursor: WatchCursor,
-        of interest: Interest,
+        of watchTarget: WatchTarget,
         feed: Feed?,
         check: UInt32,
         for caller: Caller,
@@ -101,12 +101,12 @@ final class Watcher: Waiter {
         self.check = check
         self.caller = caller
         self.feed = feed
-        self.interest = interest
+        self.watchTarget = watchTarget
         parts = cursor.shards.map { Part(shard: $0.number, position: $0.position) }
         nextPart = Int(room.random.next() % UInt64(parts.count))
         super.init(in: room)
         takesTurns = feed?.kind == .pushes
-        room.book(1024 + interest.key.count + parts.count * (MemoryLayout<Part>.stride + 16), for: self)
+        room.book(1024 + watchTarget.key.count + parts.count * (MemoryLayout<Part>.stride + 16), for: self)
     }
 
     private var node: Node { room.loop.node }
@@ -118,7 +118,7 @@ final class Watcher: Waiter {
     private var hasBegun: Bool { !parts.contains { $0.position.isFromNow } }
 
     /// The key of the watch's requests.
-    private var key: [UInt8] { feed?.key ?? interest.key }
+    private var key: [UInt8] { feed?.key ?? watchTarget.key }
 
     /// Whether the initial listing of existing values is unfinished. For messages, every scan of a table counts (F1).
     private var isCopying: Bool {
@@ -133,8 +133,8 @@ final class Watcher: Waiter {
     /// Whether the request continues from the cursor of this watcher's last answer.
     func expects(_ request: WatchRequest) -> Bool { request.cursor == issued && request.key == key }
 
-    func begin(_ request: WatchRequest, _ frame: NodeRequest, of interest: Interest, now: MonotonicTime) {
-        self.interest = interest
+    func begin(_ request: WatchRequest, _ frame: NodeRequest, of watchTarget: WatchTarget, now: MonotonicTime) {
+        self.watchTarget = watchTarget
         issued = request.cursor
         let asked = UInt64(clamping: request.waitMilliseconds)
         let wait = request.cursor.isEmpty || !hasBegun ? 0 : asked == 0 ? longestWait : min(asked, longestWait)
@@ -156,7 +156,9 @@ final class Watcher: Waiter {
         room.schedule(self)
     }
 
-    override func concerns(_ shards: [Int]) -> Bool { poll != nil && shards.contains(where: interest.shards.contains) }
+    override func concerns(_ shards: [Int]) -> Bool {
+        poll != nil && shards.contains(where: watchTarget.shards.contains)
+    }
 
     override func run(now: MonotonicTime, budget: inout Int) {
         guard let poll else { return now >= dueAt ? end() : () }
@@ -176,7 +178,7 @@ final class Watcher: Waiter {
         if partsLeft == 0, exchange(&needsRound, with: false) {
             partsLeft = parts.count
             expiresAt = .max
-            room.listen(self, to: interest, now: now)
+            room.listen(self, to: watchTarget, now: now)
         }
         let wasBegun = hasBegun
         var isFull = isFull
@@ -319,7 +321,7 @@ final class Watcher: Waiter {
         if source == .unassigned { skipUnassigned(index) }
         guard source == .here else { return 50 }
         let shard = parts[index].shard
-        switch ChangeReader(room.loop).changes(for: interest, in: shard, from: parts[index].position, now: now) {
+        switch ChangeReader(room.loop).changes(for: watchTarget, in: shard, from: parts[index].position, now: now) {
         case .lost: isLost = true
         case .unavailable:
             room.noteLostLease(of: shard)
@@ -359,7 +361,7 @@ final class Watcher: Waiter {
         // slower, the value has not expired there yet, so look again soon.
         expiresAt = now + node.times.heartbeat / 2
         guard let primary = room.route(of: shard).members.first else { return }
-        let get = GetRequest(key: interest.key, metadataOnly: true, view: View.Number.unknown)
+        let get = GetRequest(key: watchTarget.key, metadataOnly: true, view: View.Number.unknown)
         node.environment.forward(get, for: caller, to: primary, timeoutMilliseconds: UInt32(node.times.silence)) { _ in
         }
     }
@@ -452,7 +454,7 @@ final class Watcher: Waiter {
             let wait = isProbe ? 1 : now < beganAt + node.times.heartbeat ? node.times.heartbeat : longest
             let request = WatchRequest(
                 key: key,
-                isPrefix: interest.isPrefix,
+                isPrefix: watchTarget.isPrefix,
                 cursor: cursor(of: indices, isRelayed: true),
                 waitMilliseconds: Int(wait)
             )
@@ -478,7 +480,7 @@ final class Watcher: Waiter {
             isLost = true
             return
         }
-        guard let response, let cursor = WatchCursor(response.cursor, check: check, shards: interest.shards),
+        guard let response, let cursor = WatchCursor(response.cursor, check: check, shards: watchTarget.shards),
             cursor.shards.map(\.number) == indices.map({ parts[$0].shard })
         else {
             for index in indices { fail(index, now: now) }

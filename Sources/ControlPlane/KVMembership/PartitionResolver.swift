@@ -1,0 +1,61 @@
+import KVCore
+import KVMetadata
+import KVShardMap
+
+/// Decides which replicas a partition leaves out of this node's shards (rule R8 of docs/replication.md). Shards with
+/// the same replicas share one decision and one wait, so they fail over in one batch.
+struct PartitionResolver: Sendable {
+    /// The nodes of a shard's replicas whose processes still run.
+    struct Replicas: Hashable, Sendable {
+        let members: Set<String>
+        let joiners: Set<String>
+
+        init(_ view: ShardView, _ roster: Roster) {
+            func running(_ replicas: [ShardView.Replica]) -> Set<String> {
+                Set(replicas.filter { $0.node == roster.node || !roster.hasExitedOrRestarted($0) }.map(\.node))
+            }
+            members = running(view.members)
+            joiners = running(view.joining)
+        }
+    }
+
+    struct Split: Sendable {
+        /// The replicas outside this node's best-connected group.
+        let leftOut: Set<String>
+        let choice: LinkMatrix.Choice
+        /// Since when some of these replicas have been left out.
+        let since: MonotonicTime
+    }
+
+    private let node: String
+    private var partitions = ShardGroups<Replicas, Split?>()
+
+    init(node: String) { self.node = node }
+
+    /// The split of a shard, or nil if this node is no member of it, or leaves no replica out.
+    subscript(shard: Int) -> Split? { partitions.state(of: shard) ?? nil }
+
+    /// - Parameter replicas: nil if this node is no member of the shard.
+    mutating func assign(_ shard: Int, to replicas: Replicas?, _ matrix: LinkMatrix, now: MonotonicTime) {
+        partitions.assign(shard, to: replicas) { [node] in
+            replicas.flatMap { Self.split($0, at: node, by: matrix, since: now) }
+        }
+    }
+
+    /// Decides again, after the matrix has changed.
+    mutating func follow(_ matrix: LinkMatrix, now: MonotonicTime) {
+        partitions.updateEach { [node] replicas, _, split in
+            split = Self.split(replicas, at: node, by: matrix, since: split?.since ?? now)
+        }
+    }
+
+    private static func split(_ replicas: Replicas, at node: String, by matrix: LinkMatrix, since: MonotonicTime)
+        -> Split?
+    {
+        guard !matrix.down.isEmpty else { return nil }
+        let choice = matrix.choose(for: node, among: Array(replicas.members))
+        let joiners = replicas.joiners.filter { !matrix.connects($0, to: choice.kept) }
+        let leftOut = replicas.members.subtracting(choice.kept).union(joiners)
+        return leftOut.isEmpty ? nil : Split(leftOut: leftOut, choice: choice, since: since)
+    }
+}

@@ -1,0 +1,73 @@
+import KVCore
+import Synchronization
+
+/// The recent periods in which packets did not get through on some path (rule S11 of docs/replication.md).
+///
+/// TCP sends lost packets again, even after their program has closed its socket, and doubles its pause each time. So
+/// old bytes may still arrive for as long after an outage as that has lasted.
+struct OutageHistory: Equatable {
+    private struct Period: Equatable {
+        let start: MonotonicTime
+        var end: MonotonicTime?
+
+        /// When the last retransmission has arrived. Linux pauses for two minutes at most.
+        var settledAt: MonotonicTime { end.map { $0 + min($0.milliseconds(since: start), 120_000) + 1000 } ?? .max }
+    }
+
+    private var periods: [Period] = []
+
+    var isEmpty: Bool { periods.isEmpty }
+    var isOngoing: Bool { periods.last.map { $0.end == nil } ?? false }
+
+    /// - Parameter start: since when the path has been silent, or nil if it works.
+    mutating func update(silentSince start: MonotonicTime?, now: MonotonicTime) {
+        if let start, !isOngoing { periods.append(Period(start: start)) }
+        if start == nil, isOngoing { periods[periods.count - 1].end = now }
+        periods.removeAll { $0.settledAt <= now }
+    }
+
+    /// For how many milliseconds an outage may have held up a call.
+    /// - Parameters:
+    ///   - sentAfter: a time before which the call was certainly not sent.
+    ///   - arrivedAt: when it reached this machine.
+    func delay(sentAfter: MonotonicTime, arrivedAt: MonotonicTime, now: MonotonicTime) -> UInt64 {
+        periods.reduce(0) { longest, period in
+            guard sentAfter < period.end ?? .max, now < period.settledAt else { return longest }
+            return max(longest, max(arrivedAt, period.end ?? now).milliseconds(since: max(period.start, sentAfter)))
+        }
+    }
+}
+
+/// Notes when the node was cut off, and when each other node was out of contact. Any thread may read it.
+final class OutageRecorder: Sendable {
+    struct Contents: Equatable {
+        var own = OutageHistory()
+        var peers: [String: OutageHistory] = [:]
+    }
+
+    /// A silence is noticed within this time, even between nodes that exchange only rare heartbeats.
+    private let noticeMilliseconds: UInt64
+    private let storage = Mutex(Contents())
+    private let changes = Atomic(0)
+
+    init(noticeMilliseconds: UInt64) { self.noticeMilliseconds = noticeMilliseconds }
+
+    var contents: Contents { storage.withLock { $0 } }
+    /// It changes with `contents`.
+    var revision: Int { changes.load(ordering: .acquiring) }
+
+    /// Call it on every tick.
+    /// - Parameter silent: the nodes that are out of contact, each with the time of its last answer.
+    func update(silent: [String: MonotonicTime], isCutOff: Bool, now: MonotonicTime) {
+        let starts = silent.mapValues { max($0, now.earlier(by: noticeMilliseconds)) }
+        storage.withLock { contents in
+            let before = contents
+            contents.own.update(silentSince: isCutOff ? starts.values.max() : nil, now: now)
+            for node in Set(starts.keys).union(contents.peers.keys) {
+                contents.peers[node, default: OutageHistory()].update(silentSince: starts[node], now: now)
+                if contents.peers[node]?.isEmpty == true { contents.peers[node] = nil }
+            }
+            if contents != before { changes.add(1, ordering: .releasing) }
+        }
+    }
+}

@@ -1,0 +1,87 @@
+import KVCore
+import KVDiskLog
+import KVMetadata
+package import KVRegistry
+import KVShardMap
+package import KVWire
+
+/// Decides whether a new process may register. It checks the registry against the running servers and the local disk,
+/// to detect that the registry has lost writes (rule R12 of docs/replication.md) or that this node is already running
+/// (R10).
+package struct RegistrationCheck: Sendable {
+    /// Why a process must not register.
+    package struct Objection: Error, Equatable, CustomStringConvertible {
+        package let message: String
+        /// Whether the registry is at fault, so that a rebuild would end the objection (R19).
+        package let needsRebuild: Bool
+        /// Whether the registry was rebuilt without the node's disk.
+        package var isLeftOut = false
+
+        package var description: String { message }
+    }
+
+    private let node: String
+    private let registry: String
+    package let entries: [RegistryEntry]
+
+    /// - Parameters:
+    ///   - registry: the registry's location.
+    ///   - entries: all of the registry's entries, read after the servers answered.
+    package init(node: String, registry: String, entries: [RegistryEntry]) {
+        self.node = node
+        self.registry = registry
+        self.entries = entries
+    }
+
+    /// Checks a running server's HELLO. Returns why this process must not start, or nil if it may.
+    package func objection(of hello: Hello) -> Objection? {
+        let cluster = entries.first { $0.key == "cluster" }.flatMap { try? ClusterIdentity(json: $0.value) }
+        guard hello.cluster == cluster?.name else {
+            let isLost = cluster == nil && hello.registry == Self.hash(ofRegistry: registry)
+            return isLost ? outdated("\(hello.node) runs in cluster \(hello.cluster), which it does not have") : nil
+        }
+        if hello.node == node {
+            let message =
+                "node \(node) is running already; stop that process first, or start this one under another name"
+            return Objection(message: message, needsRebuild: false)
+        }
+        let newest = entries.map(\.revision).max() ?? 0
+        guard hello.registryRevision > newest else { return nil }
+        return outdated("its revision is \(newest), and \(hello.node) has seen \(hello.registryRevision)")
+    }
+
+    /// Returns an objection if the node's disk was written under a newer registration than the registry has.
+    package func objection(ofDisk incarnation: UInt64) -> Objection? {
+        let registered = entries.first { $0.key == "node/\(node)" }?.revision ?? 0
+        return incarnation > registered ? outdated("the data directory of \(node) is newer") : nil
+    }
+
+    /// Returns an objection if the registry lacks something of the disk's copy, or was rebuilt without that disk.
+    package func objection(of copy: RegistryCopy) -> Objection? {
+        switch copy.standing(of: entries) {
+        case .sound: nil
+        case .stale: outdated("the data directory of \(node) \(entries.isEmpty ? "has a cluster" : "is newer")")
+        case .rebuiltWithoutNode: Objection(message: Self.leftOut(node), needsRebuild: false, isLeftOut: true)
+        }
+    }
+
+    /// The message for a node that took no part in a rebuild of the registry.
+    package static func leftOut(_ node: String) -> String {
+        "the registry was rebuilt without \(node), so it can only join anew: start it without its records. If it has a "
+            + "data directory, \(LogError.howToBeginAnew)"
+    }
+
+    private func outdated(_ evidence: String) -> Objection {
+        let advice = "if this is the right --registry, \(RegistryError.howToRepair)"
+        return Objection(
+            message: "the registry \(registry) has lost writes: \(evidence); \(advice)",
+            needsRebuild: true
+        )
+    }
+
+    /// Hashes a registry's location. For etcd it uses only the key prefix, because one etcd cluster has many addresses.
+    static func hash(ofRegistry location: String) -> UInt64 {
+        let path = location.trimmingPrefix("etcd://").drop { $0 != "/" }
+        return Array(path.utf8).withUnsafeBytes(RoutingHash.fingerprint)
+    }
+}

@@ -1,0 +1,76 @@
+package import KVCore
+package import KVServerProtocol
+package import KVStorage
+package import KVWire
+
+/// What becomes of a request that a replica has examined.
+package enum RequestDisposition {
+    /// The `ResponseWriter` is written, and may be sent once its dependency is met.
+    case reply(after: Dependency)
+    /// The request fails. If the refusal `dependsOnRecords`, it waits for the commit of all of them.
+    case refuse(Refusal)
+    /// Only the primary can answer. `answerBytes` estimates the size of its response.
+    case needsPrimary(answerBytes: Int = 0)
+}
+
+/// Takes the response to one request. Writing it sends nothing: the node's `CommitGate` lends it out under the shard's
+/// lock, and then sends, holds or discards the bytes, according to the `RequestDisposition`.
+package struct ResponseWriter: ~Copyable {
+    private let frames: Unmanaged<ResponseFrames>
+    private let output: Unmanaged<OutputBuffer>
+    private let requestID: UInt32
+
+    package init(frames: Unmanaged<ResponseFrames>, output: Unmanaged<OutputBuffer>, requestID: UInt32) {
+        self.frames = frames
+        self.output = output
+        self.requestID = requestID
+    }
+
+    package func write(_ response: some Message) {
+        withOutput { frames, output in frames.response(requestID, response, to: output) }
+    }
+
+    func write(_ step: RefusedStep) {
+        withOutput { frames, output in frames.error(requestID, RPCError(step), to: output) }
+    }
+
+    func write(encoded: UnsafeRawBufferPointer) {
+        withOutput { frames, output in frames.response(requestID, encoded: encoded, to: output) }
+    }
+
+    func write(_ response: Draft.Response, maxBytes: Int) {
+        withOutput { frames, output in
+            let start = output.count
+            frames.beginFrame(in: output)
+            output.commit(response.pack(to: output.reserve(maxBytes)))
+            frames.endFrame(requestID, from: start, in: output)
+        }
+    }
+
+    @inline(__always)
+    package func write(_ record: RecordView?, for get: GetRequest.Borrowed, now: MonotonicTime) {
+        guard let record, record.kind == .live, !record.isExpired(at: now) else {
+            return withOutput { frames, output in frames.get(requestID, value: nil, wasFound: false, to: output) }
+        }
+        let withMetadata = get.withMetadata || get.metadataOnly
+        let value = get.metadataOnly ? nil : record.value
+        let ttl = withMetadata ? TimeToLive.remainingMilliseconds(deadline: record.expiresAt, now: now.milliseconds) : 0
+        let version = withMetadata ? record.version : .none
+        withOutput { frames, output in
+            frames.get(
+                requestID,
+                value: value,
+                wasFound: true,
+                ttlMillisecondsRemaining: ttl,
+                version: version,
+                to: output
+            )
+        }
+    }
+
+    /// Both objects outlive the reply, so a request need not retain them.
+    @inline(__always)
+    private func withOutput(_ body: (ResponseFrames, OutputBuffer) -> Void) {
+        frames._withUnsafeGuaranteedRef { frames in output._withUnsafeGuaranteedRef { body(frames, $0) } }
+    }
+}
