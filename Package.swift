@@ -71,7 +71,8 @@ let package = Package(
 
         // Layer 3: the node, the client, and their I/O
         .module("ControlPlane/KVRegistryBackends", ["CLinux", "KVMetadata", "KVConnections", "KVRegistry", .nioHTTP1]),
-        .module("Redis/KVRedisCommands", ["CFloatText", "COpenSSL", "KVShardMap", "KVWire"]),
+        .module("Redis/KVRedisKeys", ["KVWire"]),
+        .module("Redis/KVRedisCommands", ["CFloatText", "COpenSSL", "KVRedisKeys", "KVShardMap"]),
         .module("ControlPlane/KVMembership", ["KVPlanner", "KVRegistry"]),
         .module("ControlPlane/KVStatus", ["KVMembership"]),
         .module("ControlPlane/KVAdmin", ["KVStatus"]),

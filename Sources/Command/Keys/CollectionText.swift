@@ -1,5 +1,6 @@
 import KVOperations
 import KVRedisCommands
+import KVRedisKeys
 import ShardKV
 
 /// Formats Redis hashes, sets, lists and sorted sets as text.

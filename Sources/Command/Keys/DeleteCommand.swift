@@ -2,7 +2,7 @@ import ArgumentParser
 import KVBackup
 import KVMetadata
 import KVOperations
-import KVRedisCommands
+import KVRedisKeys
 import KVStatus
 import KVWire
 import ShardKV

@@ -1,6 +1,6 @@
 package import KVCore
 package import KVMetadata
-package import KVRedisCommands
+package import KVRedisKeys
 import KVWire
 package import Synchronization
 

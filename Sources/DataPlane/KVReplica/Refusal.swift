@@ -1,5 +1,3 @@
-package import KVRedisCommands
-
 /// Why a request is refused. The value is small, because it is created on the hot path. The error message is built only
 /// when the response is written.
 package enum Refusal: Error {
@@ -31,7 +29,7 @@ package enum Refusal: Error {
     case severalShards
     case longResult(bytes: Int)
     case longEntry(bytes: Int)
-    case redisLimit(ExceededLimit)
+    case redisLimit(RedisLimitViolation)
     case shardedDatabase
     /// The caller of a Run may not store scripts in its database.
     case scriptDenied

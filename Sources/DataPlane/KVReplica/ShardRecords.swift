@@ -1,5 +1,5 @@
 package import KVCore
-package import KVRedisCommands
+package import KVRedisKeys
 package import KVStorage
 import Synchronization
 
@@ -22,7 +22,7 @@ package struct ShardRecords: Sendable, Equatable {
     }
 
     /// The key's value, which is valid only while the caller holds the shard's lock.
-    package func value(of key: [UInt8]) -> Bytes? {
+    package func value(of key: [UInt8]) -> UnsafeRawBufferPointer? {
         key.withUnsafeBytes { store.liveRecord($0, hash: store.pool.hash($0))?.value }
     }
 
@@ -40,7 +40,7 @@ package struct ShardRecords: Sendable, Equatable {
         store.scan(from: cursor, since: since, maxBytes: maxBytes, budget: budget, choosing: visit)
     }
 
-    package func isScanned(_ key: Bytes, at cursor: ScanCursor) -> Bool {
+    package func isScanned(_ key: UnsafeRawBufferPointer, at cursor: ScanCursor) -> Bool {
         store.isScanned(store.pool.hash(key), at: cursor)
     }
 
@@ -48,7 +48,9 @@ package struct ShardRecords: Sendable, Equatable {
 
     package var allDigests: [UInt64] { store.allDigests }
 
-    package func isInBuckets(_ key: Bytes, _ buckets: BucketSet) -> Bool { store.isInBuckets(key, buckets) }
+    package func isInBuckets(_ key: UnsafeRawBufferPointer, _ buckets: BucketSet) -> Bool {
+        store.isInBuckets(key, buckets)
+    }
     package func add(to root: inout RootDigest, budget: inout Int) -> Bool { root.add(store, budget: &budget) }
 
     // MARK: Large Redis collections

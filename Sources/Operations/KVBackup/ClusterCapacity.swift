@@ -1,7 +1,7 @@
 package import KVCore
 import KVMetadata
 package import KVOperations
-import KVRedisCommands
+import KVRedisKeys
 import KVShardMap
 import KVStatus
 import KVWire

@@ -1,6 +1,7 @@
 import KVCore
 import KVOperations
 import KVRedisCommands
+import KVRedisKeys
 import KVWire
 import ShardKV
 

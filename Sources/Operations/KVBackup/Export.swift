@@ -1,5 +1,6 @@
 import KVOperations
 import KVRedisCommands
+import KVRedisKeys
 import KVStatus
 import KVWire
 

@@ -1,5 +1,5 @@
 package import KVOperations
-import KVRedisCommands
+import KVRedisKeys
 import KVWire
 import ShardKV
 

@@ -1,5 +1,5 @@
 import KVOperations
-import KVRedisCommands
+import KVRedisKeys
 import KVWire
 
 /// Decides under which key each record of an archive is restored. A Redis key gets the layout that its database has in

@@ -1,4 +1,5 @@
 import KVRedisCommands
+import KVRedisKeys
 import KVWire
 package import ShardKV
 

@@ -1,4 +1,5 @@
 package import KVRedisCommands
+import KVRedisKeys
 package import KVWire
 package import ShardKV
 

@@ -1,3 +1,4 @@
+import KVRedisKeys
 internal import KVWire
 
 /// Why a Run (a batch of commands sent to a shard) is dropped, with all its writes and replies.

@@ -1,3 +1,5 @@
+package import KVRedisKeys
+
 /// A borrowed range of bytes.
 package typealias Bytes = UnsafeRawBufferPointer
 

@@ -1,3 +1,4 @@
+import KVRedisKeys
 internal import KVWire
 
 /// The databases whose subscribers get a published message: those in which its sender may write to the channel.

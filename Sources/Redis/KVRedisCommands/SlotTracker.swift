@@ -1,3 +1,5 @@
+import KVRedisKeys
+
 /// Notices the commands, transactions and scripts of an ordinary database that a sharded one would refuse with
 /// CROSSSLOT. `shardkv redis shard` warns of them. It belongs to one thread.
 package final class SlotTracker {

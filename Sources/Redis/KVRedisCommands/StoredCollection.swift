@@ -1,3 +1,5 @@
+import KVRedisKeys
+
 /// A hash, set, list or sorted set, as one command uses it. Commands need not know which of two forms it has.
 ///
 /// A small collection is one record. Its content is the number of items, and then each item: its name, followed in a

@@ -2,6 +2,7 @@ import KVBackup
 import KVCore
 import KVOperations
 import KVRedisCommands
+import KVRedisKeys
 import KVShardMap
 import KVWire
 import ShardKV

@@ -12,7 +12,7 @@ package struct DatabaseTag {
 
     /// Returns nil unless the key begins with such a tag. It allocates nothing, because it sees each stored record.
     @inline(__always)
-    package init?(of key: Bytes) {
+    package init?(of key: UnsafeRawBufferPointer) {
         guard key.count >= 5, key[0] == UInt8(ascii: "{"), key[1] == UInt8(ascii: "d"), key[2] == UInt8(ascii: "b")
         else { return nil }
         var index = 3
@@ -44,7 +44,7 @@ package struct DatabaseTag {
 
     /// Reads a decimal number without leading zeros. Another byte must follow it, at which `index` then points.
     @inline(__always)
-    private static func number(in key: Bytes, at index: inout Int, below limit: Int) -> Int? {
+    private static func number(in key: UnsafeRawBufferPointer, at index: inout Int, below limit: Int) -> Int? {
         let start = index
         var value = 0
         while index < key.count, case let digit = key[index] &- UInt8(ascii: "0"), digit < 10 {

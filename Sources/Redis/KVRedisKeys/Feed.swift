@@ -104,7 +104,7 @@ package struct Feed: Sendable {
     package func database(of record: [UInt8]) -> Int? { database ?? RedisPartition(ofRecord: record)?.database }
 
     /// The version of the Run that has published a message. The key of its tombstone still has it.
-    package static func version(ofMessage record: Bytes) -> UInt64 {
+    package static func version(ofMessage record: UnsafeRawBufferPointer) -> UInt64 {
         record.suffix(messageSuffixBytes - 1).prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
     }
 
@@ -116,20 +116,20 @@ package struct Feed: Sendable {
 
     /// The key under which this feed sees a record, which must begin with `key` if the feed covers the record. It is
     /// nil for a record of another kind.
-    package func alias(of record: Bytes) -> [UInt8]? {
+    package func alias(of record: UnsafeRawBufferPointer) -> [UInt8]? {
         if kind.hasKeyEvents { return Self.alias(ofKey: record, in: kind) }
         return Self.alias(ofMessage: record, inAllDatabases: database == nil)
     }
 
     /// The key of a message, as the feeds of all databases see it, or those of all slots. Nil for other records.
-    package static func alias(ofMessage record: Bytes, inAllDatabases: Bool) -> [UInt8]? {
+    package static func alias(ofMessage record: UnsafeRawBufferPointer, inAllDatabases: Bool) -> [UInt8]? {
         guard let tag = DatabaseTag(of: record), record[tag.count...].starts(with: "!m".utf8) else { return nil }
         if inAllDatabases { return allDatabases + record[tag.count...] }
         return tag.slot == nil ? nil : Array("{db\(tag.database).*}".utf8) + record[tag.count...]
     }
 
     /// The key under which the feeds of removals or events see a record. Nil unless the record is a Redis key.
-    package static func alias(ofKey record: Bytes, in kind: Kind) -> [UInt8]? {
+    package static func alias(ofKey record: UnsafeRawBufferPointer, in kind: Kind) -> [UInt8]? {
         guard let tag = DatabaseTag(of: record), record[tag.count...].first == UInt8(ascii: ":") else { return nil }
         let name = Array(record[(tag.count + 1)...]) + [terminator]
         return Feed(kind, database: tag.database, isSharded: tag.slot != nil, name: name).key

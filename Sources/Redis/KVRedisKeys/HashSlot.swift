@@ -3,12 +3,12 @@ internal import KVWire
 /// The hash slots of Redis Cluster, which distribute the keys of a sharded database over the shards.
 package enum HashSlot {
     /// The CRC16 of the key, or of its hash tag if it has one, modulo 16,384.
-    package static func of(key: Bytes) -> Int {
+    package static func of(key: UnsafeRawBufferPointer) -> Int {
         var hashed = key
         if let open = key.firstIndex(of: UInt8(ascii: "{")),
             let close = key[open...].firstIndex(of: UInt8(ascii: "}")), close > open + 1
         {
-            hashed = key.part(open + 1..<close)
+            hashed = UnsafeRawBufferPointer(rebasing: key[open + 1..<close])
         }
         var crc: UInt16 = 0
         for byte in hashed {

@@ -29,7 +29,7 @@ package enum RecordSpace: UInt8, Sendable {
 
     /// Returns the key prefix of this space's records in a partition.
     package func prefix(in partition: RedisPartition) -> [UInt8] {
-        partition.tag + Bytes(start: separator.utf8Start, count: separator.utf8CodeUnitCount)
+        partition.tag + UnsafeRawBufferPointer(start: separator.utf8Start, count: separator.utf8CodeUnitCount)
     }
 
     /// The prefix that a database's keys and channels have in ACLs.
@@ -39,7 +39,7 @@ package enum RecordSpace: UInt8, Sendable {
 
     /// The key by which ACLs check a record, or a prefix of records: `{db0}:K` for the Redis key `K`,
     /// whether or not its database is sharded. Returns nil for all other records.
-    package static func aclKey(ofRecord key: Bytes) -> [UInt8]? {
+    package static func aclKey(ofRecord key: UnsafeRawBufferPointer) -> [UInt8]? {
         guard let tag = DatabaseTag(of: key), key[tag.count...].first == UInt8(ascii: ":") else { return nil }
         return aclPrefix(of: tag.database) + key[(tag.count + 1)...]
     }
@@ -72,7 +72,7 @@ package struct RecordGroup: Equatable {
     }
 
     /// Returns nil unless the key begins with a `DatabaseTag`.
-    package init?(ofRecord key: Bytes) {
+    package init?(ofRecord key: UnsafeRawBufferPointer) {
         guard let tag = DatabaseTag(of: key) else { return nil }
         func byte(_ offset: Int) -> UInt8 { tag.count + offset < key.count ? key[tag.count + offset] : 0 }
         database = tag.database
@@ -120,7 +120,7 @@ package enum DatabaseLayout: String, Sendable {
     package static let guardName = Array("!guard".utf8)
 
     /// The database whose layout, marker or guard a record is. Only administrators may write these.
-    package static func database(controlledBy key: Bytes) -> Int? {
+    package static func database(controlledBy key: UnsafeRawBufferPointer) -> Int? {
         guard let tag = DatabaseTag(of: key), key[tag.count...].first == UInt8(ascii: "!") else { return nil }
         let isControl =
             key.elementsEqual(Self.key(of: tag.database)) || key[tag.count...].elementsEqual(guardName)

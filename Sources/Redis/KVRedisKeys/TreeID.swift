@@ -5,42 +5,27 @@ package import KVWire
 /// In `RecordSpace.tree`, the root record is named by the id, as 20 hexadecimal digits. A page's name continues with a
 /// dot and the page's number.
 package struct TreeID: Hashable, Sendable {
-    static var digitCount: Int { 20 }
-    static var headBytes: Int { ValueType.headerBytes + 4 + digitCount }
+    package static var digitCount: Int { 20 }
 
     /// The version of the Run that has created the collection.
     package let version: UInt64
     /// Distinguishes the collections that one Run creates.
-    let index: UInt16
+    package let index: UInt16
 
-    init(version: UInt64, index: UInt16) {
+    package init(version: UInt64, index: UInt16) {
         self.version = version
         self.index = index
     }
 
     /// Returns the id in the name of a root or a page, or nil if the name has another form.
-    package init?(recordName name: Bytes) {
+    package init?(recordName name: UnsafeRawBufferPointer) {
         guard
             name.count == Self.digitCount || name.count > Self.digitCount && name[Self.digitCount] == UInt8(ascii: "."),
             name.count <= Self.digitCount + 17,
-            let version = Self.number(name.part(0..<16)), let index = Self.number(name.part(16..<Self.digitCount))
+            let version = Self.number(UnsafeRawBufferPointer(rebasing: name[0..<16])),
+            let index = Self.number(UnsafeRawBufferPointer(rebasing: name[16..<Self.digitCount]))
         else { return nil }
         self.init(version: version, index: UInt16(index))
-    }
-
-    /// Returns the id in a *head*, or nil for any other value. A head is what the key of a large collection holds: the
-    /// header of its type, an item count of 0, and the id.
-    package init?(head value: Bytes) {
-        let (type, content) = ValueType.split(value)
-        guard type != .string, value.count == Self.headBytes, content.loadUnaligned(as: UInt32.self) == 0
-        else { return nil }
-        self.init(recordName: content.part(4..<content.count))
-    }
-
-    func withHead(of type: ValueType, _ body: (Bytes) -> Void) {
-        ([0, 0, 0, 0] + rootName).withUnsafeBytes { content in
-            type.withValue(contentBytes: content.count, fill: { $0.write(content) }, body)
-        }
     }
 
     package var rootName: [UInt8] {
@@ -51,7 +36,7 @@ package struct TreeID: Hashable, Sendable {
         return name
     }
 
-    func name(ofPage number: Int) -> [UInt8] {
+    package func name(ofPage number: Int) -> [UInt8] {
         var name = rootName
         name.append(UInt8(ascii: "."))
         Self.append(UInt64(number), digits: (Int.bitWidth - number.leadingZeroBitCount + 3) / 4, to: &name)
@@ -59,11 +44,11 @@ package struct TreeID: Hashable, Sendable {
     }
 
     private static func append(_ number: UInt64, digits: Int, to name: inout [UInt8]) {
-        let alphabet = Bytes(literal: "0123456789abcdef")
+        let alphabet = ("0123456789abcdef" as StaticString).utf8Start
         for place in (0..<digits).reversed() { name.append(alphabet[Int(number >> UInt64(4 * place) & 15)]) }
     }
 
-    private static func number(_ digits: Bytes) -> UInt64? {
+    private static func number(_ digits: UnsafeRawBufferPointer) -> UInt64? {
         var number: UInt64 = 0
         for digit in digits {
             switch digit {
@@ -83,9 +68,9 @@ public struct TreeRecordKey {
     package let isRoot: Bool
 
     /// Returns nil for the key of any other record.
-    package init?(_ key: Bytes) {
+    package init?(_ key: UnsafeRawBufferPointer) {
         guard let tag = DatabaseTag(of: key), key[tag.count...].starts(with: "!t".utf8),
-            let id = TreeID(recordName: key.part(tag.count + 2..<key.count))
+            let id = TreeID(recordName: UnsafeRawBufferPointer(rebasing: key[tag.count + 2..<key.count]))
         else { return nil }
         partition = tag.partition
         self.id = id
@@ -94,12 +79,6 @@ public struct TreeRecordKey {
 
     /// The whole key of the collection's root record.
     package var rootKey: [UInt8] { RecordSpace.tree.prefix(in: partition) + id.rootName }
-
-    /// The size of the items in this record. A root, an inner page and a damaged one have none.
-    package func itemBytes(in value: Bytes) -> Int {
-        guard !isRoot, value.first == 0, let leaf = try? Page(number: 0, decoding: value) else { return 0 }
-        return leaf.bytes
-    }
 
     /// A test for the write path, which lets every root pass, and hardly any other key.
     @inlinable @inline(__always)

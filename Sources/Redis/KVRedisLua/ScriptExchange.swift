@@ -1,4 +1,5 @@
 import KVRedisCommands
+import KVRedisKeys
 import KVWire
 
 /// The server's side of one script: it lends records to the worker, and applies the result.

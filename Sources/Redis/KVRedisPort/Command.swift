@@ -1,4 +1,5 @@
 internal import KVRedisCommands
+import KVRedisKeys
 internal import KVWire
 
 /// A Redis command with its own copy of its name and arguments, so that it can outlive the connection's input buffer.

@@ -1,5 +1,6 @@
 internal import KVMetadata
 internal import KVRedisCommands
+import KVRedisKeys
 
 /// A value of Redis' setting `notify-keyspace-events`: which events go to which of their two channels.
 struct EventClasses {

@@ -1,6 +1,7 @@
 internal import KVCore
 internal import KVMetadata
 internal import KVRedisCommands
+import KVRedisKeys
 internal import KVWire
 
 /// Polls one feed for a subscription, and writes its messages to the client. It closes the connection rather than skip

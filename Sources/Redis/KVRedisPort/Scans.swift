@@ -1,6 +1,7 @@
 internal import KVCore
 internal import KVMetadata
 internal import KVRedisCommands
+import KVRedisKeys
 internal import KVShardMap
 internal import KVWire
 

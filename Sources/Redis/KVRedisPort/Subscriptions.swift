@@ -1,4 +1,5 @@
 internal import KVRedisCommands
+import KVRedisKeys
 internal import KVShardMap
 internal import KVWire
 

@@ -1,5 +1,6 @@
 internal import KVMetadata
 internal import KVRedisCommands
+import KVRedisKeys
 internal import KVWire
 
 /// A channel of SUBSCRIBE or a pattern of PSUBSCRIBE. It knows where its messages come from, and formats them.

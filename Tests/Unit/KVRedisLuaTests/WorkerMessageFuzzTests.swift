@@ -1,5 +1,6 @@
 import Glibc
 import KVRedisCommands
+import KVRedisKeys
 import KVShardMap
 import KVWire
 import Testing

@@ -1,4 +1,5 @@
 import KVRedisCommands
+import KVRedisKeys
 import KVWire
 
 /// An interpreter with a keyspace in memory and a clock that the test sets.

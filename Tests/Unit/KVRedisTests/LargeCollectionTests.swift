@@ -1,4 +1,5 @@
 import KVRedisCommands
+import KVRedisKeys
 import KVShardMap
 import TestTiers
 import Testing

@@ -3,6 +3,7 @@ import KVMembership
 import KVMetadata
 import KVNode
 import KVRedisCommands
+import KVRedisKeys
 import KVReplica
 import KVShardMap
 import KVWire

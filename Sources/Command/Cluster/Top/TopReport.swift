@@ -1,6 +1,7 @@
 import KVMetadata
 import KVOperations
 import KVRedisCommands
+import KVRedisKeys
 import KVWire
 import ShardKV
 

@@ -2,7 +2,6 @@ package import KVCore
 package import KVDiskLog
 package import KVMembership
 package import KVMetadata
-package import KVRedisCommands
 package import KVRegistry
 package import KVReplica
 package import KVServerProtocol
@@ -260,13 +259,6 @@ package final class Node: Sendable {
 
     /// The memory of the records, and of the work in progress.
     package var usedMemoryBytes: Int { pool.allocatedBytes + budget.usedWorkingBytes }
-
-    package var redisStatistics: RedisStatistics {
-        var statistics = redis.statistics
-        statistics.expiredKeys = table.settings.expiredRedisKeys.load(ordering: .relaxed)
-        statistics.process = process
-        return statistics
-    }
 
     /// The Redis databases that refuse flushes.
     package var protectedDatabases: [Int] { context.settings.value.protectedDatabases }

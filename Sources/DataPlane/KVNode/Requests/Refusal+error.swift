@@ -1,7 +1,6 @@
 import KVCore
 import KVMembership
 import KVMetadata
-import KVRedisCommands
 import KVReplica
 import KVServerProtocol
 import KVStorage

@@ -1,6 +1,7 @@
 import KVCore
 package import KVMetadata
 import KVRedisCommands
+import KVRedisKeys
 import KVStorage
 import KVWire
 

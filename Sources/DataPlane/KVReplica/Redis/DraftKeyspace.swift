@@ -1,5 +1,6 @@
 import KVCore
 import KVRedisCommands
+import KVRedisKeys
 import KVStorage
 import KVWire
 
@@ -192,7 +193,7 @@ final class DraftKeyspace: Keyspace {
         return MessageScope { caller.mayUse(channel, in: RecordSpace.aclPrefix(of: $0), writing: true) }
     }
 
-    func exceedWorkLimit() { fail(.redisLimit(ExceededLimit(.work))) }
+    func exceedWorkLimit() { fail(.redisLimit(RedisLimitViolation(limit: ExceededLimit(.work)))) }
 
     func subscriberCount(of channel: Bytes) -> Int {
         if MessageScope.isReserved(channel) { return 0 }

@@ -5,6 +5,13 @@ package import KVRedisCommands
 package import KVStatus
 import Synchronization
 
+/// The cause of `Refusal.redisLimit`. Code outside this folder needs only its message.
+package struct RedisLimitViolation: Equatable, Sendable {
+    let limit: ExceededLimit
+
+    package var message: String { limit.message }
+}
+
 /// A script that has exceeded a limit.
 struct FailedScript: Equatable {
     let database: Int
@@ -34,6 +41,9 @@ package final class RedisSupport: Sendable {
     private static var maxReports: Int { 4 }
     /// How long an exceeded limit stays among the node's problems.
     private static var reportMilliseconds: UInt64 { 600_000 }
+
+    /// The uppercase name of each Redis command, indexed by the command's number.
+    package static let commandNames = CommandTable.all.map { $0.name.uppercased() }
 
     package let subscribers: SubscriberDirectory
     private let node: String
@@ -99,7 +109,7 @@ package final class RedisSupport: Sendable {
 
     package func noteUsedMemory(bytes: Int) { peakMemoryBytes.max(bytes, ordering: .relaxed) }
 
-    /// The figures of INFO, as far as this object has them.
+    /// The statistics of INFO, as far as this object has them.
     package var statistics: RedisStatistics {
         var statistics = RedisStatistics()
         statistics.lookups.hits = hits.load(ordering: .relaxed)

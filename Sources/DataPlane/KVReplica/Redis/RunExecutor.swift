@@ -1,5 +1,6 @@
 package import KVCore
 package import KVRedisCommands
+import KVRedisKeys
 import KVServerProtocol
 import KVShardMap
 import KVStorage
@@ -129,7 +130,7 @@ package final class RunExecutor {
             if case .limit(let limit) = error, limit.kind == .damagedCollection { _ = try keyspace.result() }
             switch error {
             case .malformed: throw .invalid("the commands must be RESP arrays of at most 131,072 bulk strings")
-            case .limit(let limit): throw .redisLimit(limit)
+            case .limit(let limit): throw .redisLimit(RedisLimitViolation(limit: limit))
             case .scriptsBusy: throw .notReady(shard: shard)
             }
         }
@@ -158,7 +159,7 @@ package final class RunExecutor {
     func note(_ refusal: Refusal) {
         let kind: ExceededLimit.Kind
         switch refusal {
-        case .redisLimit(let limit): kind = limit.kind
+        case .redisLimit(let violation): kind = violation.limit.kind
         case .longKey: kind = .key
         case .longValue: kind = .value
         case .longEntry: kind = .work

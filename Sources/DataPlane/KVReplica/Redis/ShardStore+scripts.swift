@@ -1,5 +1,6 @@
 package import KVCore
 import KVRedisCommands
+import KVRedisKeys
 import KVStorage
 import KVWire
 import Synchronization

@@ -1,6 +1,7 @@
 package import KVCore
 import KVRedisCommands
-import KVStorage
+import KVRedisKeys
+package import KVStorage
 import Synchronization
 
 extension ShardStore {
@@ -25,5 +26,13 @@ extension ShardStore {
             defer { stripe(hash).unlock() }
             return liveRecord(key, hash: hash).flatMap { TreeRoot(decoding: $0.value) }
         }.map { RecordSpace.key.prefix(in: record.partition) + $0.owner }
+    }
+}
+
+extension TreeID {
+    /// Returns the large collection whose key, root or page the record is, or nil for any other record.
+    package init?(containing record: RecordView) {
+        guard let id = TreeRecordKey(record.key)?.id ?? TreeID(head: record.value) else { return nil }
+        self = id
     }
 }

@@ -2,7 +2,7 @@ package import KVCore
 import KVDiskLog
 import KVMembership
 import KVMetadata
-import KVRedisCommands
+import KVRedisKeys
 import KVServerProtocol
 import KVStorage
 import KVWire

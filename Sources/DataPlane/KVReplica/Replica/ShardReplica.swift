@@ -2,7 +2,7 @@ package import KVCore
 import KVDiskLog
 package import KVMembership
 package import KVMetadata
-import KVRedisCommands
+import KVRedisKeys
 package import KVShardMap
 package import KVStorage
 package import KVWire
@@ -808,12 +808,24 @@ extension ShardReplica {
         case .superseded: return true
         case .stored, .unchanged:
             settings.watchIndex.note(record, version, hash: hashes.hash, shard: shard)
-            if let before { noteEvents(of: record, version, replacing: before, areNamed: namesEvents) }
-            store.bookmarkIfRoot(record.key, kind: record.kind)
-            store.listIfScript(record.key, version: version, deadline: record.kind == .live ? record.deadline : 0)
+            updateRedisState(for: record, version, in: store, replacing: before, namesEvents: namesEvents)
             if logs, case .stored = outcome { log?.append(record, version) }
             return true
         }
+    }
+
+    /// Keeps Redis' key events, and its lists of large collections and scripts, in step with a stored record.
+    @inline(__always)
+    private mutating func updateRedisState(
+        for record: ReplicationEntry.Record,
+        _ version: Version,
+        in store: ShardStore,
+        replacing before: ValueState?,
+        namesEvents: Bool
+    ) {
+        if let before { noteEvents(of: record, version, replacing: before, areNamed: namesEvents) }
+        store.bookmarkIfRoot(record.key, kind: record.kind)
+        store.listIfScript(record.key, version: version, deadline: record.kind == .live ? record.deadline : 0)
     }
 
     private enum ValueState { case absent, expired, live }

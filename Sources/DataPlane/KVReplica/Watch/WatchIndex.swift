@@ -1,5 +1,5 @@
 package import KVCore
-package import KVRedisCommands
+package import KVRedisKeys
 import KVStorage
 import Synchronization
 

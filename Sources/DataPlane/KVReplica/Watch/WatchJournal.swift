@@ -1,6 +1,6 @@
 package import KVCore
 import KVMembership
-package import KVRedisCommands
+package import KVRedisKeys
 
 /// The recently written keys of one shard that match a watched prefix, in version order. It lets a watcher find changes
 /// without scanning the shard. The values stay in the shard's table.

@@ -1,5 +1,6 @@
 import KVCore
 import KVRedisCommands
+import KVRedisKeys
 import KVWire
 
 /// Finds out from an archive's records which of its Redis databases were sharded.

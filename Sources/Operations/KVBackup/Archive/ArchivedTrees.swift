@@ -1,4 +1,5 @@
 import KVRedisCommands
+import KVRedisKeys
 import KVWire
 
 /// Identifies the root and the pages of a large Redis collection in a whole cluster.

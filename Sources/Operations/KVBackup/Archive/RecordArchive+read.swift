@@ -2,7 +2,7 @@ import Dispatch
 import KVCore
 import KVDiskLog
 import KVOperations
-import KVRedisCommands
+import KVRedisKeys
 
 extension RecordArchive {
     struct Batch: Sendable {

@@ -1,7 +1,7 @@
 import KVCore
 import KVDiskLog
 import KVOperations
-import KVRedisCommands
+import KVRedisKeys
 import KVReplica
 import KVShardMap
 

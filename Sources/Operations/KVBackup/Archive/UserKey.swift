@@ -1,4 +1,5 @@
 import KVRedisCommands
+import KVRedisKeys
 import KVWire
 
 /// One key as its user knows it: a native key, or a key of a Redis database. `restore` selects by it, and `export`

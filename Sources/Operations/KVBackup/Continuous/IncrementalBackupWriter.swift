@@ -1,7 +1,7 @@
 import KVCore
 import KVDiskLog
 package import KVOperations
-import KVRedisCommands
+import KVRedisKeys
 import KVShardMap
 import KVWire
 import Synchronization

@@ -2,7 +2,7 @@ import KVAdmin
 import KVCore
 import KVMetadata
 package import KVOperations
-import KVRedisCommands
+import KVRedisKeys
 import KVShardMap
 import KVWire
 import ShardKV

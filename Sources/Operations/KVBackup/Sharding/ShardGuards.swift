@@ -1,6 +1,6 @@
 import KVAdmin
 import KVOperations
-import KVRedisCommands
+import KVRedisKeys
 import KVShardMap
 import KVWire
 import ShardKV

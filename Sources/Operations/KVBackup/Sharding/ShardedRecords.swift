@@ -1,4 +1,5 @@
 import KVRedisCommands
+import KVRedisKeys
 import KVWire
 
 /// A record's new value, or its deletion.

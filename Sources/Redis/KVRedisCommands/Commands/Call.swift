@@ -1,3 +1,4 @@
+import KVRedisKeys
 internal import KVWire
 
 /// The error reply of a command. For a limit that Redis lacks, throw `ExceededLimit` instead.

@@ -1,3 +1,5 @@
+import KVRedisKeys
+
 /// The commands that several types of collections share.
 enum CollectionCommands {
     static func count(_ call: Call, _ type: ValueType) throws { call.reply.integer(try call.collection(type).count) }

@@ -1,3 +1,5 @@
+import KVRedisKeys
+
 enum HashCommands {
     static func get(_ call: Call, many: Bool) throws {
         try CollectionCommands.look(call, in: .hash, many: many) { try call.replyWithinLimit($0?.value) }

@@ -1,4 +1,5 @@
 internal import KVCore
+import KVRedisKeys
 
 /// How a command states an expiry.
 enum TimeFormat {

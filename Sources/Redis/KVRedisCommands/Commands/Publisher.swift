@@ -1,3 +1,5 @@
+import KVRedisKeys
+
 /// Implements PUBLISH for one Run (a batch of commands). It writes each message as a short-lived record, which
 /// subscribers watch. The record's name consists of the channel, the Run's version, the scope and an index.
 package struct Publisher {

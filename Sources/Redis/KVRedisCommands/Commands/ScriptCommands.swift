@@ -1,3 +1,5 @@
+import KVRedisKeys
+
 /// Keeps the sources of scripts as records, so that EVALSHA works at every node and after a failover.
 enum ScriptCommands {
     private static let noScript = CommandError("NOSCRIPT No matching script. Please use EVAL.")

@@ -1,3 +1,4 @@
+import KVRedisKeys
 internal import KVShardMap
 
 enum SetCommands {

@@ -1,3 +1,5 @@
+import KVRedisKeys
+
 /// The commands that combine several sets or sorted sets. Caches use them to invalidate tags.
 enum SetOperation {
     case union, intersection, difference

@@ -1,3 +1,5 @@
+import KVRedisKeys
+
 enum SortedSetCommands {
     private typealias Item = StoredCollection.Item
 

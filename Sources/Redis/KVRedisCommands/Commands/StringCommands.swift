@@ -1,3 +1,5 @@
+import KVRedisKeys
+
 enum StringCommands {
     /// The options of SET and GETEX.
     private struct Options {

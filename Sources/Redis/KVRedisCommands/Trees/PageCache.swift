@@ -1,3 +1,5 @@
+import KVRedisKeys
+
 /// The large collections that one Run (a batch of commands) or one script uses. Each page is decoded when it is first
 /// needed, and each changed page is encoded once, by `flush`.
 ///

@@ -1,3 +1,5 @@
+package import KVRedisKeys
+
 /// Frees the pages that large collections no longer need, in small steps. It does no I/O: a shard's primary calls it
 /// for each root record, and replicates each step's writes together. All progress is in the records, so the next
 /// primary continues where this one has stopped.

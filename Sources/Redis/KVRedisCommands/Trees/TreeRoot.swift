@@ -1,3 +1,5 @@
+package import KVRedisKeys
+
 /// The record that ties the pages of a large collection to its key. Commands reach the pages only if the root names
 /// their key, so a forged head gives no access to another key's items.
 package struct TreeRoot: Equatable {

@@ -1,5 +1,5 @@
 import Glibc
-import KVRedisCommands
+import KVRedisKeys
 import KVWire
 
 /// Notices that dumps come from only some nodes of a Cluster. A dump does not say which slots its node had, but the

@@ -1,5 +1,6 @@
 import KVOperations
 import KVRedisCommands
+import KVRedisKeys
 import KVWire
 
 /// The primaries that an export writes to: that of one Redis, or all of a Redis Cluster.

@@ -1,5 +1,6 @@
 import KVOperations
 import KVRedisCommands
+import KVRedisKeys
 
 /// The changes that a source has reported.
 struct Changes {

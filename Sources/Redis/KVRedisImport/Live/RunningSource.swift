@@ -1,5 +1,6 @@
 import KVOperations
 import KVRedisCommands
+import KVRedisKeys
 import KVWire
 
 /// A running Redis or Valkey: one server, a Sentinel group or a Cluster. Neither its data nor its settings are changed.

@@ -1,5 +1,6 @@
 import Glibc
 import KVRedisCommands
+import KVRedisKeys
 import KVWire
 
 /// A worker's copies of the records that one script uses. It fetches missing records from the server, and buffers the

@@ -1,5 +1,6 @@
 internal import KVMetadata
 internal import KVRedisCommands
+import KVRedisKeys
 internal import KVShardMap
 internal import KVWire
 

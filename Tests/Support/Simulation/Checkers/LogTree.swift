@@ -1,7 +1,7 @@
 internal import KVCore
 internal import KVHistory
 internal import KVNode
-internal import KVRedisCommands
+import KVRedisKeys
 import KVReplica
 internal import KVWire
 

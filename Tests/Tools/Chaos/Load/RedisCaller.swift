@@ -1,6 +1,7 @@
 internal import Foundation
 internal import KVHistory
 internal import KVRedisCommands
+import KVRedisKeys
 internal import KVShardMap
 internal import KVWire
 

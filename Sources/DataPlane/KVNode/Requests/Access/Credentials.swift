@@ -1,6 +1,6 @@
 import KVCore
 import KVMetadata
-import KVRedisCommands
+import KVRedisKeys
 import KVServerProtocol
 import KVWire
 

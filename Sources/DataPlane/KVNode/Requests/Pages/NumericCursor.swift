@@ -1,4 +1,4 @@
-import KVRedisCommands
+import KVRedisKeys
 import KVReplica
 import KVStorage
 import KVWire

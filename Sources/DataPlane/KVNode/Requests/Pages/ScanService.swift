@@ -1,7 +1,7 @@
 import KVCore
 import KVMembership
 import KVMetadata
-import KVRedisCommands
+import KVRedisKeys
 import KVReplica
 import KVServerProtocol
 import KVStorage

@@ -1,5 +1,5 @@
 import KVMetadata
-import KVRedisCommands
+import KVRedisKeys
 import KVReplica
 import KVWire
 

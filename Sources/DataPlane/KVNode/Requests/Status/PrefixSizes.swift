@@ -1,5 +1,5 @@
 import KVMetadata
-import KVRedisCommands
+import KVRedisKeys
 import KVWire
 
 /// Estimates memory use by key prefix, from a sample of the records. Shards are sampled one at a time.
@@ -35,7 +35,7 @@ struct PrefixSizes {
         shardBytes = range.upperBound
         shardRecordCount += 1
         guard Self.strides(in: range, strideBits) > 0 else { return }
-        let start = Bytes(rebasing: key.prefix(RequestSamples.keyBytes))
+        let start = UnsafeRawBufferPointer(rebasing: key.prefix(RequestSamples.keyBytes))
         // The slots of a sharded database count together.
         let name = DatabaseTag(of: start).map { RedisPartition(whole: $0.database).tag + start[$0.count...] }
         samples.append((name ?? Array(start), range))

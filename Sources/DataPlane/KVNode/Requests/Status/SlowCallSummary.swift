@@ -1,4 +1,3 @@
-import KVRedisCommands
 import KVReplica
 import KVServerProtocol
 import KVWire
@@ -21,16 +20,9 @@ struct SlowCallSummary {
         self.redis = redis
     }
 
-    /// The subject of the current Run.
-    init(_ runs: RunExecutor) {
-        let subject = runs.subject
-        let redis = subject.map { RedisCommand(number: $0.command.number, database: UInt8(runs.database)) }
-        self.init(.run, key: subject?.key ?? .empty, redis: redis)
-    }
-
     func describe(in call: inout SlowCall) {
         call.command =
-            redis.map { CommandTable.all[Int($0.number)].name.uppercased() }
+            redis.map { RedisSupport.commandNames[Int($0.number)] }
             ?? (method == .run ? "(Redis)" : method.shortName)
         call.database = redis.map { Int($0.database) }
         call.key = Array(key.prefix(RequestSamples.keyBytes))

@@ -2,7 +2,7 @@ import KVCore
 import KVMembership
 import KVMetadata
 import KVPlanner
-import KVRedisCommands
+import KVRedisKeys
 import KVReplica
 import KVServerProtocol
 import KVShardMap

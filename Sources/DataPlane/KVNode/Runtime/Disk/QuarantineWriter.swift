@@ -2,7 +2,7 @@ import KVCore
 package import KVDiskLog
 import KVMembership
 import KVMetadata
-import KVRedisCommands
+import KVRedisKeys
 import KVReplica
 import KVShardMap
 import KVStatus
@@ -235,15 +235,10 @@ private struct Changes {
     private mutating func note(_ record: RecordView) {
         if record.kind == .live { valueCount += 1 } else { hasTombstones = true }
         bytes += record.key.count + record.value.count
-        if !after.isNone, let tree = Self.tree(of: record) { trees.insert(tree) }
+        if !after.isNone, let tree = TreeID(containing: record) { trees.insert(tree) }
     }
 
     func includes(_ record: RecordView) -> Bool {
-        record.version > after || !trees.isEmpty && Self.tree(of: record).map(trees.contains) == true
-    }
-
-    /// The large collection whose key, root or page the record is.
-    private static func tree(of record: RecordView) -> TreeID? {
-        TreeRecordKey(record.key)?.id ?? TreeID(head: record.value)
+        record.version > after || !trees.isEmpty && TreeID(containing: record).map(trees.contains) == true
     }
 }

@@ -2,7 +2,7 @@ import KVCore
 import KVDiskLog
 import KVMembership
 import KVMetadata
-import KVRedisCommands
+import KVRedisKeys
 import KVReplica
 import KVShardMap
 import KVStorage

@@ -1,6 +1,6 @@
+import KVReplica
 import KVCore
 import KVMetadata
-import KVRedisCommands
 import KVServerProtocol
 import KVShardMap
 import KVStatus
@@ -47,7 +47,7 @@ final class NodeInfo: Sendable {
 
     var callTotals: [CallMeter.Total] {
         let meters = loops.withLock { $0.map(\.meter) } + [sharedMeter]
-        return CallMeter.totals(of: meters, redisCommands: CommandTable.all.map { $0.name.uppercased() })
+        return CallMeter.totals(of: meters, redisCommands: RedisSupport.commandNames)
     }
 
     var callsByToken: [String: Int] {

@@ -1,6 +1,7 @@
 internal import KVCore
 internal import KVHistory
 internal import KVRedisCommands
+import KVRedisKeys
 internal import KVRedisPort
 internal import KVShardMap
 internal import KVWire

@@ -1,6 +1,6 @@
 import KVCore
 import KVMembership
-import KVRedisCommands
+import KVRedisKeys
 import KVReplica
 import KVStorage
 import KVWire
