@@ -55,8 +55,8 @@ package struct MembershipStatus: Sendable {
 
     package func hasDisk(_ node: String) -> Bool { roster.hasDisk(node) }
 
-    /// Whether the node is known to run release 0.3.0, which has fewer Redis commands.
-    package func lacksRecentRedisCommands(_ node: String) -> Bool {
+    /// Whether the node's latest registration was written by release 0.3.0 or older.
+    package func hasUnsupportedRelease(_ node: String) -> Bool {
         roster.registrations[node]?.node.hasRecentRedisCommands == false
     }
 

@@ -71,7 +71,7 @@ extension ClusterStatus {
         return !observations.isEmpty && observations.allSatisfy(\.hasEnded)
     }
 
-    /// Names the nodes whose access list is not the most common one. A node of 0.3.0 does not report its list.
+    /// Names the nodes whose access list is not the most common one.
     private var tokenProblems: [Problem] {
         let settled = statuses.filter { $0.tokens?.isNew == false }
         var groups = Dictionary(grouping: settled) { $0.tokens?.fingerprint ?? "" }.mapValues { $0.map(\.node) }

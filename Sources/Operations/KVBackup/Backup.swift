@@ -154,9 +154,6 @@ package struct Backup {
 }
 
 extension ClusterStatus {
-    /// The nodes that have answered, and run release 0.3.0.
-    var oldNodes: [String] { statuses.filter { !$0.servesChanges }.map(\.node) }
-
     /// Whether the cluster reports a loss that no operator has acknowledged.
     var reportsLoss: Bool { statuses.flatMap(\.problems).contains { $0.kind == Problem.Kind.recordsLost.rawValue } }
 }

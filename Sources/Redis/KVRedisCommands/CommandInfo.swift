@@ -34,8 +34,6 @@ package struct CommandInfo: Sendable {
         static var noScript: Flags { Flags(rawValue: 4) }
         /// The command runs or compiles a Lua script, and so cannot be called from a script.
         static var script: Flags { Flags(rawValue: 8).union(.noScript) }
-        /// Release 0.3.0 lacks the command.
-        static var recent: Flags { Flags(rawValue: 16) }
     }
 
     typealias Body = @Sendable (Call) throws -> Void

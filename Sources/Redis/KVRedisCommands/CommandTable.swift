@@ -25,21 +25,6 @@ package enum CommandTable {
         return "ERR unknown command '\(name)': ShardKV does not support it; docs/redis-reference.md lists the commands"
     }
 
-    /// The name of the first command that release 0.3.0 lacks, in uppercase. It does not look into scripts.
-    /// - Parameter commands: RESP arrays, as in a Run.
-    package static func firstRecent(in commands: Bytes, parser: CommandParser) -> String? {
-        var rest = commands
-        while !rest.isEmpty, case .complete(let arguments, let length) = parser.parse(rest) {
-            rest = rest.part(length..<rest.count)
-            guard let info = arguments.first.flatMap(find) else { continue }
-            if info.row.pointee.flags.contains(.recent) { return info.name.uppercased() }
-            if arguments[0].spells("set"), arguments.dropFirst(3).contains(where: { $0.spells("ifeq") }) {
-                return "SET with IFEQ"
-            }
-        }
-        return nil
-    }
-
     /// A hash table with linear probing.
     private nonisolated(unsafe) static let index = {
         let index = UnsafeMutableBufferPointer<CommandInfo?>.allocate(capacity: slotCount)
@@ -154,8 +139,8 @@ package enum CommandTable {
                 command("getset", 3, .write, run: StringCommands.getAndSet),
                 command("getdel", 2, .write, run: StringCommands.getAndDelete),
                 command("getex", -2, .write, run: StringCommands.getAndExpire),
-                command("delifeq", 3, [.write, .recent]) { try StringCommands.delete($0, comparingWith: $0[2]) },
-                command("delex", -2, [.write, .recent], run: StringCommands.deleteOnCondition),
+                command("delifeq", 3, .write) { try StringCommands.delete($0, comparingWith: $0[2]) },
+                command("delex", -2, .write, run: StringCommands.deleteOnCondition),
                 command("mget", -2, keys: .through(last: -1), run: StringCommands.getMany),
                 command("mset", -3, .write, keys: .through(last: -1, step: 2)) {
                     try StringCommands.setMany($0, overwriting: true)
@@ -187,10 +172,10 @@ package enum CommandTable {
                 command("hmset", -4, .write) { try HashCommands.set($0, countingNewFields: false) },
                 command("hsetnx", 4, .write, run: HashCommands.setIfAbsent),
                 command("hdel", -3, .write) { try CollectionCommands.remove($0, .hash) },
-                command("hgetdel", -5, [.write, .recent], run: HashCommands.getAndDelete),
+                command("hgetdel", -5, .write, run: HashCommands.getAndDelete),
                 command("hincrby", 4, .write, run: HashCommands.increment),
                 command("hincrbyfloat", 4, .write, run: HashCommands.incrementByFloat),
-                command("hrandfield", -2, .recent) { try RandomItems.reply(to: $0, from: .hash) },
+                command("hrandfield", -2) { try RandomItems.reply(to: $0, from: .hash) },
                 command("hscan", -3) { try CollectionCommands.scan($0, .hash) },
             ]
         case .sets:
@@ -203,7 +188,7 @@ package enum CommandTable {
                 command("scard", 2) { try CollectionCommands.count($0, .set) },
                 command("smove", 4, .write, keys: .through(last: 2), run: SetCommands.move),
                 command("spop", -2, .write, run: SetCommands.pop),
-                command("srandmember", -2, .recent) { try RandomItems.reply(to: $0, from: .set) },
+                command("srandmember", -2) { try RandomItems.reply(to: $0, from: .set) },
                 command("sunion", -2, keys: .through(last: -1)) { try SetOperation.union.reply(to: $0) },
                 command("sinter", -2, keys: .through(last: -1)) { try SetOperation.intersection.reply(to: $0) },
                 command("sdiff", -2, keys: .through(last: -1)) { try SetOperation.difference.reply(to: $0) },
@@ -224,7 +209,7 @@ package enum CommandTable {
                 command("rpop", -2, .write) { try ListCommands.pop($0, .right) },
                 command("llen", 2) { try CollectionCommands.count($0, .list) },
                 command("lindex", 3, run: ListCommands.get),
-                command("lpos", -3, .recent, run: ListCommands.positions),
+                command("lpos", -3, run: ListCommands.positions),
                 command("lrange", 4, run: ListCommands.range),
                 command("ltrim", 4, .write, run: ListCommands.trim),
                 command("lrem", 4, .write, run: ListCommands.remove),
@@ -255,7 +240,7 @@ package enum CommandTable {
                 command("zremrangebylex", 4, .write) { try SortedSetCommands.removeRange($0, by: .name) },
                 command("zpopmin", -2, .write) { try SortedSetCommands.pop($0, highest: false) },
                 command("zpopmax", -2, .write) { try SortedSetCommands.pop($0, highest: true) },
-                command("zrandmember", -2, .recent) { try RandomItems.reply(to: $0, from: .zset) },
+                command("zrandmember", -2) { try RandomItems.reply(to: $0, from: .zset) },
                 command("zunionstore", -4, .write) { try SetOperation.union.storeSorted($0) },
                 command("zinterstore", -4, .write) { try SetOperation.intersection.storeSorted($0) },
                 command("zscan", -3) { try CollectionCommands.scan($0, .zset) },

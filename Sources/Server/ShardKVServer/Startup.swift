@@ -59,6 +59,7 @@ struct Startup {
             try configuration.dataDirectory.map { try DataDirectory.registryCopy(in: $0, of: configuration.node) }
             ?? RegistryCopy()
         let record = try await awaitCluster(remembered)
+        try await membership.requireSupportedPeers(in: record, tls: peerTLS)
         try mapReloader.requireMap(in: record)
         let settings = try SettingsReloader(configuration, in: record, of: registry, logger)
         var ticket = try await enrollment.seekAdmission(remembered)

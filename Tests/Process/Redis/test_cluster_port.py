@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import re
 import signal
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from pathlib import Path
 
 import pytest
 import redis
@@ -302,18 +300,13 @@ def test_nodes_that_disagree_redirect_nobody() -> None:
         assert read_slots(wires[0]) == read_slots(wires[1])
 
 
-@pytest.mark.upgrade
 def test_the_ports_are_announced_only_while_all_nodes_have_one(own: Cluster) -> None:
-    """With SHARDKV_OLDER_BINARY, n3 is rolled back to that release, and keeps its settings."""
     wait_for_masters(own, *own.nodes)
     node = own.nodes["n3"]
-    settings = node.program, node.environment
+    environment = node.environment
     with StubbornClient(own) as client, master(own, "n1") as wire:
         own.stop("n3")
-        if older := os.environ.get("SHARDKV_OLDER_BINARY"):
-            node.program = [Path(older)]
-        else:
-            node.environment = {}
+        node.environment = {}
         own.start("n3")
         own.wait_ready()
         eventually("n1 gives up its slots", lambda: wire.ask("GET b") == ["-MOVED"])
@@ -321,6 +314,6 @@ def test_the_ports_are_announced_only_while_all_nodes_have_one(own: Cluster) -> 
         assert list(client.slots) == [range(16384)]
         assert client.slots[range(16384)] in {each.redis_port for each in own.nodes.values()}
     own.stop("n3")
-    node.program, node.environment = settings
+    node.environment = environment
     own.start("n3")
     wait_for_masters(own, *own.nodes)

@@ -358,21 +358,19 @@ def test_only_an_administrator_ends_the_protection_against_flushes(site: Cluster
 
 
 @pytest.mark.upgrade
-@pytest.mark.skipif("SHARDKV_OLDER_BINARY" not in os.environ, reason="SHARDKV_OLDER_BINARY must name release 0.3.0")
-def test_beside_an_older_release_there_are_full_backups_that_it_restores(site: Cluster, tmp_path: Path) -> None:
+@pytest.mark.skipif("SHARDKV_OLDER_BINARY" not in os.environ, reason="SHARDKV_OLDER_BINARY must name the last release")
+def test_the_last_release_restores_a_backup_of_a_mixed_cluster(site: Cluster, tmp_path: Path) -> None:
     older = Path(os.environ["SHARDKV_OLDER_BINARY"])
     with Cluster(redis=True, etcd_members=0, policy={"shards": 4}, program=older) as mixed:
         mixed.stop("n1")
         mixed.program = site.program
+        mixed.nodes["n1"].program = [site.program]
         mixed.start("n1")
         mixed.wait_ready()
         connect(mixed).set("key", 1)
         follower = Follower(mixed, tmp_path)
-        eventually("status has the backup", lambda: re.search("last backup: .* ago", mixed.run("status")))
-        assert not follower.rounds()
-        for words in (["protect", "0"], ["shard", "0", "--yes"]):
-            with pytest.raises(HarnessError, match=r"nothing was changed.*n2"):
-                mixed.run("redis", *words)
+        eventually("status has the backup", lambda: mixed.status()["last_backup_at_ms"])
+        eventually("there is an incremental backup", follower.rounds)
         connect(mixed).flushdb()
         mixed.program = older
         mixed.run("restore", follower.full_backups()[0])

@@ -1,14 +1,12 @@
-"""The commands that release 0.3.0 lacks, as far as a comparison with Redis 7.0 cannot check them."""
+"""The commands that release 0.4.0 added, as far as a comparison with Redis 7.0 cannot check them."""
 
 from __future__ import annotations
 
-import os
 from collections import Counter
-from pathlib import Path
 
 import pytest
 import redis
-from harness import Cluster, Network, eventually, server_program
+from harness import Cluster
 from servers import connect
 from wire import Wire
 
@@ -84,51 +82,3 @@ def test_random_items(client: redis.Redis, command: str, name_bytes: int) -> Non
     for endless in (-(10**7), 1 - 2**63):
         with pytest.raises(redis.ResponseError, match="nothing was written"):
             client.execute_command(command, command, endless)
-
-
-@pytest.mark.upgrade
-@pytest.mark.skipif("SHARDKV_OLDER_BINARY" not in os.environ, reason="SHARDKV_OLDER_BINARY must name release 0.3.0")
-def test_an_older_primary_gets_no_part_of_a_transaction() -> None:
-    older = Path(os.environ["SHARDKV_OLDER_BINARY"])
-    with Cluster(2, shard_map=[["n1"]], redis=True, etcd_members=0, program=older) as mixed:
-
-        def upgrade(name: str) -> None:
-            mixed.kill(name)
-            mixed.nodes[name].program = [server_program()]
-            mixed.start(name)
-            mixed.wait_ready()
-            eventually("it forwards", lambda: Wire(mixed, "n2").ask("SET lock ann") == ["+OK"])
-
-        upgrade("n2")
-        client = connect(mixed, "n2")
-        for command in ("SET lock bob IFEQ ann", "DELIFEQ lock ann", "SRANDMEMBER set"):
-            with pytest.raises(redis.ResponseError, match=f"n1, runs release 0.3.0, which lacks {command.split()[0]}"):
-                client.pipeline().incr("work").execute_command(*command.split()).execute()
-        with pytest.raises(redis.ResponseError, match="unknown command 'delifeq'"):
-            client.eval("redis.call('incr', 'work') redis.call('delifeq', 'lock', 'ann')", 0)
-        with Wire(mixed, "n2") as wire:
-            assert wire.ask("INCR work", "DELIFEQ lock ann", "SET ifeq ifeq") == [":1", "-ERR", "+OK"]
-        upgrade("n1")
-        assert client.execute_command("DELIFEQ", "lock", "ann") == 1
-
-
-@pytest.mark.upgrade
-@pytest.mark.skipif("SHARDKV_OLDER_BINARY" not in os.environ, reason="SHARDKV_OLDER_BINARY must name release 0.3.0")
-@pytest.mark.skipif(not Network.is_available(), reason="needs network namespaces")
-def test_a_deposed_primary_passes_no_such_transaction_to_an_older_one() -> None:
-    members = ["n1", "n2", "n3"]
-    with Network() as network, Cluster(shard_map=[members], redis=True, network=network, start=False) as mixed:
-        for name in members[1:]:
-            mixed.nodes[name].program = [Path(os.environ["SHARDKV_OLDER_BINARY"])]
-        mixed.start()
-        mixed.wait_ready()
-        with Wire(mixed, "n1") as deposed, Wire(mixed, "n2") as other:
-            eventually("n1 is the primary", lambda: deposed.ask("SET lock ann", "DELIFEQ lock bob") == ["+OK", ":0"])
-            network.cut("n1", [mixed.nodes[name].host for name in members[1:]])
-            deposed.send("MULTI", "INCR work", "DELIFEQ lock ann", "EXEC")
-            eventually("the others go on", lambda: other.ask("SET other 1") == ["+OK"])
-            network.mend("n1")
-            for _ in range(4):
-                deposed.read()
-            mixed.wait_ready()
-            assert other.ask("MGET work lock")[0] in ("[$-1 ann]", "[1 $-1]")

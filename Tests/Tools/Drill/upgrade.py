@@ -12,7 +12,7 @@ from pathlib import Path
 from time import monotonic
 
 from drill import Drill
-from harness import HarnessError, eventually, server_program
+from harness import HarnessError, server_program
 from ledger import Increment, Outage, Write
 from load import OWN_LIBRARY
 from readers import sources_at
@@ -63,17 +63,6 @@ def upgrade_one(drill: Drill) -> None:
     _restart(drill, drill.options.upgrade_to, "n1")
 
 
-def lower_the_level(drill: Drill) -> None:
-    """n2 lowers the level, which n1 reports and takes back"""
-    cluster = drill.cluster
-    cluster.program = server_program()
-    cluster.run("settings", "--durability", "logged", "--node", "n2")
-    cluster.program = drill.options.upgrade_to
-    eventually("status reports the level", lambda: cluster.problems("level_lowered"), pause=0.5)
-    drill.run_load()
-    cluster.run("settings", "--durability", "durable", "--node", "n1")
-
-
 def kill_two_in_turn(drill: Drill) -> None:
     """kill -9 of n1, and later of n2"""
     _kill(drill, "n1")
@@ -116,7 +105,6 @@ STEPS: list[Step] = [
     measure_capacity,
     upgrade_clients,
     upgrade_one,
-    lower_the_level,
     kill_two_in_turn,
     cut_power,
     upgrade_the_others,

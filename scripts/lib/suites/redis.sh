@@ -5,7 +5,7 @@
 # CI runs it with `-m "not long" --numprocesses 2 --dist loadfile`.
 # SHARDKV_TEST_SHARDS=N gives the shared cluster fewer shards.
 # SHARDKV_TEST_KEYS=N with "-k test_moves -s" imports N keys, and prints the figures. With "-k figures -s" it backs up,
-# restores and shards them. SHARDKV_OLDER_BINARY names the program of 0.3.0 for the tests that need it.
+# restores and shards them. SHARDKV_OLDER_BINARY names the last release's program for the tests that need it.
 # With "-k test_cluster_move -s" it imports them from a Redis Cluster, through two failovers.
 
 provide_redis_server

@@ -9,8 +9,8 @@
 # --programs takes programs that are built already; OLD must be that of REVISION.
 # The options are --small, --size, --clients, --shards, --threads and --result of the drill.
 
-# The commit of 0.3.0.
-last_release=45a7e6abc0f08c40c527c66e06d0b20a21c1c834
+# The commit of 0.4.0.
+last_release=413b309a010722916eb4263f8215616f33458075
 
 revision=$last_release
 if [[ ${1:--} != -* ]]; then

@@ -30,8 +30,6 @@ final class Forwarder: Sendable {
         let connection: ConnectionLiveness?
         /// The size of the request, plus the expected size of its response if known.
         let bytes: Int
-        /// A Redis command in the request that release 0.3.0 lacks.
-        var recentCommand: String?
         /// The view in which the last attempt was made, and the number of attempts in that view.
         fileprivate var view = View.Number.none
         fileprivate var attempts = 0
@@ -356,9 +354,10 @@ final class Forwarder: Sendable {
         guard let view, view.number > 0, let primary = view.members.first else {
             return completion(.failure(directory.notReady(origin.shard)), next)
         }
-        // Such a primary would fail only this command, and execute the rest of its transaction.
-        if let command = origin.recentCommand, membership.read({ $0.lacksRecentRedisCommands(primary.node) }) {
-            let message = "the primary, \(primary.node), runs release 0.3.0, which lacks \(command): upgrade all nodes"
+        // A node of release 0.3.0 may have started after this one. It would fail the Redis commands that it lacks, but
+        // execute the rest of their transaction.
+        if Request.method == .run, membership.read({ $0.hasUnsupportedRelease(primary.node) }) {
+            let message = "the primary, \(primary.node), runs release 0.3.0: upgrade it to use Redis commands"
             return completion(.failure(RPCError(.failedPrecondition, message)), next)
         }
         let now = environment.now

@@ -1,6 +1,5 @@
 import KVCore
 import KVMembership
-import KVRedisCommands
 import KVReplica
 import KVServerProtocol
 import KVShardMap
@@ -12,7 +11,6 @@ final class RequestRouter {
     private let loop: LoopContext
     private let node: Node
     private let waiting: LazyWaitingRoom
-    private let parser = CommandParser()
     /// The liveness flags of the open connections.
     private var openConnections: [UInt64: ConnectionLiveness] = [:]
 
@@ -78,9 +76,7 @@ final class RequestRouter {
             case .run:
                 var run = try RunRequest(decoding: request.payload)
                 run.clientHost = loop.access.name(of: request.connection).host
-                var source = origin()
-                source.recentCommand = run.commands.withUnsafeBytes { CommandTable.firstRecent(in: $0, parser: parser) }
-                forwarder.write(run, for: source)
+                forwarder.write(run, for: origin())
             case .lock: forward(try LockRequest(decoding: request.payload), request, of: shard, now: now)
             default:
                 guard let type = request.method.writeRequest else { return .notHosted(shard: shard) }

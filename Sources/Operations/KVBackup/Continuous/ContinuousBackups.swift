@@ -33,8 +33,6 @@ package final class ContinuousBackups: Sendable {
     private struct State {
         var time: ClusterTime
         var lastIncremental: IncrementalBackup?
-        /// The nodes that ran release 0.3.0 when they last answered. Beside them there are only full backups.
-        var oldNodes: Set<String> = []
         var reportsLoss = false
         /// The last failure of each job that has not succeeded since.
         var failures: [Job: String] = [:]
@@ -103,7 +101,6 @@ package final class ContinuousBackups: Sendable {
     private var now: UInt64 { state.withLock { $0.time }.milliseconds }
     /// Later times come from a clock that was wrong.
     private var horizon: UInt64 { now + 120_000 }
-    private var takesIncrementals: Bool { state.withLock { $0.oldNodes.isEmpty } }
 
     private func wake(_ jobs: Job...) { state.withLock { $0.due.formUnion(jobs) } }
 
@@ -134,7 +131,7 @@ package final class ContinuousBackups: Sendable {
         do {
             switch job {
             case .survey: try await survey()
-            case .incremental: if takesIncrementals { try await takeIncremental() }
+            case .incremental: try await takeIncremental()
             case .fullBackup: try await takeFullBackupIfDue()
             case .incrementalCopy: try await offload { [copier] in try copier?.copyIncrementals() }
             case .fullCopy:
@@ -152,18 +149,9 @@ package final class ContinuousBackups: Sendable {
         let map = try await session.shardMap()
         let status = await session.status(of: map)
         let time = await ClusterTime(session)
-        let oldNodes = state.withLock { state in
+        state.withLock { state in
             if time.isKnown { state.time = time }
             if !status.statuses.isEmpty { state.reportsLoss = status.reportsLoss }
-            state.oldNodes = state.oldNodes.intersection(map.nodeNames).subtracting(status.statuses.map(\.node)).union(
-                status.oldNodes
-            )
-            return state.oldNodes
-        }
-        guard oldNodes.isEmpty else {
-            throw CommandFailure(
-                "there are only full backups until all nodes are upgraded: \(oldNodes.sorted().listed)"
-            )
         }
     }
 
@@ -223,7 +211,6 @@ package final class ContinuousBackups: Sendable {
         guard Duration.milliseconds(now - min(now, last.time)) >= Self.fullSpacing else { return nil }
         if last.kind == .doubtful, !state.withLock({ $0.reportsLoss }) { return (.extra, "the last one is doubtful") }
         guard let label = verifier.label(of: last) else { return (.extra, "the last one is damaged") }
-        guard takesIncrementals else { return nil }
         return verifier.chain(of: label).reasonForFullBackup(fullBytes: last.bytes).map { (.extra, $0) }
     }
 
@@ -251,13 +238,9 @@ package final class ContinuousBackups: Sendable {
         let isStarting = state.withLock { $0.failures.isEmpty } && startedAt.duration(to: .now) < .seconds(240)
         if time == nil, isStarting, copiedEntries.isEmpty { return }
         var request = ChangeSettingsRequest(lastBackupMilliseconds: time ?? 0)
-        request.continuousBackups = takesIncrementals
-        request.continuousBackupsEnded = !request.continuousBackups
+        request.continuousBackups = true
         var failure = "the shard map has no node"
-        // A node of 0.3.0 would ignore those two fields.
-        let oldNodes = state.withLock { $0.oldNodes }
-        let nodes = try await session.shardMap().nodeNames
-        for node in nodes.filter({ !oldNodes.contains($0) }) + nodes.filter(oldNodes.contains) {
+        for node in try await session.shardMap().nodeNames {
             do throws(ShardKVError) {
                 _ = try await session.send(request, to: node, timeout: session.timeouts.read)
                 return

@@ -1,6 +1,5 @@
 import KVCore
 import KVMembership
-import KVRedisCommands
 import KVReplica
 import KVServerProtocol
 import KVWire
@@ -358,7 +357,7 @@ final class CommitGate {
         guard let writeType = method.writeRequest else { return address.send(cause) }
         if answer.assignedID.isNone { return address.send(.inDoubt(cause.message, mayRepeat: true, view: cause.view)) }
         // S5: the caller cannot safely retry a write that had no id, so this node does.
-        var origin = Forwarder.Origin(
+        let origin = Forwarder.Origin(
             caller: answer.caller,
             shard: shard,
             address: address,
@@ -367,11 +366,6 @@ final class CommitGate {
             bytes: request.count
         )
         if let write = try? writeType.init(decoding: request) {
-            if let run = write as? RunRequest {
-                origin.recentCommand = run.commands.withUnsafeBytes {
-                    CommandTable.firstRecent(in: $0, parser: CommandParser())
-                }
-            }
             node.forwarder.write(write, repeating: answer.assignedID, for: origin)
         } else {
             address.send(.inDoubt(cause.message, mayRepeat: false, view: cause.view))
