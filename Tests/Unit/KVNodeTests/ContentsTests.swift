@@ -6,7 +6,7 @@ import Testing
 @testable import KVNode
 
 @Suite struct ContentsTests {
-    private func filled(_ count: Int) throws -> (Server, [[UInt8]: [UInt8]]) {
+    private func makeServer(recordCount count: Int) throws -> (Server, [[UInt8]: [UInt8]]) {
         let server = Server(shardCount: 1)
         var values: [[UInt8]: [UInt8]] = [:]
         for number in 0..<count {
@@ -18,33 +18,45 @@ import Testing
         return (server, values)
     }
 
-    @Test(arguments: [0, 1, 2000, 1 << 20]) func pagesShowEveryRecordOnce(pageBytes: Int) throws {
-        let (server, values) = try filled(300)
-        var found: [[UInt8]: ShardValue] = [:]
+    /// Reads shard 1 to the end by following the page tokens.
+    private func allPages(from server: Server, maxPageBytes: Int) throws -> [GetShardContentsResponse] {
+        var pages: [GetShardContentsResponse] = []
         var token: [UInt8] = []
-        var pages = 0
         repeat {
-            let page = try server.call(
-                GetShardContentsRequest(shard: 1, pageToken: token, maxPageBytes: pageBytes)
-            )
-            for value in page.values { #expect(found.updateValue(value, forKey: value.key) == nil) }
+            let page = try server.call(GetShardContentsRequest(shard: 1, pageToken: token, maxPageBytes: maxPageBytes))
+            pages.append(page)
             token = page.nextPageToken
-            pages += 1
         } while !token.isEmpty
+        return pages
+    }
+
+    @Test(arguments: [0, 1, 2000, 1 << 20]) func pagesShowEveryRecordOnce(pageBytes: Int) throws {
+        let (server, values) = try makeServer(recordCount: 300)
+        let pages = try allPages(from: server, maxPageBytes: pageBytes)
+        var found: [[UInt8]: ShardValue] = [:]
+        for record in pages.flatMap(\.values) {
+            #expect(found[record.key] == nil)
+            found[record.key] = record
+        }
         #expect(found.mapValues(\.value) == values)
-        // A large page ends by the work of a few steps.
-        #expect(pageBytes == 0 ? pages == 1 : (pages <= 3) == (pageBytes == 1 << 20))
+        switch pageBytes {
+        case 0: #expect(pages.count == 1)
+        // All records would fit into 1 MiB, but a page also ends after a few steps.
+        case 1 << 20: #expect(pages.count <= 3)
+        default: #expect(pages.count > 3)
+        }
         for (key, record) in found {
             let metadata = try server.call(GetRequest(key: key, withMetadata: true))
             #expect(record.version == metadata.version)
-            #expect(record.ttlMillisecondsRemaining == metadata.ttlMillisecondsRemaining && record.kind == .live)
+            #expect(record.ttlMillisecondsRemaining == metadata.ttlMillisecondsRemaining)
+            #expect(record.kind == .live)
         }
     }
 
     @Test func onlyPeersReceiveTombstonesAndExpiredValues() throws {
         let server = Server(shardCount: 1)
         _ = try server.call(SetRequest(key: [1], value: [1], ttlMilliseconds: 10))
-        let second = try server.call(SetRequest(key: [2], value: [2], withVersion: true)).version
+        let secondSetVersion = try server.call(SetRequest(key: [2], value: [2], withVersion: true)).version
         _ = try server.call(DeleteRequest(key: [2]))
         server.now += 10
         func copy(since: Version = .none) throws -> [[UInt8]: RecordKind] {
@@ -55,24 +67,26 @@ import Testing
         #expect(error?.code == .unauthenticated)
         server.handler.access.update(1) { $0.isMember = true }
         #expect(try copy() == [[1]: .live, [2]: .deleted])
-        #expect(try copy(since: second) == [[2]: .deleted])
+        #expect(try copy(since: secondSetVersion) == [[2]: .deleted])
         #expect(try server.call(GetShardContentsRequest(shard: 1)).values.isEmpty)
     }
 
-    /// Others are served between two steps, and between two pages.
+    /// Steps and pages let the server handle other requests while it reads a large shard.
     @Test func aLargeShardIsReadInSteps() throws {
         let server = Server(shardCount: 1)
         for number in 0..<8000 { _ = try server.call(SetRequest(key: Array("\(number)".utf8), value: [1])) }
         #expect(try server.call(GetShardContentsRequest(shard: 1)).values.count == 8000)
         #expect(server.steps > 2)
         let page = try server.call(GetShardContentsRequest(shard: 1, maxPageBytes: 4 << 20))
-        #expect((100..<8000).contains(page.values.count) && !page.nextPageToken.isEmpty)
+        #expect((100..<8000).contains(page.values.count))
+        #expect(!page.nextPageToken.isEmpty)
         #expect(server.steps > 2)
     }
 
     /// One shard has a digest of half a megabyte, and many shards have small ones.
     @Test(arguments: [1, 8, 1000]) func statusResponseIsBuiltIncrementally(shardCount: Int) throws {
-        let (server, twin) = (Server(shardCount: shardCount), Server(shardCount: shardCount))
+        let server = Server(shardCount: shardCount)
+        let twin = Server(shardCount: shardCount)
         let set = SetRequest(key: server.key(shard: shardCount), value: [1], withVersion: true)
         let version = try server.call(set).version
         let shards = try server.call(GetStatusRequest()).shards
@@ -84,7 +98,7 @@ import Testing
         #expect(try twin.call(GetStatusRequest()).shards.map(\.digest) == shards.map(\.digest))
     }
 
-    /// A page ends by what was looked at, though there is nothing to show.
+    /// A page ends after scanning a limited number of records, even if it returns none of them.
     @Test func skippedTombstonesCountTowardPageScanLimit() throws {
         let server = Server(shardCount: 1)
         for number in 0..<8000 {
@@ -92,12 +106,10 @@ import Testing
             _ = try server.call(DeleteRequest(key: Array("\(number)".utf8)))
         }
         _ = try server.call(SetRequest(key: [1], value: [1]))
-        var (token, pages, found): ([UInt8], Int, Int) = ([], 0, 0)
-        repeat {
-            let page = try server.call(GetShardContentsRequest(shard: 1, pageToken: token, maxPageBytes: 1 << 20))
-            (token, pages, found) = (page.nextPageToken, pages + 1, found + page.values.count)
-        } while !token.isEmpty
-        #expect(pages > 2 && found == 1)
+        let pages = try allPages(from: server, maxPageBytes: 1 << 20)
+        let records = pages.flatMap(\.values)
+        #expect(pages.count > 2)
+        #expect(records.count == 1)
     }
 
     @Test func oversizedShardContentsRequirePagination() throws {
@@ -105,39 +117,40 @@ import Testing
         let server = Server(shardCount: 1, limits: limits, memoryLimitBytes: 8 << 20)
         for number in 1...700 {
             _ = try server.call(SetRequest(key: Array("\(number)".utf8), value: [UInt8](repeating: 1, count: 900)))
-            // The node's memory limits a whole shard, and the largest value does not.
+            // The size limit of an unpaged response depends on the node's memory, not on the maximum value size.
             if number == 100 { #expect(try server.call(GetShardContentsRequest(shard: 1)).values.count == 100) }
         }
         let error = #expect(throws: RPCError.self) { try server.call(GetShardContentsRequest(shard: 1)) }
-        #expect(error?.code == .resourceExhausted && error?.reason == .tooLarge)
+        #expect(error?.code == .resourceExhausted)
+        #expect(error?.reason == .tooLarge)
         #expect(error?.message.contains("max_page_bytes") == true)
-        // Pages of 3,000 bytes fit no frame either: they come one record at a time.
+        // A page of 3,000 bytes exceeds the frame limit too, so the server shrinks it to one record.
         let page = try server.call(GetShardContentsRequest(shard: 1, maxPageBytes: 3000))
-        #expect(page.values.count == 1 && !page.nextPageToken.isEmpty)
+        #expect(page.values.count == 1)
+        #expect(!page.nextPageToken.isEmpty)
     }
 
-    /// Each step finds its records small enough, but all together are too many.
+    /// The records of each step fit into a frame, but those of the whole page do not.
     @Test func pageExceedingFrameLimitRestartsWithoutLossOrDuplicates() throws {
         let server = Server(shardCount: 1, limits: Limits(maxKeyBytes: 100, maxValueBytes: 1000))
         for number in 0..<1000 { _ = try server.call(SetRequest(key: Array("\(number)".utf8), value: [1])) }
-        var (token, keys): ([UInt8], [[UInt8]]) = ([], [])
-        repeat {
-            let page = try server.call(GetShardContentsRequest(shard: 1, pageToken: token, maxPageBytes: 1 << 20))
-            (token, keys) = (page.nextPageToken, keys + page.values.map(\.key))
-        } while !token.isEmpty
-        #expect(keys.count == 1000 && Set(keys).count == 1000)
+        let pages = try allPages(from: server, maxPageBytes: 1 << 20)
+        let keys = pages.flatMap(\.values).map(\.key)
+        #expect(keys.count == 1000)
+        #expect(Set(keys).count == 1000)
     }
 
     @Test func staleOrMalformedPageTokensAreRejected() throws {
-        let (server, _) = try filled(50)
+        let (server, _) = try makeServer(recordCount: 50)
         let token = try server.call(GetShardContentsRequest(shard: 1, maxPageBytes: 1)).nextPageToken
         #expect(token.count == PageToken.byteCount)
-        var foreign = token
-        foreign[0] ^= 1
+        var foreignToken = token
+        foreignToken[0] ^= 1
         let stale = #expect(throws: RPCError.self) {
-            try server.call(GetShardContentsRequest(shard: 1, pageToken: foreign, maxPageBytes: 1))
+            try server.call(GetShardContentsRequest(shard: 1, pageToken: foreignToken, maxPageBytes: 1))
         }
-        #expect(stale?.code == .failedPrecondition && stale?.reason == .stalePage)
+        #expect(stale?.code == .failedPrecondition)
+        #expect(stale?.reason == .stalePage)
         let malformed = #expect(throws: RPCError.self) {
             try server.call(GetShardContentsRequest(shard: 1, pageToken: [1, 2], maxPageBytes: 1))
         }

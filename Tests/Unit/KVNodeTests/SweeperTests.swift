@@ -6,14 +6,14 @@ import Testing
 @testable import KVReplica
 
 @Suite struct SweeperTests {
-    /// A pass over an empty store of so many stripes takes some 200 slices.
+    /// With this many stripes, a pass over the empty store takes about 200 slices.
     private let store = ShardStore(pool: MemoryPool(hashSeed: 5), stripeCount: 1 << 16, bucketCount: 16)
 
-    /// Where little is due, a thread wakes for some slices together, and passes keep their pace all the same.
+    /// With little to remove, the thread runs several slices per wakeup, and a pass still takes two seconds.
     @Test func idleSweepBatchesSlicesPerWakeupAndStaysOnSchedule() {
         var sweeper = Sweeper()
         var now = MonotonicTime(milliseconds: 1_000_000)
-        // How many there are, the first pass tells.
+        // The first pass measures how many slices a pass needs.
         sweepForTwoSeconds(&sweeper, now: &now)
         let start = now
         let pauses = sweepForTwoSeconds(&sweeper, now: &now).pauses
@@ -24,18 +24,24 @@ import Testing
     @Test func sweepSpeedsUpUnderTombstoneMemoryPressure() {
         var sweeper = Sweeper()
         var now = MonotonicTime(milliseconds: 1_000_000)
-        #expect((19...20).contains(sweepForTwoSeconds(&sweeper, now: &now, isCrowded: true).passes))
-        #expect(sweepForTwoSeconds(&sweeper, now: &now).passes == 1)
+        let hurried = sweepForTwoSeconds(&sweeper, now: &now, isCrowded: true)
+        #expect((19...20).contains(hurried.passes))
+        let afterwards = sweepForTwoSeconds(&sweeper, now: &now)
+        #expect(afterwards.passes == 1)
     }
 
     @Test func sweepSpeedsUpTemporarilyAfterSkippingExpiredValues() {
         var sweeper = Sweeper()
         var now = MonotonicTime(milliseconds: 1_000_000)
         var saturated = SweepResult()
-        (saturated.isSaturated, saturated.finishedPass) = (true, true)
-        #expect(sweeper.sweep(shardCount: 1, now: now, isCrowded: false, planning: nil) { _, _, _ in saturated } == 100)
-        #expect((19...20).contains(sweepForTwoSeconds(&sweeper, now: &now).passes))
-        #expect(sweepForTwoSeconds(&sweeper, now: &now).passes == 1)
+        saturated.isSaturated = true
+        saturated.finishedPass = true
+        let pause = sweeper.sweep(shardCount: 1, now: now, isCrowded: false, planning: nil) { _, _, _ in saturated }
+        #expect(pause == 100)
+        let hurried = sweepForTwoSeconds(&sweeper, now: &now)
+        #expect((19...20).contains(hurried.passes))
+        let afterwards = sweepForTwoSeconds(&sweeper, now: &now)
+        #expect(afterwards.passes == 1)
     }
 
     /// Returns how often the thread slept, and how many passes it finished.
@@ -44,7 +50,8 @@ import Testing
         -> (pauses: Int, passes: Int)
     {
         let end = now + 2000
-        var (pauses, passes) = (0, 0)
+        var pauses = 0
+        var passes = 0
         while now < end {
             let pause = sweeper.sweep(shardCount: 1, now: now, isCrowded: isCrowded, planning: nil) { _, _, budget in
                 let result = store.sweep(now: 0, tombstoneRetentionMilliseconds: 0, removable: .none, budget: budget) {

@@ -9,12 +9,12 @@ package import KVWire
 
 /// Answers the requests of one event loop, by dispatching each to the service for its method.
 ///
-/// Gets, writes and AppendEntries requests are the hot path: `BatchDecoder` decodes them in batches, and they
-/// allocate nothing. `ColdService` answers all other methods. At the end of each pass (iteration) of the loop, the
-/// handler sends new entries (writes) to the other replicas. It also sends the held answers whose writes are now
-/// committed.
+/// Gets, writes and AppendEntries requests are the hot path: `BatchDecoder` decodes them in batches, and they allocate
+/// nothing. `ColdService` answers all other methods, including GetShardContents. At the end of each pass (iteration) of
+/// the loop, the handler sends new log entries to the other replicas, and sends the pending responses whose writes are
+/// now committed. To follow a request, start at `dispatch`.
 package final class NodeHandler: RequestHandler {
-    /// A simple request below this size takes too little time to be worth a reading of the clock.
+    /// Simple requests below this size are not timed individually: they are too fast to justify reading the clock.
     private static var smallPayloadBytes: Int { 64 << 10 }
 
     let node: Node
@@ -30,7 +30,7 @@ package final class NodeHandler: RequestHandler {
     private let decoder: BatchDecoder
     private let takeovers: TakeoverQueue
     private let locks: LockService
-    private let runs: RunService
+    private let redisService: RunService
     /// Nil on a node without a disk.
     private let flushes: FlushTracker?
     private let receiver: ReplicationReceiver
@@ -41,17 +41,17 @@ package final class NodeHandler: RequestHandler {
     @exclusivity(unchecked) private var observer: LoadObserver
     @exclusivity(unchecked) private var lastPassAt: MonotonicTime
 
-    // Copied from the parts above, to save each request an indirection.
+    // Cached from the components above, to save each request an indirection.
     private let commands: UnsafePointer<DecodedRequest>
     private let decodedRequests: UnsafePointer<NodeRequest>
     package let meter: CallMeter
     private let counts: RequestCounts
     private let needsTokens: Bool
-    private let lease: UInt64
+    private let leaseMilliseconds: UInt64
 
     init(node: Node, answers: any DeferredResponseSink, rules: AccessRules?) {
         self.node = node
-        lease = node.times.lease
+        leaseMilliseconds = node.times.lease
         lastPassAt = node.environment.now
         (meter, counts) = node.info.makeMeters()
         channel = ReplyChannel(answers: answers, meter: meter, sharedMeter: node.info.sharedMeter)
@@ -61,22 +61,22 @@ package final class NodeHandler: RequestHandler {
         waiting = LazyWaitingRoom(loop)
         router = RequestRouter(loop, waiting: waiting)
         takeovers = TakeoverQueue(loop, router: router)
-        let runExecutor = RunExecutor(node.redis, node.table)
-        gate = CommitGate(loop, router: router, takeovers: takeovers, runs: runExecutor, channel: channel)
+        let redisExecutor = RunExecutor(node.redis, node.table)
+        gate = CommitGate(loop, router: router, takeovers: takeovers, runs: redisExecutor, channel: channel)
         deadlines = CallDeadlines(loop)
         decoder = BatchDecoder(loop, deadlines: deadlines)
         commands = decoder.decoded
         decodedRequests = decoder.decodedRequests
         reads = ReadService(gate: gate, locator: KeyLocator(loop.table))
         locks = LockService(loop, gate: gate, router: router, waiting: waiting)
-        runs = RunService(loop, executor: runExecutor, gate: gate)
+        redisService = RunService(loop, executor: redisExecutor, gate: gate)
         flushes = FlushTracker(loop)
         receiver = ReplicationReceiver(loop, flushes: flushes)
         sender = loop.index == 0 ? ReplicationSender(loop) : nil
         commitIndexPoller = CommitIndexPoller(loop)
         maintenance = LoopMaintenance(loop, gate: gate)
         let seed = node.context.secretNumber(for: "samples of loop \(loop.index)")
-        observer = LoadObserver(loop, runs: runExecutor, seed: seed)
+        observer = LoadObserver(loop, runs: redisExecutor, seed: seed)
     }
 
     // MARK: Requests
@@ -94,16 +94,13 @@ package final class NodeHandler: RequestHandler {
         defer { loop.endBatch() }
         let begunAt = beginBatch(now: now)
         let count = decoder.decode(requests, now: begunAt)
-        var answered = 0
+        var handledCount = 0
         repeat {
-            dispatch(
-                answered,
-                ActiveRequest(request: decodedRequests + answered, now: now, output: output),
-                begunAt: begunAt
-            )
-            answered += 1
-        } while answered < count && output.count &+ lateBytes < outputLimit
-        return answered
+            let exchange = ActiveRequest(request: decodedRequests + handledCount, now: now, output: output)
+            dispatch(handledCount, exchange, begunAt: begunAt)
+            handledCount += 1
+        } while handledCount < count && output.count &+ lateBytes < outputLimit
+        return handledCount
     }
 
     package func handleEach(
@@ -120,11 +117,8 @@ package final class NodeHandler: RequestHandler {
             let count = decoder.decode(UnsafeBufferPointer(rebasing: requests[first...]), now: begunAt)
             for index in 0..<count {
                 channel.lateBytes = 0
-                dispatch(
-                    index,
-                    ActiveRequest(request: decodedRequests + index, now: now, output: output),
-                    begunAt: begunAt
-                )
+                let exchange = ActiveRequest(request: decodedRequests + index, now: now, output: output)
+                dispatch(index, exchange, begunAt: begunAt)
                 answered(first + index, lateBytes)
             }
             first += count
@@ -137,10 +131,10 @@ package final class NodeHandler: RequestHandler {
         deadlines.apply(to: &request, now: begunAt)
         return withUnsafePointer(to: request) { request in
             let exchange = ActiveRequest(request: request, now: now, output: output)
-            let start = output.count
-            let rest = loop.withStores { beginCold(exchange) }
-            record(exchange, .cold, from: start, begunAt: begunAt)
-            return rest
+            let responseStart = output.count
+            let remainingSteps = loop.withStores { beginCold(exchange) }
+            recordMetrics(exchange, .cold, from: responseStart, begunAt: begunAt)
+            return remainingSteps
         }
     }
 
@@ -151,13 +145,13 @@ package final class NodeHandler: RequestHandler {
         return meter.now
     }
 
-    /// Tells the metrics, the samples and the slow log of a request that has just been handled.
-    /// - Parameter start: where its response begins in the output, unless that is deferred.
+    /// Records a request that has just been handled in the metrics, the request samples and the slow log.
+    /// - Parameter responseStart: the offset of the response in the output, unless the response is deferred.
     @inline(__always)
-    private func record(
+    private func recordMetrics(
         _ exchange: ActiveRequest,
         _ command: @autoclosure () -> DecodedRequest,
-        from start: Int,
+        from responseStart: Int,
         begunAt: StopwatchTime
     ) {
         let request = exchange.request
@@ -175,17 +169,17 @@ package final class NodeHandler: RequestHandler {
         switch request.pointee.call.port {
         case .native:
             if needsTokens { access.count(calls: 1, on: request.pointee.connection) }
-            channel.endCall(exchange, from: start, now: endedAt)
+            channel.endCall(exchange, from: responseStart, now: endedAt)
         case .redis, .peer: counts.countInternal(request.pointee.method)
         case .grpc: break
         }
     }
 
-    /// Executes one decoded command. Services return a refusal instead of writing the error response themselves, so
+    /// Executes one decoded request. Services return a refusal instead of writing the error response themselves, so
     /// that the error message is built while no lock is held.
     @inline(__always)
     private func dispatch(_ index: Int, _ exchange: ActiveRequest, begunAt: StopwatchTime) {
-        var start = channel.output(of: exchange).count
+        var responseStart = channel.output(of: exchange).count
         let refusal: Refusal?
         switch commands[index] {
         case .get(let get, let target): refusal = reads.read(get, at: target, exchange)
@@ -197,28 +191,28 @@ package final class NodeHandler: RequestHandler {
         case .replicate(let mutation, let shard):
             gate.serveReceipt(for: mutation, of: shard, exchange)
             refusal = nil
-        case .run: refusal = runs.run(exchange)
+        case .run: refusal = redisService.run(exchange)
         case .appendEntries(let request): refusal = receiver.receive(request, exchange)
-        case .refused(let found): refusal = found
+        case .refused(let reason): refusal = reason
         case .elsewhere(_, let shard): refusal = .notHosted(shard: shard)
         case .denied:
             deny(exchange)
             refusal = nil
         case .layoutDenied:
-            denyLayout(exchange)
+            denyRedisLayoutWrite(exchange)
             refusal = nil
         case .cold:
             // A response that is built in steps cannot yield to other requests inside a batch, so run all its steps
             // now.
-            let rest = beginCold(exchange)
-            while rest?.step(now: exchange.now, output: channel.output(of: exchange)) == false {}
-            // A response in steps has counted its call.
-            if rest != nil { start = .max }
+            let remainingSteps = beginCold(exchange)
+            while remainingSteps?.step(now: exchange.now, output: channel.output(of: exchange)) == false {}
+            // An incremental response has already counted the call, so `recordMetrics` must not count it again.
+            if remainingSteps != nil { responseStart = .max }
             refusal = nil
         }
         if let refusal { router.refuse(refusal, exchange) }
         let command = commands + index
-        record(exchange, command.pointee, from: start, begunAt: begunAt)
+        recordMetrics(exchange, command.pointee, from: responseStart, begunAt: begunAt)
     }
 
     /// Executes a write that has waited for its primary to take over.
@@ -226,9 +220,9 @@ package final class NodeHandler: RequestHandler {
         let refusal = loop.withStores { () -> Refusal? in
             switch decoder.decode(authorized: exchange.request.pointee) {
             case .write(let mutation, let target): gate.execute(mutation, at: target.hashes, of: target.shard, exchange)
-            case .run: runs.run(exchange)
+            case .run: redisService.run(exchange)
             case .elsewhere(_, let shard): .notHosted(shard: shard)
-            case .refused(let found): found
+            case .refused(let reason): reason
             case .get, .replicate, .appendEntries, .denied, .layoutDenied, .cold:
                 preconditionFailure("only writes wait for takeovers")
             }
@@ -243,10 +237,12 @@ package final class NodeHandler: RequestHandler {
     }
 
     @inline(never)
-    private func denyLayout(_ exchange: ActiveRequest) {
-        loop.responder.fail(access.audited(RedisLayoutGuard.refusal, on: exchange.request.pointee.connection), exchange)
+    private func denyRedisLayoutWrite(_ exchange: ActiveRequest) {
+        let error = access.audited(RedisLayoutGuard.refusal, on: exchange.request.pointee.connection)
+        loop.responder.fail(error, exchange)
     }
 
+    /// Starts a request that is not on the hot path. Returns the remaining steps if the response is incremental.
     @inline(never)
     private func beginCold(_ exchange: ActiveRequest) -> LongReply? {
         let request = exchange.request.pointee
@@ -268,9 +264,9 @@ package final class NodeHandler: RequestHandler {
 
     package func beginPass(now: MonotonicTime) {
         channel.frames.beginPass()
-        // After a pause of the process, requests may come before the timers, and must not go by a time that has
-        // drifted.
-        if now > lastPassAt + lease { node.membership.updateClock() }
+        // After the process was paused, requests may be handled before the timers fire. Update the clock first, so that
+        // those requests do not use a time that has drifted.
+        if now > lastPassAt + leaseMilliseconds { node.membership.updateClock() }
         lastPassAt = now
         deadlines.advance(to: now)
         // When the ACL changes, end all waits, so that their callers retry and are checked against the new one.
@@ -292,20 +288,22 @@ package final class NodeHandler: RequestHandler {
         loop.visitDueShards { visit($0, now: now, stopwatch: stopwatch) }
         commitIndexPoller.send()
         if let log = node.context.log, log.records.isBusy, log.records.state == .healthy { log.flushSoon() }
-        var dueAt = min(flushes?.request(now: now) ?? .max, sender?.send(now: now) ?? .max, gate.dueAt)
+        let flushDueAt: MonotonicTime = flushes?.request(now: now) ?? .max
+        let sendDueAt: MonotonicTime = sender?.send(now: now) ?? .max
+        var dueAt = min(flushDueAt, sendDueAt, gate.dueAt)
         if let room = waiting.existing { dueAt = min(dueAt, room.dueAt) }
         if loop.hasDueShards || takeovers.hasReady { return 0 }
         return dueAt == .max ? .max : Int(dueAt.milliseconds(since: now))
     }
 
-    /// Collects the shard's new entries for sending, and releases the answers and watchers that waited for its commit.
+    /// Collects the shard's new entries for replication, and releases the responses and watchers whose wait is over.
     private func visit(_ shard: Int, now: MonotonicTime, stopwatch: StopwatchTime) {
         let isHolding = gate.isHolding(for: shard)
         let progress = loop.withReplica(shard) { replica in
             replica.noteVisit(by: loop.loopBit)
             if isHolding { replica.notifyOfProgress(loop.loopBit) }
             if isHolding, !replica.role.isPrimary { commitIndexPoller.ask(for: &replica) }
-            // Only the loop that sends the entries asks for their flush, so that they share it as they share a message.
+            // Only the sending loop requests a flush, so that the entries of one message also share one flush.
             if sender != nil, replica.role.isPrimary, replica.needsFlush { flushes?.follow(&replica) }
             sender?.collect(from: &replica, now: now)
             return replica.progress
@@ -342,13 +340,13 @@ package final class NodeHandler: RequestHandler {
     /// must have registered, because an administrator can put any name into the shard map.
     package func identified(connection: UInt64, names: [String]) {
         let nodes = node.addresses
-        let isOfNode = names.contains { name in
+        let belongsToNode = names.contains { name in
             guard nodes[name] != nil else { return false }
             return name == node.name || node.membership.read { $0.registeredPeers?.contains(name) == true }
         }
         access.update(connection) { credentials in
             credentials.certificateNames = names
-            if isOfNode { credentials.isMember = true }
+            if belongsToNode { credentials.isMember = true }
         }
     }
 

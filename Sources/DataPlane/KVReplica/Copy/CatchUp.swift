@@ -2,12 +2,13 @@ package import KVCore
 import KVMembership
 package import KVStorage
 
-/// What a node must still do until its records of a shard are those of a member (rule R9 of docs/replication.md). It
-/// stays with the records when their replica is dropped, so the next replica resumes. A first copy is a catch-up from
-/// nothing.
+/// The steps that remain until a node's copy of a shard matches an in-sync replica (rule R9 of docs/replication.md).
+/// This state is kept with the records when the replica is dropped, so that the next replica can resume. The first copy
+/// of a shard is a catch-up that starts empty.
 ///
-/// A joining replica receives all new entries. So each time that it joins, it has missed only the changes since
-/// `version`, and fetches those before it goes on with its older steps. Its size does not depend on the shard's.
+/// A joining replica receives all new entries. Each time it joins, it has therefore missed only the changes since
+/// `version`, and fetches those before it resumes the older steps. The size of this state is independent of the size of
+/// the shard.
 package struct CatchUp: Sendable {
     package enum Step: Sendable {
         case fetch(CopyPass)
@@ -15,16 +16,16 @@ package struct CatchUp: Sendable {
         case compareDigests
         /// Marks the old records of those buckets as suspects. A pass over the buckets then confirms or replaces them.
         case markSuspects(BucketSet, from: ScanCursor)
-        /// Removes the suspects that the member has not had.
+        /// Removes the suspects that the source did not have.
         case removeSuspects(from: ScanCursor)
     }
 
-    /// From so many steps on, a replica that joins extends the newest pass instead of adding one.
+    /// Once this many steps are pending, a rejoining replica extends the newest pass instead of adding another.
     private static let maxSteps = 4
 
     /// The catch-up point: the records and the steps cover all changes up to it, if `isExact` is set.
     var version: Version
-    /// If it is false, any record may be wrong or missing, and only a comparison can tell.
+    /// Whether `version` is reliable. If not, any record may be wrong or missing, and only a comparison can tell.
     private(set) var isExact: Bool
     /// The keys and versions of the writes that were unreplicated when a replica was dropped, and that no page has
     /// settled since. The shard may never have committed them.
@@ -37,9 +38,9 @@ package struct CatchUp: Sendable {
     /// unknown. If the shard is recovered from the copy, a call that began later cannot be a retry of one of them (S5).
     package var callCeiling: UInt64?
 
-    /// The steps that are under way. The last one is next.
+    /// The stack of pending steps. The last element runs next.
     package private(set) var steps: [Step] = []
-    /// Whether the steps cover all that the present replica has not received as entries.
+    /// Whether the steps cover every change that the current replica has not received as a log entry.
     private(set) var hasBegun = false
     /// The newest tombstone that a source or this replica may have removed during the catch-up.
     private(set) var purgeVersion = Version.none
@@ -47,7 +48,7 @@ package struct CatchUp: Sendable {
     private(set) var hasAllTombstones = false
     private let isFromDisk: Bool
 
-    /// For a copy from the disk, whose newest entry has this version.
+    /// Starts from a copy that was loaded from disk. `version` is the version of the copy's newest entry.
     package init(version: Version, hasDiskDeadlines: Bool) {
         self.version = version
         self.hasDiskDeadlines = hasDiskDeadlines
@@ -55,7 +56,7 @@ package struct CatchUp: Sendable {
         isFromDisk = true
     }
 
-    /// For a copy in memory.
+    /// Starts from a copy that is in memory.
     init(version: Version, isExact: Bool) {
         self.version = version
         self.isExact = isExact
@@ -63,7 +64,7 @@ package struct CatchUp: Sendable {
         isFromDisk = false
     }
 
-    /// For a replica that has begun empty.
+    /// The catch-up of a replica that starts empty, and must fetch all records.
     static var fromNothing: CatchUp {
         var catchUp = CatchUp(version: .none, isExact: true)
         catchUp.steps = [.fetch(CopyPass(.all))]
@@ -85,7 +86,8 @@ package struct CatchUp: Sendable {
     /// Adds the pass that fetches what the node has missed, unless this replica has already done so.
     /// - Parameter logStart: the view of the shard's last recovery, which may have undone replicated entries.
     mutating func begin(logStart: UInt64) {
-        if exchange(&hasBegun, with: true) { return }
+        if hasBegun { return }
+        hasBegun = true
         if version.view < logStart { isExact = false }
         if !steps.isEmpty { RareBranch.copyResumed.reach() }
         var pass = CopyPass(.changes(since: version))
@@ -101,9 +103,10 @@ package struct CatchUp: Sendable {
         steps.append(.fetch(pass))
     }
 
-    /// Notes that the replica is dropped. Only a recovery can undo a replicated entry, so those count as progress.
+    /// Records that the replica was dropped. Replicated entries count as progress: only a recovery can undo them.
     mutating func interrupt(replicated: Version) {
-        if exchange(&hasBegun, with: false) { version = replicated }
+        if hasBegun { version = replicated }
+        hasBegun = false
     }
 
     // MARK: Steps
@@ -115,8 +118,11 @@ package struct CatchUp: Sendable {
     }
 
     private mutating func plan(for store: ShardStore) {
-        guard isExact else { return steps.append(.compareDigests) }
-        suspect(BucketSet(bits: []), in: store)
+        guard isExact else {
+            steps.append(.compareDigests)
+            return
+        }
+        planComparison(BucketSet(bits: []), in: store)
         // A node keeps no tombstones when it loads its disk, but a watcher that is a few seconds behind needs them.
         if steps.isEmpty, isFromDisk, !hasAllTombstones, store.purgeVersion > purgeVersion || mayLackTombstones {
             steps.append(.fetch(CopyPass(.tombstones)))
@@ -124,25 +130,31 @@ package struct CatchUp: Sendable {
     }
 
     /// Plans the comparison of these buckets, and of those with the remaining `tailSuspects`.
-    private mutating func suspect(_ buckets: BucketSet, in store: ShardStore) {
+    private mutating func planComparison(_ buckets: BucketSet, in store: ShardStore) {
         var buckets = buckets
-        for (key, version) in exchange(&tailSuspects, with: [:]) {
+        for (key, version) in tailSuspects {
             // A key without a record may have had a wrong tombstone.
-            guard store.withRecord(key, \.version) ?? version == version else { continue }
+            let storedVersion: Version? = store.withRecord(key, \.version)
+            guard storedVersion == nil || storedVersion == version else { continue }
             key.withUnsafeBytes { store.addBucket(of: $0, to: &buckets) }
         }
+        tailSuspects = [:]
         if !buckets.isEmpty { steps.append(.markSuspects(buckets, from: .start)) }
     }
 
+    /// Records the buckets whose digests differ from the source's, and plans their repair.
     mutating func noteDifferences(_ buckets: BucketSet, in store: ShardStore) {
-        guard case .compareDigests? = steps.popLast() else { preconditionFailure("the next step is a comparison") }
+        let currentStep = steps.popLast()
+        guard case .compareDigests? = currentStep else { preconditionFailure("the next step is a comparison") }
         isExact = true
-        suspect(buckets, in: store)
+        planComparison(buckets, in: store)
     }
 
-    /// - Parameter next: where the step's scan goes on, or nil if it has ended.
+    /// Records that one slice of a scan over the local records is done.
+    /// - Parameter next: where the scan continues, or nil if it is complete.
     mutating func noteSlice(next: ScanCursor?) {
-        switch (steps.removeLast(), next) {
+        let currentStep = steps.removeLast()
+        switch (currentStep, next) {
         case (.markSuspects(let buckets, _), let next?): steps.append(.markSuspects(buckets, from: next))
         case (.markSuspects(let buckets, _), nil):
             steps.append(.fetch(CopyPass(.buckets(buckets), comparesFirst: true)))
@@ -152,18 +164,22 @@ package struct CatchUp: Sendable {
         }
     }
 
-    /// Notes that a page is merged.
+    /// Records that a page has been merged.
     /// - Parameters:
     ///   - pass: the pass after that page.
     ///   - purgeVersion: the source's tombstone purge version.
     mutating func notePage(of pass: CopyPass, purgeVersion: Version, detectsPurge: Bool) {
-        guard case .fetch? = steps.popLast() else { preconditionFailure("the next step is a pass") }
+        let currentStep = steps.popLast()
+        guard case .fetch? = currentStep else { preconditionFailure("the next step is a pass") }
         notePurge(through: purgeVersion)
         if case .changes(let since) = pass.records, purgeVersion > since, isExact, detectsPurge {
             RareBranch.catchUpPointIsPurged.reach()
             isExact = false
         }
-        guard pass.isComplete else { return steps.append(.fetch(pass)) }
+        guard pass.isComplete else {
+            steps.append(.fetch(pass))
+            return
+        }
         if case .buckets = pass.records { steps.append(.removeSuspects(from: .start)) }
         if pass.records == .tombstones { hasAllTombstones = true }
     }

@@ -2,11 +2,9 @@ package import KVCore
 import KVDiskLog
 import KVMembership
 import KVMetadata
-import KVRedisKeys
 import KVServerProtocol
 import KVStorage
 import KVWire
-import Synchronization
 
 /// One attempt of a write, independent of its operation.
 package struct Write {
@@ -60,14 +58,20 @@ package enum DeduplicationTimeouts {
     package static let longestLockWait: UInt64 = 10_000
 }
 
-/// The primary executes each write, and appends its effects to the shard's replication log as an entry
+/// The write path. The primary executes each write, and appends its effects to the shard's replication log as one entry
 /// (S1).
 ///
 /// A call is a request together with its retries. The deduplication table keeps results to answer those retries, and
 /// rejects unknown calls that began at or before its cutoff time. A `Draft` collects a call's reads and writes.
 extension ShardReplica {
+    /// The response to a retry is checked against the memory budget only if it is larger than this.
+    private static var smallResponseBytes: Int { 1024 }
+    /// Uncommitted writes up to this total size never cause backpressure from the disk.
+    private static var minBackpressureBytes: Int { 1 << 20 }
+    /// How many version numbers at the end of each view are not available to writes.
+    private static var reservedVersionCount: UInt32 { 1 << 24 }
 
-    /// Runs a write against the newest records, committed or not. All that it writes becomes one entry.
+    /// Executes a write against the newest records, committed or not. All of its changes become one log entry.
     /// - Parameters:
     ///   - hashes: the hashes of the mutation's `key`.
     ///   - reply: may have been written to even if the write is refused.
@@ -79,7 +83,7 @@ extension ShardReplica {
         reply: borrowing ResponseWriter
     ) -> RequestDisposition {
         guard role.isPrimary, let store else { return .needsPrimary() }
-        if let early = admit(write, now: now, reply) { return early }
+        if let disposition = admit(write, now: now, reply) { return disposition }
         let header = nextHeader(call: write.call, flags: [])
         let steps = mutation.steps
         return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: steps + 1), alignment: 8) { scratch in
@@ -99,14 +103,8 @@ extension ShardReplica {
                 return .reply(after: dependency(on: last, .write, rule: .holdWrite))
             } catch {
                 if case .stepRefused(let byLimit) = error {
-                    return stop(
-                        draft,
-                        header,
-                        at: RefusedStep(lastOf: response, byLimit: byLimit),
-                        write,
-                        now: now,
-                        reply
-                    )
+                    let step = RefusedStep(lastOf: response, byLimit: byLimit)
+                    return abortTransaction(draft, header, at: step, write, now: now, reply)
                 }
                 mutation.note(error)
                 return .refuse(error)
@@ -114,7 +112,8 @@ extension ShardReplica {
         }
     }
 
-    /// Writes the draft's entry into the tail, and applies it.
+    /// Checks the draft against the size and memory limits, appends its entry to the log's tail, applies the entry to
+    /// the store, and starts replicating it.
     @inline(__always)
     private mutating func append(
         _ draft: borrowing Draft,
@@ -127,10 +126,8 @@ extension ShardReplica {
         let renews = !hasJoiningReplica || !keeps(.wholeRecords)
         var totals = draft.totals(response, renews: renews)
         if role.lacksDiskRoom, totals.growth >= 0, draft.writesValue { throw .disksNearlyFull(shard: shard) }
-        let isSingle = draft.count == 1
-        if totals.growth > 0 || totals.resizesValue, draft.mayUseAllowances || settings.cluster.limitsDatabases {
-            try DatabaseAdmission(self).admit(draft, &totals)
-        }
+        let isSingleKey = draft.count == 1
+        try applyRedisDatabaseLimits(to: draft, &totals)
         if let refusal = refusal(of: &totals) {
             // A change of deadline is normally replicated without the value (`renews`), but a joining replica may lack
             // the value and must be sent it. If the entry is too large only for that reason, report "not ready",
@@ -140,10 +137,9 @@ extension ShardReplica {
             }
             throw refusal
         }
-        let bytes =
-            tail.byteCount + totals.entryBytes + write.heldBytes
-            + (draft.hasReferences ? draft.maxBytes(of: response) : 0)
-        guard settings.budget.admits(shardBytes: bytes) else { throw .overloaded }
+        let responseBytes = draft.hasReferences ? draft.maxBytes(of: response) : 0
+        let shardBytes = tail.byteCount + totals.entryBytes + write.heldBytes + responseBytes
+        guard settings.budget.admits(shardBytes: shardBytes) else { throw .overloaded }
         let hasEntry = !response.isConditionFailed || keeps(.entryForEveryWrite)
         // Encode the response now, because applying the entry may overwrite the stored values that it points to.
         if draft.hasReferences || !hasEntry { reply.write(response, maxBytes: draft.maxBytes(of: response)) }
@@ -151,27 +147,34 @@ extension ShardReplica {
 
         var header = header
         header.digest = write.digest
-        if !isSingle { header.flags.insert(.severalKeys) }
+        if !isSingleKey { header.flags.insert(.severalKeys) }
         let start = tail.reserve(totals.entryBytes)
         draft.write(header, response, renews: renews, to: start)
         let entry = ReplicationEntry(start: start)
         precondition(entry.bytes <= totals.entryBytes, "an entry fits the room that was reserved for it")
         tail.giveBack(totals.entryBytes - entry.bytes)
-        let hashes = isSingle ? draft.items.pointee.hashes : nil
+        let hashes = isSingleKey ? draft.items.pointee.hashes : nil
         let ignoresLimit = !totals.leavesLimitToStore
-        guard applyLast(entry, at: hashes, ignoresLimit: ignoresLimit, namesEvents: draft.namesEvents, now: now) else {
-            precondition(isSingle, "the system has no memory for the rest of a transaction")
+        let isApplied = applyLast(
+            entry,
+            at: hashes,
+            ignoresLimit: ignoresLimit,
+            namesEvents: draft.namesEvents,
+            now: now
+        )
+        guard isApplied else {
+            precondition(isSingleKey, "the system has no memory for the rest of a transaction")
             throw .memoryFull
         }
         if !draft.hasReferences { reply.write(encoded: entry.result.response) }
         replicate()
     }
 
-    /// Ends a transaction at a refused step, without its writes. Unlike an error, the step is the call's result, and
-    /// gets an entry as a failed condition does (S5). Otherwise a delayed attempt could still run the transaction after
-    /// its caller had learned that nothing was written.
+    /// Aborts a transaction at a refused step, and discards its writes. Unlike an error, the refused step is the call's
+    /// result, and is logged in an entry just as a failed condition is (S5). Otherwise a delayed attempt could still
+    /// run the transaction after the caller had learned that nothing was written.
     @inline(never)
-    private mutating func stop(
+    private mutating func abortTransaction(
         _ draft: borrowing Draft,
         _ header: ReplicationEntry.Header,
         at step: RefusedStep,
@@ -179,7 +182,7 @@ extension ShardReplica {
         now: MonotonicTime,
         _ reply: borrowing ResponseWriter
     ) -> RequestDisposition {
-        // The refusal may rest on the expiry of a value, which must therefore never come back.
+        // The step may have been refused because a value expired. Log tombstones, so that no such value can reappear.
         var body: [UInt8] = []
         for index in 0..<draft.count {
             let item = draft.item(at: index)
@@ -211,15 +214,15 @@ extension ShardReplica {
     @inline(__always)
     private func admit(_ write: Write, now: MonotonicTime, _ reply: borrowing ResponseWriter) -> RequestDisposition? {
         switch keeps(.deduplication) ? calls.find(write.call, digest: write.digest) : .new {
-        case .known(let version, let kept):
-            if let step = kept.refusedStep {
+        case .known(let version, let storedResult):
+            if let step = storedResult.refusedStep {
                 reply.write(step)
                 return .reply(after: dependency(on: version, .write, rule: .holdRetry))
             }
-            guard let response = kept.whole(in: store) else { return .refuse(tooOld(write)) }
+            guard let response = storedResult.whole(in: store) else { return .refuse(tooOld(write)) }
             if version > commit { RareBranch.retryOfUncommittedCall.reach() }
             // Check the budget, because each retry holds its own copy of a response that has to wait.
-            if version > commit, response.count > 1024,
+            if version > commit, response.count > Self.smallResponseBytes,
                 !settings.budget.admits(shardBytes: write.heldBytes + response.count)
             {
                 return .refuse(.overloaded)
@@ -234,16 +237,19 @@ extension ShardReplica {
         return .refuse(refusal)
     }
 
-    /// Why the disks cannot take a write now, or nil if they can. One disk that lags refuses nothing.
+    /// Returns a refusal if the disks cannot accept a write now. A single slow disk does not cause one.
     @inline(__always)
     private func diskRefusal(of write: Write) -> Refusal? {
         if isBlocked { return .diskFails(shard: shard) }
         guard isDurable else { return nil }
         // Apply backpressure when the commits fall behind. Otherwise the buffers of all logs would overflow.
-        guard write.uncommittedBytes > 1 << 20, write.uncommittedBytes > settings.budget.maxUnflushedBytes / 2 else {
+        guard write.uncommittedBytes > Self.minBackpressureBytes,
+            write.uncommittedBytes > settings.budget.maxUnflushedBytes / 2
+        else {
             return nil
         }
-        return commit < last || settings.log?.records.isBusy == true ? .overloaded : nil
+        let isBehind = commit < last || settings.log?.records.isBusy == true
+        return isBehind ? .overloaded : nil
     }
 
     /// The time for an id that this node assigns.
@@ -282,10 +288,10 @@ extension ShardReplica {
     private func refusal(of totals: inout Draft.Totals) -> Refusal? {
         if totals.entryBytes > settings.maxEntryBytes { return .longEntry(bytes: totals.entryBytes) }
         if totals.growth > 0, role.isFull { return .replicaFull(shard: shard) }
-        guard totals.growth > 0 ? !totals.leavesLimitToStore : totals.resizesValue,
-            case let limit = settings.pool.limitBytes, limit > 0,
-            settings.pool.allocatedBytes > limit - max(0, totals.growth)
-        else { return nil }
+        let needsMemoryCheck = totals.growth > 0 ? !totals.leavesLimitToStore : totals.resizesValue
+        guard needsMemoryCheck else { return nil }
+        let limitBytes = settings.pool.limitBytes
+        guard limitBytes > 0, settings.pool.allocatedBytes > limitBytes - max(0, totals.growth) else { return nil }
         if totals.growth <= 0, settings.databases.hasHeadroom(.resizing) {
             totals.leavesLimitToStore = false
             return nil
@@ -298,7 +304,7 @@ extension ShardReplica {
     @inline(__always)
     var hasRoom: Bool {
         settings.budget.admits(shardBytes: tail.byteCount)
-            && (last.count < Version.maxCount - 1 << 24 || last.view < view)
+            && (last.count < Version.maxCount - Self.reservedVersionCount || last.view < view)
     }
 
     /// Whether this replica may append an entry that no write has asked for. Such entries would only pile up while
@@ -313,7 +319,8 @@ extension ShardReplica {
         guard let stripe = store?.stripe(hashes.hash) else { return false }
         stripe.lock()
         defer { stripe.unlock() }
-        return stripe.find(key, hash: hashes.hash).map { $0.kind == .live && $0.isExpired(at: now) } ?? false
+        guard let record = stripe.find(key, hash: hashes.hash) else { return false }
+        return record.kind == .live && record.isExpired(at: now)
     }
 
     // MARK: Entries without a call
@@ -326,7 +333,8 @@ extension ShardReplica {
         if !commit.isNone { callsLostAt = nil }
         if replicaState.hasEarlierLog, last.count == 0, keeps(.lossCutoff) { callsLostAt = now }
         showCopy(logStart: replicaState.logStart, now: now)
-        // This node's clock may be behind, so each view until the first commit goes by the clocks heard since.
+        // This node's clock may be behind. Until the first commit, each new view therefore recomputes the cutoff from
+        // the clock readings that other nodes have reported since the loss.
         var cutoff =
             callsLostAt.map { (settings.clock.latest(at: $0) + DeduplicationTimeouts.afterLoss).milliseconds } ?? 0
         // If the shard was recovered from a copy with all earlier writes, no call that began after that copy's newest
@@ -346,10 +354,11 @@ extension ShardReplica {
         for key in keys where mayAppend {
             key.withUnsafeBytes { key in
                 guard hasExpired(key, KeyHashes(key, settings.pool), now: now) else { return }
-                if RecordGroup(ofRecord: key)?.kind == .key { settings.expiredRedisKeys.add(1, ordering: .relaxed) }
+                countExpiryIfRedisKey(key)
                 let tombstone = ReplicationEntry.Record(key: key)
                 if !records.isEmpty, records.count + tombstone.bytes > settings.messageBytes {
-                    append(records: exchange(&records, with: []), now: now)
+                    append(records: records, now: now)
+                    records = []
                 }
                 records.append(tombstone)
             }
@@ -366,12 +375,15 @@ extension ShardReplica {
         guard let store, !keys.isEmpty, mayAppend else { return }
         var records: [UInt8] = []
         for key in keys {
-            var next: [UInt8] = []
-            store.withRecord(key) { if $0.kind == .live, let record = change($0) { next.append(record) } }
-            if !records.isEmpty, records.count + next.count > settings.messageBytes {
-                append(records: exchange(&records, with: []), now: now)
+            var encodedRecord: [UInt8] = []
+            store.withRecord(key) { current in
+                if current.kind == .live, let record = change(current) { encodedRecord.append(record) }
             }
-            records += next
+            if !records.isEmpty, records.count + encodedRecord.count > settings.messageBytes {
+                append(records: records, now: now)
+                records = []
+            }
+            records += encodedRecord
         }
         if !records.isEmpty { append(records: records, now: now) }
     }

@@ -3,13 +3,14 @@ import KVMembership
 package import KVStorage
 package import KVWire
 
-/// A member with a lease answers reads from its own records (S6), and a follower answers the copies of a replicating
-/// client's writes from its deduplication table (S10).
+/// The read path. An in-sync replica that holds a lease answers reads from its own records (S6). When a replicating
+/// client sends a write to a follower, the follower answers with a receipt from its deduplication table (S10).
 extension ShardReplica {
-    /// Reads one key, and takes care of the lease, of expiry and of the dependency.
+    /// Reads one key. A follower defers to the primary if it has no lease or if the value has expired. The response
+    /// must wait until the version that it reveals is committed.
     /// - Parameters:
     ///   - returnsValue: whether the response has the whole value, for which forwarding must reserve memory.
-    ///   - respond: writes the reply from the key's record, which is nil if it has no value.
+    ///   - respond: writes the response. The record is nil if the key has no value.
     package mutating func read(
         key: UnsafeRawBufferPointer,
         at hashes: KeyHashes,
@@ -20,26 +21,33 @@ extension ShardReplica {
         guard let stripe = store?.stripe(hashes.hash) else { return .refuse(.notHosted(shard: shard)) }
         let hasLease = hasLease(at: now)
         let isExpired = hasExpired(key, hashes, now: now) && keeps(.primaryExpires)
-        var needed = Version.none
-        if role.isPrimary, isExpired || !hasLease && keeps(.emptyEntry) {
+        var appendedVersion = Version.none
+        if role.isPrimary, isExpired || (!hasLease && keeps(.emptyEntry)) {
             guard mayAppend else { return .refuse(refusalToAppend) }
             // Append an entry: a tombstone if the value has expired, and otherwise an empty one. Its commit proves that
             // this replica is still the primary.
-            if isExpired { expire([Array(key)], now: now) } else { append(now: now) }
-            needed = last
+            if isExpired {
+                expire([Array(key)], now: now)
+            } else {
+                append(now: now)
+            }
+            appendedVersion = last
         }
         stripe.lock()
         defer { stripe.unlock() }
         let record = stripe.find(key, hash: hashes.hash)
-        guard role.isPrimary || hasLease && !isExpired else {
+        guard role.isPrimary || (hasLease && !isExpired) else {
             return .needsPrimary(answerBytes: returnsValue ? record?.value.count ?? 0 : 0)
         }
-        respond(record?.hasValue(at: now) == true ? record : nil)
-        return .reply(after: dependency(on: max(needed, record?.version ?? .none), .read))
+        let hasValue = record?.hasValue(at: now) == true
+        respond(hasValue ? record : nil)
+        // The version of a tombstone counts too: "not found" must not reveal an uncommitted Delete.
+        let revealedVersion = max(appendedVersion, record?.version ?? .none)
+        return .reply(after: dependency(on: revealedVersion, .read))
     }
 
-    /// Answers a Touch with slack without an entry, if the key lives long enough. Otherwise the outcome is
-    /// `needsPrimary`, and the Touch must be executed as a write.
+    /// Answers a Touch with slack without appending an entry, if the key's remaining TTL is long enough. Otherwise
+    /// returns `needsPrimary`, and the Touch must be executed as a write.
     package func read(
         _ touch: TouchWrite,
         at hashes: KeyHashes,
@@ -47,7 +55,7 @@ extension ShardReplica {
         now: MonotonicTime,
         reply: borrowing ResponseWriter
     ) -> RequestDisposition {
-        // An earlier attempt may have written, and then its result counts (S5).
+        // If an earlier attempt of this call was executed as a write, a retry must return that result (S5).
         guard role.isPrimary, hasLease(at: now), let store,
             write.hasAssignedID || calls.find(write.call, digest: write.digest).isNew
         else { return .needsPrimary() }
@@ -68,64 +76,12 @@ extension ShardReplica {
         }
     }
 
-    /// Executes the current Run of `runs`, which only reads. Usually the replica's lease and commit prove that all the
-    /// records were current at one moment. Otherwise the primary must execute it and append an empty entry, whose
-    /// commit gives that proof.
-    package mutating func read(_ runs: RunExecutor, now: MonotonicTime, reply: borrowing ResponseWriter)
-        -> RequestDisposition
-    {
-        let hasLease = hasLease(at: now)
-        guard let store, role.isPrimary || hasLease else { return .needsPrimary() }
-        return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: 1), alignment: 8) { scratch in
-            var draft = Draft(
-                version: readable,
-                store: store,
-                firstPlace: .unknown,
-                steps: 0,
-                scratch: scratch,
-                now: now
-            )
-            let response = draft.makeResponse()
-            do throws(Refusal) {
-                let newestRead = try runs.run(in: &draft, response)
-                let newest = runs.countsKeys ? lastChange : newestRead
-                // Only the primary can record that a script is still in use.
-                guard role.isPrimary || runs.scriptsToRenew.isEmpty,
-                    let version = try settle(draft, newest: newest, hasLease: hasLease, now: now)
-                else { return .needsPrimary() }
-                reply.write(response, maxBytes: draft.maxBytes(of: response))
-                runs.renewScripts(in: &self, now: now)
-                return .reply(after: dependency(on: version, .read))
-            } catch {
-                runs.note(error)
-                return .refuse(error)
-            }
-        }
-    }
-
-    /// Returns the version whose commit confirms what a draft has read, or nil if only the primary can confirm it.
-    private mutating func settle(_ draft: borrowing Draft, newest: Version, hasLease: Bool, now: MonotonicTime)
-        throws(Refusal) -> Version?
-    {
-        var expired: [[UInt8]] = []
-        for item in UnsafeBufferPointer(start: draft.items, count: draft.count) {
-            // A draft that only reads writes nothing but the tombstones of expired values.
-            if item.isWritten, keeps(.primaryExpires) { expired.append(Array(item.key)) }
-        }
-        if hasLease || !keeps(.emptyEntry), expired.isEmpty { return newest }
-        guard role.isPrimary else { return nil }
-        // `expire` stops early only once it may append no more. If it still may afterwards, it has handled every key.
-        expire(expired, now: now)
-        guard mayAppend else { throw refusalToAppend }
-        append(now: now)
-        return last
-    }
-
-    /// Returns the version whose commit proves that a client's page, if it is read from now on, lacks no acknowledged
-    /// write. That is `.none` under a lease. A primary without one appends an empty entry, as it does for a Get.
+    /// Returns the version whose commit proves that a page read from now on includes every acknowledged write. Under a
+    /// lease no proof is needed, and the result is `.none`. A primary without a lease appends an empty entry, as it
+    /// does for a Get.
     /// - Returns: nil if this replica cannot serve the page.
     package mutating func confirmPage(now: MonotonicTime) -> Version? {
-        if hasLease(at: now) || role.isPrimary && !keeps(.emptyEntry) { return Version.none }
+        if hasLease(at: now) || (role.isPrimary && !keeps(.emptyEntry)) { return Version.none }
         guard mayAppend else { return nil }
         append(now: now)
         return last
@@ -136,8 +92,8 @@ extension ShardReplica {
     /// A larger result is left to the primary, because sending it from every member would take longer than one hop.
     static let maxReceiptBytes = 16 << 10
 
-    /// Returns the receipt for a write that the primary executes, which has no version if this replica declines.
-    /// Returns nil while the write's entry has not arrived, or is not flushed.
+    /// Returns this follower's receipt for a write that the primary executes. A receipt without a version means that
+    /// the follower declines. Returns nil until the write's entry has arrived and is flushed.
     package func receipt(for write: Write) -> Receipt? {
         let declined = Receipt(view: view)
         guard write.view == view, followersProveCommits else { return declined }

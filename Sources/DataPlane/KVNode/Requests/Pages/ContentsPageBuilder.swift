@@ -11,17 +11,26 @@ import Synchronization
 final class ContentsPageBuilder: ShardPage {
     static let maxPageBytes = 4 << 20
     /// An upper bound on a record's encoding overhead, in addition to its key and value.
-    private static let recordBytes = 48
+    private static let recordOverheadBytes = 48
+    /// The room that is reserved for the response's other fields, such as the page token.
+    private static let responseOverheadBytes = 128
+    /// The number of steps after which a page ends: for a client, for a joining replica, and after a restart.
+    private static let clientPageSteps = 4
+    private static let copyPageSteps = 8
+    private static let restartedPageSteps = 4
+    /// A step for a joining replica may do this many times the work of a step for a client.
+    private static let copyStepBudgetFactor = 16
 
     private let loop: LoopContext
     private let request: GetShardContentsRequest
     private let store: ShardRecords
-    /// Nil if the page is for a client.
-    private let selection: CopyRecordFilter?
-    /// Includes the records that the page has examined.
+    /// Selects the records that a joining replica needs. Nil if the page is for a client.
+    private let copyFilter: CopyRecordFilter?
+    /// The commit that the page must wait for. It covers every record that the scan has examined.
     private(set) var dependency: Dependency
-    private let first: ScanCursor
-    /// Nil if the page only shows this replica's copy, as a follower's or a stale one does.
+    private let startCursor: ScanCursor
+    /// Deletes the expired values that the scan finds. Nil if the page only reports this replica's local state, as on a
+    /// follower or for a stale read.
     private var expiry: PageExpiry?
     /// The position at which the scan continues, or nil at the end of the shard.
     private var cursor: ScanCursor?
@@ -43,17 +52,19 @@ final class ContentsPageBuilder: ShardPage {
         self.loop = loop
         self.request = request
         self.store = store
-        selection = request.copy.map(CopyRecordFilter.init)
+        copyFilter = request.copy.map(CopyRecordFilter.init)
         self.dependency = dependency
-        if expiresValues { expiry = request.maxPageBytes == 0 ? PageExpiry(loop, maxKeyBytes: .max) : PageExpiry(loop) }
-        first = cursor
+        let isWholeShard = request.maxPageBytes == 0
+        if expiresValues { expiry = isWholeShard ? PageExpiry(loop, maxKeyBytes: .max) : PageExpiry(loop) }
+        startCursor = cursor
         self.cursor = cursor
-        let pageSteps = request.copy == nil ? 4 : 8
-        // A copy's page should fit at once, so that it ends where its summaries do.
-        let largest = min(Self.maxPageBytes, request.copy == nil ? .max : loop.settings.maxResponseBytes / 4)
-        pageBytes = request.maxPageBytes == 0 ? .max : min(request.maxPageBytes, largest)
+        let pageSteps = request.copy == nil ? Self.clientPageSteps : Self.copyPageSteps
+        // A page for a joining replica should fit without a restart, so that it covers the same records as the page of
+        // summaries before it.
+        let pageLimitBytes = min(Self.maxPageBytes, request.copy == nil ? .max : loop.settings.maxResponseBytes / 4)
+        pageBytes = isWholeShard ? .max : min(request.maxPageBytes, pageLimitBytes)
         bytesLeft = pageBytes
-        stepsLeft = request.maxPageBytes == 0 ? .max : pageSteps
+        stepsLeft = isWholeShard ? .max : pageSteps
     }
 
     /// The size limit of the response to a request. A whole shard may be larger than any other response.
@@ -63,17 +74,19 @@ final class ContentsPageBuilder: ShardPage {
 
     private var maxBytes: Int { Self.maxBytes(for: request, loop) }
 
+    /// Adds the next records to the response. Returns true when the page is complete.
     func step(now: MonotonicTime, _ parts: borrowing ResponseParts<GetShardContentsResponse>) throws(RPCError) -> Bool {
         guard let position = cursor, bytesLeft > 0, stepsLeft > 0 else {
             parts.append(try lastPart())
             return true
         }
         let part = try scan(from: position, now: now)
-        let bytes = part.values.reduce(parts.byteCount) { $0 + $1.key.count + $1.value.count + Self.recordBytes }
-        if bytes + 8 * part.summaries.count + 128 <= maxBytes {
+        let recordBytes = part.values.reduce(0) { $0 + $1.key.count + $1.value.count + Self.recordOverheadBytes }
+        let summaryBytes = part.summaries.count * MemoryLayout<UInt64>.size
+        if parts.byteCount + recordBytes + summaryBytes + Self.responseOverheadBytes <= maxBytes {
             parts.append(part)
         } else {
-            try retry()
+            try restartWithSmallerPage()
             parts.removeAll()
         }
         return false
@@ -83,19 +96,19 @@ final class ContentsPageBuilder: ShardPage {
     private func scan(from position: ScanCursor, now: MonotonicTime) throws(RPCError) -> GetShardContentsResponse {
         var part = GetShardContentsResponse()
         let since = request.copy?.since ?? .none
-        let budget = request.copy == nil ? LoopContext.stepBudget : 16 * LoopContext.stepBudget
-        var expired: [[UInt8]] = []
-        let isThere = loop.withStores {
-            guard isStillThere else { return false }
+        let budget = LoopContext.stepBudget * (request.copy == nil ? 1 : Self.copyStepBudgetFactor)
+        var expiredKeys: [[UInt8]] = []
+        let didScan = loop.withStores {
+            guard isSameReplica else { return false }
             cursor = store.scan(from: position, since: since, maxBytes: bytesLeft, budget: budget) { record in
                 // Count omitted records too: a key's absence must not be revealed before its deletion is committed.
                 dependency.include(record.version)
-                if let bytes = selection?.add(record, of: store, to: &part, now: now) {
+                if let bytes = copyFilter?.add(record, of: store, to: &part, now: now) {
                     bytesLeft -= bytes
                     return bytes > 0
                 }
                 if !record.hasValue(at: now) {
-                    if expiry != nil, record.kind == .live { expired.append(Array(record.key)) }
+                    if expiry != nil, record.kind == .live { expiredKeys.append(Array(record.key)) }
                     return false
                 }
                 part.values.append(ShardValue(record, now: now))
@@ -104,8 +117,10 @@ final class ContentsPageBuilder: ShardPage {
             }
             return true
         }
-        guard isThere else { throw .stalePage(of: request.shard) }
-        if try expiry?.expire(expired, for: &dependency, now: now) == false {
+        guard didScan else { throw .stalePage(of: request.shard) }
+        let didExpireAll = try expiry?.expire(expiredKeys, for: &dependency, now: now)
+        if didExpireAll == false {
+            // End the page before this step, so that the next page scans these records again.
             guard request.maxPageBytes > 0 else { throw Overload.error }
             cursor = position
             stepsLeft = 0
@@ -115,32 +130,37 @@ final class ContentsPageBuilder: ShardPage {
         return part
     }
 
-    private var isStillThere: Bool {
+    /// Whether the node still hosts the replica at which the page began.
+    private var isSameReplica: Bool {
         // Compare replica ids, because a later replica of the shard may reuse the same store.
         loop.withReplica(request.shard) { $0.replicaID == dependency.replicaID }
     }
 
     /// Restarts a page that has outgrown the response limit, with a quarter of its size.
-    private func retry() throws(RPCError) {
+    private func restartWithSmallerPage() throws(RPCError) {
         if request.maxPageBytes == 0 { throw .shardTooLarge(request.shard, limit: maxBytes) }
         if pageBytes == 1 {
             throw RPCError(.internal, "a record of shard \(request.shard) is larger than a response can be")
         }
         pageBytes = max(1, min(pageBytes, maxBytes) / 4)
-        cursor = first
+        cursor = startCursor
         bytesLeft = pageBytes
-        stepsLeft = 4
+        stepsLeft = Self.restartedPageSteps
     }
 
+    /// Returns the fields that follow the records, including the token for the next page.
     private func lastPart() throws(RPCError) -> GetShardContentsResponse {
-        guard isStillThere else { throw .stalePage(of: request.shard) }
+        guard isSameReplica else { throw .stalePage(of: request.shard) }
         let token = cursor.map { PageToken(incarnation: loop.node.process, store: dependency.replicaID, cursor: $0) }
-        var end = GetShardContentsResponse(nextPageToken: token?.bytes ?? [])
-        if request.copy != nil { end.purgeVersion = store.purgeVersion }
-        // `backup` and `restore` learn the cluster's time from such a page.
-        if request.staleAllowed, loop.node.clock.vote.agreed != nil {
-            end.wallMilliseconds = loop.node.clock.wall.milliseconds
-        }
-        return end
+        var part = GetShardContentsResponse(nextPageToken: token?.bytes ?? [])
+        if request.copy != nil { part.purgeVersion = store.purgeVersion }
+        addClusterTimeForBackups(to: &part)
+        return part
+    }
+
+    /// `backup` and `restore` read the cluster's time from a page that allows stale data.
+    private func addClusterTimeForBackups(to part: inout GetShardContentsResponse) {
+        guard request.staleAllowed, loop.node.clock.vote.agreed != nil else { return }
+        part.wallMilliseconds = loop.node.clock.wall.milliseconds
     }
 }

@@ -6,8 +6,8 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// Answers GetShardContents, which returns a shard in pages: to clients, to backups and to joining replicas. Rules such
-/// as S6 are those of docs/replication.md.
+/// Serves GetShardContents, which returns a shard's records, whole or in pages, to clients and to joining replicas.
+/// Rules such as S6 are those of docs/replication.md.
 struct ContentsService {
     private let loop: LoopContext
     private let gate: CommitGate
@@ -20,60 +20,38 @@ struct ContentsService {
         self.router = router
     }
 
-    /// Returns the object that writes the page in steps, or nil if the request is answered or forwarded.
+    /// Validates the request, checks that this replica may serve it, and starts building the page.
+    /// - Returns: the remaining steps of the response, or nil if the request is already answered or forwarded.
     func contents(_ request: GetShardContentsRequest, _ exchange: ActiveRequest) throws(RPCError) -> LongReply? {
         let frame = exchange.request.pointee
         let now = exchange.now
         let shard = request.shard
         let maxBytes = ContentsPageBuilder.maxBytes(for: request, loop)
-        func refusal(_ refusal: Refusal) -> RPCError { refusal.error(method: .getShardContents, node: node) }
-        guard node.isShard(shard) else {
-            guard frame.isRouted else { throw refusal(.notHosted(shard: shard)) }
-            throw RPCError(.invalidArgument, "there is no shard \(shard); the map has 1…\(node.shardCount)")
-        }
-        if request.copy != nil, loop.access.verdict(on: .appendEntries, of: frame.connection) != .allowed {
-            throw loop.access.denial(ofNonMember: frame.connection, "\(frame.method.name) with the field copy")
-        }
-        guard request.since.isNone || request.snapshot && !request.staleAllowed else {
-            throw RPCError(.invalidArgument, "since needs snapshot, and cannot be combined with stale_allowed")
-        }
-        let (store, empty, view, role) = loop.withReplica(shard) {
+        try validate(request, frame)
+        let (store, emptyPageDependency, view, role) = loop.withReplica(shard) {
             ($0.records, $0.dependencyOfEmptyPage(for: request), $0.view, $0.role)
         }
-        var dependency = empty
+        var dependency = emptyPageDependency
         if let copy = request.copy {
             // The source of a copy must be in sync, and must already know the view (replica list) that added the
             // joining replica. Otherwise it could lack writes that were never sent to that replica (R9).
             guard role.isMember, view >= copy.view, !node.replicas.deadlines.isCorrecting(shard) else {
                 throw node.directory.notReady(shard)
             }
-        } else if let proof = confirm(request, isRouted: frame.isRouted, now: now) {
-            dependency.include(proof)
+        } else if let confirmingVersion = confirm(request, isRouted: frame.isRouted, now: now) {
+            dependency.include(confirmingVersion)
         } else {
             guard frame.isRouted else {
-                throw store == nil ? refusal(.notHosted(shard: shard)) : node.directory.notReady(shard)
+                throw store == nil ? rpcError(for: .notHosted(shard: shard)) : node.directory.notReady(shard)
             }
-            let answerBytes =
-                request.maxPageBytes == 0 ? maxBytes : min(request.maxPageBytes, ContentsPageBuilder.maxPageBytes)
-            if let other = router.forward(frame, of: shard, answerBytes: answerBytes, now: now) {
-                throw refusal(other)
-            }
+            try forwardToPrimary(request, frame, maxBytes: maxBytes, now: now)
             return nil
         }
         guard let store else { throw node.directory.notReady(shard) }
         if request.snapshot, request.copy == nil {
-            let token = try token(request.pageToken)
-            let page = try SnapshotPageBuilder(
-                loop,
-                request,
-                token: token,
-                owner: frame.caller.id,
-                after: dependency,
-                now: now
-            )
-            return gate.begin(page, exchange)
+            return try beginSnapshotPage(request, after: dependency, exchange)
         }
-        let cursor = try cursor(request.pageToken, of: shard, replicaID: dependency.replicaID)
+        let cursor = try startCursor(request.pageToken, of: shard, replicaID: dependency.replicaID)
         if request.copy?.part == .digests || request.copy?.part == .calls {
             answerWithoutRecords(request, cursor: cursor, after: dependency, exchange)
             return nil
@@ -81,27 +59,53 @@ struct ContentsService {
         if request.maxPageBytes == 0 && store.statistics.liveBytes > maxBytes {
             throw .shardTooLarge(shard, limit: maxBytes)
         }
-        let expires = role.isPrimary && !request.staleAllowed
         let page = ContentsPageBuilder(
             loop,
             request,
             store: store,
             dependency: dependency,
             from: cursor,
-            expiresValues: expires
+            expiresValues: role.isPrimary && !request.staleAllowed
         )
         return gate.begin(page, exchange)
     }
 
-    /// Returns a version that a client's page must wait for besides its records, or nil if this replica must forward or
-    /// refuse the request (S6).
+    /// Throws if the shard does not exist, or if the request has options that are invalid or forbidden to the caller.
+    private func validate(_ request: GetShardContentsRequest, _ frame: NodeRequest) throws(RPCError) {
+        let shard = request.shard
+        guard node.isShard(shard) else {
+            guard frame.isRouted else { throw rpcError(for: .notHosted(shard: shard)) }
+            throw RPCError(.invalidArgument, "there is no shard \(shard); the map has 1…\(node.shardCount)")
+        }
+        if request.copy != nil, loop.access.verdict(on: .appendEntries, of: frame.connection) != .allowed {
+            throw loop.access.denial(ofNonMember: frame.connection, "\(frame.method.name) with the field copy")
+        }
+        try validateSnapshotOptions(of: request)
+    }
+
+    private func forwardToPrimary(
+        _ request: GetShardContentsRequest,
+        _ frame: NodeRequest,
+        maxBytes: Int,
+        now: MonotonicTime
+    ) throws(RPCError) {
+        let isWholeShard = request.maxPageBytes == 0
+        let responseBytes = isWholeShard ? maxBytes : min(request.maxPageBytes, ContentsPageBuilder.maxPageBytes)
+        let refusal = router.forward(frame, of: request.shard, answerBytes: responseBytes, now: now)
+        if let refusal { throw rpcError(for: refusal) }
+    }
+
+    private func rpcError(for refusal: Refusal) -> RPCError { refusal.error(method: .getShardContents, node: node) }
+
+    /// Returns a version whose commit proves that a client's page is current, or nil if this replica must forward or
+    /// refuse the request (S6). The page waits for this version in addition to those of its records.
     private func confirm(_ request: GetShardContentsRequest, isRouted: Bool, now: MonotonicTime) -> Version? {
-        loop.withReplica(request.shard) { replica in
+        loop.withReplica(request.shard) { replica -> Version? in
             // A page token is valid only at the replica that issued it. So requests that nodes may forward (routed
             // ones) are always answered by the primary.
             guard !isRouted || replica.role.isPrimary else { return nil }
-            return request.staleAllowed && replica.role.isMember
-                ? Version.none : replica.confirmPage(now: now)
+            if request.staleAllowed, replica.role.isMember { return Version.none }
+            return replica.confirmPage(now: now)
         }
     }
 
@@ -117,37 +121,65 @@ struct ContentsService {
         let replicaID = dependency.replicaID
         var dependency = dependency
         var response = GetShardContentsResponse()
-        let last = loop.withReplica(request.shard) { replica in
+        let lastVersion = loop.withReplica(request.shard) { replica in
             if request.copy?.part == .digests {
                 response.digests = replica.records?.allDigests ?? []
                 return replica.last
             }
-            let count = cursor.position > 0 ? Int(clamping: cursor.position) : replica.callPageCount
-            response.calls = replica.callPage(Int(cursor.stripe), of: count)
-            if Int(cursor.stripe) + 1 < count {
-                let next = ScanCursor(stripe: cursor.stripe &+ 1, position: UInt64(count))
+            let partCount = cursor.position > 0 ? Int(clamping: cursor.position) : replica.callPageCount
+            response.calls = replica.callPage(Int(cursor.stripe), of: partCount)
+            if Int(cursor.stripe) + 1 < partCount {
+                let next = ScanCursor(stripe: cursor.stripe &+ 1, position: UInt64(partCount))
                 response.nextPageToken = PageToken(incarnation: node.process, store: replicaID, cursor: next).bytes
             }
             return replica.last
         }
-        dependency.include(last)
+        dependency.include(lastVersion)
         gate.send(response, after: dependency, exchange)
     }
 
     /// The position at which the requested page starts.
-    private func cursor(_ pageToken: [UInt8], of shard: Int, replicaID: UInt64) throws(RPCError) -> ScanCursor {
-        guard let token = try token(pageToken) else { return .start }
+    private func startCursor(_ pageToken: [UInt8], of shard: Int, replicaID: UInt64) throws(RPCError) -> ScanCursor {
+        guard let token = try parseToken(pageToken) else { return .start }
         guard token.incarnation == node.process && token.store == replicaID else { throw .stalePage(of: shard) }
         return token.cursor
     }
 
     /// Parses a page token. Returns nil for the empty token of the first page.
-    private func token(_ bytes: [UInt8]) throws(RPCError) -> PageToken? {
+    private func parseToken(_ bytes: [UInt8]) throws(RPCError) -> PageToken? {
         if bytes.isEmpty { return nil }
         guard let token = PageToken(bytes) else {
             throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page")
         }
         return token
+    }
+}
+
+// MARK: Snapshots
+
+/// Backups read a point-in-time snapshot of the shard. A plain GetShardContents uses none of these options.
+extension ContentsService {
+    private func validateSnapshotOptions(of request: GetShardContentsRequest) throws(RPCError) {
+        guard request.since.isNone || request.snapshot && !request.staleAllowed else {
+            throw RPCError(.invalidArgument, "since needs snapshot, and cannot be combined with stale_allowed")
+        }
+    }
+
+    private func beginSnapshotPage(
+        _ request: GetShardContentsRequest,
+        after dependency: Dependency,
+        _ exchange: ActiveRequest
+    ) throws(RPCError) -> LongReply {
+        let token = try parseToken(request.pageToken)
+        let page = try SnapshotPageBuilder(
+            loop,
+            request,
+            token: token,
+            owner: exchange.request.pointee.caller.id,
+            after: dependency,
+            now: exchange.now
+        )
+        return gate.begin(page, exchange)
     }
 }
 

@@ -4,12 +4,13 @@ import KVReplica
 import KVServerProtocol
 import KVWire
 
-/// The only way by which a reply leaves a shard, for one event loop. It holds each reply until the version on which it
-/// depends is committed (rule S4 of docs/replication.md), and forwards what only the primary can answer.
+/// Keeps clients from seeing uncommitted data. Every response from a shard passes through its event loop's gate, which
+/// holds the response until the version that it depends on is committed (rule S4 of docs/replication.md). The gate also
+/// forwards requests that only the primary can answer.
 ///
-/// A service has no access to a connection. It gives the gate a reply together with its `Dependency`.
+/// Services cannot write to a connection. They pass each response to the gate, together with its `Dependency`.
 final class CommitGate {
-    /// What the gate must know of a request in order to hold or forward it.
+    /// The properties of a request that the gate needs in order to hold or forward it.
     struct Call {
         let shard: Int
         /// The key under which `shardkv top` lists the request if it is slow.
@@ -19,12 +20,12 @@ final class CommitGate {
         /// Whether the request could have a call id, but has none. The gate then assigns one, so that it can retry the
         /// call at the next primary if the local replica is dropped during the wait (S5).
         var needsID = false
-        /// For a write, which waits for a primary that is taking over: the view that its caller has named.
+        /// The view that the caller of a write specified. Nil for reads: only writes wait for a primary to take over.
         var writeView: UInt64?
     }
 
-    /// How often held answers are checked for expired deadlines, in milliseconds.
-    private static var deadlineCheckPeriod: UInt64 { 100 }
+    /// How often pending responses are checked for expired deadlines.
+    private static var deadlineCheckMilliseconds: UInt64 { 100 }
 
     private let loop: LoopContext
     private let node: Node
@@ -32,16 +33,17 @@ final class CommitGate {
     private let channel: ReplyChannel
     private let receipts: ReceiptQueue
     private let takeovers: TakeoverQueue
-    private let runs: RunExecutor
+    /// Used only to name a Redis command in the slow log.
+    private let redisExecutor: RunExecutor
     private let held = UnsafeMutablePointer<PendingResponses>.allocate(capacity: 1)
-    /// For each shard, the numbers of the watchers whose changes wait.
+    /// The watchers whose changes are waiting for a commit, by shard.
     @exclusivity(unchecked) private var watchers: [Int: [(number: Int, dependency: Dependency)]] = [:]
     @exclusivity(unchecked) private var deadlineCheckAt = MonotonicTime.zero
 
-    // Copied from the parts above, to save each request an indirection.
+    // Cached from the components above, to save each request an indirection.
     private let table: ShardTable
     private let answers: any DeferredResponseSink
-    private let longestCall: UInt64
+    private let longestCallMilliseconds: UInt64
 
     init(_ loop: LoopContext, router: RequestRouter, takeovers: TakeoverQueue, runs: RunExecutor, channel: ReplyChannel)
     {
@@ -49,12 +51,12 @@ final class CommitGate {
         node = loop.node
         self.router = router
         self.takeovers = takeovers
-        self.runs = runs
+        redisExecutor = runs
         self.channel = channel
         receipts = ReceiptQueue(loop, channel: channel)
         table = loop.table
         answers = channel.answers
-        longestCall = node.times.longestCall
+        longestCallMilliseconds = node.times.longestCall
         let client = node.context.secretNumber(for: "calls of loop \(loop.index)")
         held.initialize(to: PendingResponses(shardCount: node.shardCount, client: client, budget: node.budget))
     }
@@ -69,8 +71,9 @@ final class CommitGate {
         table.readCommitted(get, at: target, now: exchange.now, reply: channel.reply(to: exchange))
     }
 
-    /// Runs `body` under the shard's lock, and then sends, holds or forwards the request, as its outcome demands.
-    /// - Returns: a refusal with which the caller must answer, or nil if the gate has taken over.
+    /// Runs `body` under the shard's lock. Depending on the result, sends or holds the response, or forwards the
+    /// request.
+    /// - Returns: a refusal that the caller must send, or nil if the request needs no further handling.
     @inline(__always)
     func serve(
         _ call: Call,
@@ -80,35 +83,29 @@ final class CommitGate {
         serve(call, exchange) { replica, reply, _ in body(&replica, reply) }
     }
 
-    /// Serves a write. Unlike a read, it needs its id before it executes, and must know by then whether there is memory
-    /// to hold its reply.
+    /// Serves a write, such as Set or Delete. Unlike a read, a write needs its call id before it executes, and the
+    /// memory to hold its response must also be checked beforehand.
     func execute(_ mutation: Mutation, at hashes: KeyHashes, of shard: Int, _ exchange: ActiveRequest) -> Refusal? {
         var write = Write(mutation, owner: exchange.request.pointee.callOwner)
-        write.heldBytes =
-            held.pointee.bytes(of: shard, .write) + (write.hasAssignedID ? exchange.request.pointee.payload.count : 0)
+        let retainedRequestBytes = write.hasAssignedID ? exchange.request.pointee.payload.count : 0
+        write.heldBytes = held.pointee.bytes(of: shard, .write) + retainedRequestBytes
         write.uncommittedBytes = held.pointee.loggedBytes
         let mayForward = write.view == View.Number.none || exchange.request.pointee.isRouted
         let call = Call(shard: shard, key: mutation.key, mayForward: mayForward, writeView: write.view)
-        return serve(call, exchange) { replica, reply, notes in
+        return serve(call, exchange) { replica, reply, context in
             if write.hasAssignedID {
                 write.call = held.pointee.assignID(of: shard, .write, began: replica.newCallTime(now: exchange.now))
             }
-            let before = replica.appendedBytes
-            let outcome = replica.execute(
-                mutation,
-                at: hashes,
-                as: write,
-                now: exchange.now,
-                reply: reply
-            )
-            notes.loggedBytes = replica.appendedBytes - before
-            if write.hasAssignedID, case .reply = outcome { notes.assignedID = write.call }
+            let appendedBytesBefore = replica.appendedBytes
+            let outcome = replica.execute(mutation, at: hashes, as: write, now: exchange.now, reply: reply)
+            context.loggedBytes = replica.appendedBytes - appendedBytesBefore
+            if write.hasAssignedID, case .reply = outcome { context.assignedID = write.call }
             return outcome
         }
     }
 
-    /// What is kept with a held reply, besides its request.
-    private struct Notes {
+    /// The details that are stored with a pending response, in addition to the request.
+    private struct ResponseContext {
         var key = UnsafeRawBufferPointer(start: nil, count: 0)
         var assignedID = CallID.none
         var loggedBytes = 0
@@ -118,16 +115,16 @@ final class CommitGate {
     private func serve(
         _ call: Call,
         _ exchange: ActiveRequest,
-        _ body: (inout ShardReplica, borrowing ResponseWriter, inout Notes) -> RequestDisposition
+        _ body: (inout ShardReplica, borrowing ResponseWriter, inout ResponseContext) -> RequestDisposition
     ) -> Refusal? {
         let start = channel.output(of: exchange).count
-        var notes = Notes(key: call.key)
+        var context = ResponseContext(key: call.key)
         var mustWait = false
-        var ofRefusal: Dependency?
+        var refusalDependency: Dependency?
         let outcome = loop.withReplica(call.shard) { replica in
-            let outcome = body(&replica, channel.reply(to: exchange), &notes)
+            let outcome = body(&replica, channel.reply(to: exchange), &context)
             if case .refuse(let refusal) = outcome, refusal.dependsOnRecords {
-                ofRefusal = replica.dependencyOnAllRecords
+                refusalDependency = replica.dependencyOnAllRecords
             }
             if case .needsPrimary = outcome, let view = call.writeView {
                 mustWait = takeovers.expectsTakeover(of: &replica, view: view)
@@ -135,31 +132,32 @@ final class CommitGate {
             guard case .reply(let dependency) = outcome else { return outcome }
             mustWait = replica.mustWait(for: dependency, notifying: loop.loopBit)
             if mustWait, call.needsID, let need = dependency.need {
-                notes.assignedID = held.pointee.assignID(
-                    of: call.shard,
-                    need,
-                    began: replica.newCallTime(now: exchange.now)
-                )
+                let callTime = replica.newCallTime(now: exchange.now)
+                context.assignedID = held.pointee.assignID(of: call.shard, need, began: callTime)
             }
             return outcome
         }
         switch outcome {
-        case .reply(let dependency): return mustWait ? hold(from: start, until: dependency, notes, exchange) : nil
+        case .reply(let dependency):
+            // The response is already in the output, and is sent unless `hold` removes it.
+            guard mustWait else { return nil }
+            return hold(from: start, until: dependency, context, exchange)
         case .refuse(let refusal):
             channel.output(of: exchange).truncate(to: start)
-            return refuse(refusal, after: ofRefusal, of: call.shard, exchange)
+            return refuse(refusal, after: refusalDependency, of: call.shard, exchange)
         case .needsPrimary(let answerBytes):
             channel.output(of: exchange).truncate(to: start)
-            if mustWait, let view = call.writeView,
-                takeovers.add(exchange.request.pointee, view: view, of: call.shard, now: exchange.now)
-            {
-                return nil
+            if mustWait, let view = call.writeView {
+                let isQueued = takeovers.add(exchange.request.pointee, view: view, of: call.shard, now: exchange.now)
+                if isQueued { return nil }
             }
             guard call.mayForward else { return .wrongView(shard: call.shard) }
             return router.forward(exchange.request.pointee, of: call.shard, answerBytes: answerBytes, now: exchange.now)
         }
     }
 
+    /// Handles a request that the replica has refused. A refusal that reveals something about the records has a
+    /// `dependency`, and waits for the commit like any other response.
     @inline(never)
     private func refuse(_ refusal: Refusal, after dependency: Dependency?, of shard: Int, _ exchange: ActiveRequest)
         -> Refusal?
@@ -181,7 +179,7 @@ final class CommitGate {
         return nil
     }
 
-    /// Whether the refusal is for a lack of memory that may end by itself (R13).
+    /// Whether the refusal is caused by a memory shortage that may be temporary (R13).
     private func mayRegainMemory(after refusal: Refusal, of shard: Int, now: MonotonicTime) -> Bool {
         let isFullHere: Bool
         switch refusal {
@@ -211,7 +209,9 @@ final class CommitGate {
     /// Holds the frame that begins at `start` if it must wait. The caller does not hold the shard's lock.
     private func finish(from start: Int, after dependency: Dependency, _ exchange: ActiveRequest) {
         guard mustWait(for: dependency) else { return }
-        if let refusal = hold(from: start, until: dependency, Notes(), exchange) { router.refuse(refusal, exchange) }
+        if let refusal = hold(from: start, until: dependency, ResponseContext(), exchange) {
+            router.refuse(refusal, exchange)
+        }
     }
 
     private func mustWait(for dependency: Dependency) -> Bool {
@@ -225,8 +225,8 @@ final class CommitGate {
         receipts.receive(mutation, of: shard, exchange)
     }
 
-    /// Takes the changes that a watcher has read. If they must wait, the watcher is woken when that may be over, and
-    /// then calls `recheck`.
+    /// Gates the changes that a watcher has read. If they are not committed yet, the gate wakes the watcher when the
+    /// wait may be over, and the watcher then calls `recheck`.
     func admit(_ changes: [WatchResponse.Change], after dependency: Dependency, for watcher: Int) -> GatedChanges {
         guard mustWait(for: dependency) else { return GatedChanges(changes, awaited: nil) }
         loop.look(at: dependency.shard)
@@ -247,7 +247,12 @@ final class CommitGate {
     /// Removes the frame that begins at `start` from the output, and keeps it until its dependency is met.
     /// - Returns: a refusal if there is no memory for it.
     @inline(__always)
-    private func hold(from start: Int, until dependency: Dependency, _ notes: Notes, _ exchange: ActiveRequest)
+    private func hold(
+        from start: Int,
+        until dependency: Dependency,
+        _ context: ResponseContext,
+        _ exchange: ActiveRequest
+    )
         -> Refusal?
     {
         guard let need = dependency.need else { return nil }
@@ -255,29 +260,29 @@ final class CommitGate {
         let output = channel.output(of: exchange)
         let frame = UnsafeRawBufferPointer(start: output.base + start, count: output.count - start)
         defer { output.truncate(to: start) }
-        // A write has checked its memory before it executed, and has told the loop that sends its entry.
+        // A write has already checked the memory budget, and has notified the loop that replicates its entry.
         if need != .write {
-            let bytes = frame.count + (notes.assignedID.isNone ? 0 : request.payload.count)
+            let bytes = frame.count + (context.assignedID.isNone ? 0 : request.payload.count)
             guard node.budget.admits(shardBytes: held.pointee.bytes(of: dependency.shard, need) + bytes) else {
                 return .overloaded
             }
             loop.look(at: dependency.shard)
         }
-        let subject = request.method == .run ? SlowCallSummary(runs) : SlowCallSummary(request.method, key: notes.key)
+        let subject =
+            request.method == .run ? SlowCallSummary(redisExecutor) : SlowCallSummary(request.method, key: context.key)
+        let callDeadline = request.deadline(now: exchange.now, longestCall: longestCallMilliseconds)
         let answer = PendingResponses.Held(
             version: dependency.version,
             replicaID: dependency.replicaID,
             call: request.call,
             caller: request.caller,
             heldAt: exchange.now,
-            deadline: request.deadline(now: exchange.now, longestCall: longestCall).earlier(
-                by: request.isRouted ? request.replyMilliseconds : 0
-            ),
-            assignedID: notes.assignedID,
+            deadline: callDeadline.earlier(by: request.isRouted ? request.replyMilliseconds : 0),
+            assignedID: context.assignedID,
             requestID: request.requestID,
             method: request.method.rawValue,
             redis: subject.redis,
-            loggedBytes: notes.loggedBytes
+            loggedBytes: context.loggedBytes
         )
         held.pointee.hold(answer, frame: frame, request: request.payload, key: subject.key, of: dependency.shard, need)
         channel.lateCount += 1
@@ -285,16 +290,16 @@ final class CommitGate {
         return nil
     }
 
-    /// Whether a reply or a watcher waits for a commit of the shard.
+    /// Whether a response or a watcher waits for a commit of the shard.
     @inline(__always)
     func isHolding(for shard: Int) -> Bool {
         held.pointee.isHolding(for: shard) || !watchers.isEmpty && watchers[shard] != nil
     }
 
-    /// Sends the shard's replies whose versions `progress` has reached, and fails those that can no longer succeed.
+    /// Sends the shard's responses whose versions `progress` has reached, and fails those that can no longer succeed.
     /// - Parameters:
     ///   - wake: called with the number of each watcher whose wait is over.
-    ///   - observe: called for each of these replies.
+    ///   - observe: called for each of these responses.
     @inline(__always)
     func release(
         _ shard: Int,
@@ -327,11 +332,11 @@ final class CommitGate {
         if watchers[shard]?.isEmpty == true { watchers[shard] = nil }
     }
 
-    /// Once in each `deadlineCheckPeriod`, schedules a visit to all shards for which replies, receipts or writes wait.
+    /// Periodically schedules a visit to each shard that has waiting responses, receipts or writes.
     @inline(__always)
     func checkDeadlines(now: MonotonicTime) {
         guard now >= dueAt else { return }
-        deadlineCheckAt = now + Self.deadlineCheckPeriod
+        deadlineCheckAt = now + Self.deadlineCheckMilliseconds
         for shard in 1...node.shardCount where held.pointee.isHolding(for: shard) { loop.look(at: shard) }
         for shard in receipts.shards + takeovers.shards { loop.look(at: shard) }
     }

@@ -3,14 +3,18 @@ import KVReplica
 import KVStorage
 import KVWire
 
-/// Answers the requests for one key that need no entry, on a member with a lease (rule S6 of docs/replication.md).
+/// Serves Get and other reads of a single key. Any in-sync replica that holds a lease can answer them without appending
+/// a log entry (rule S6 of docs/replication.md).
 struct ReadService {
     let gate: CommitGate
     let locator: KeyLocator
 
+    /// Serves a Get. The fast path reads a committed record without taking the shard's lock.
+    /// - Returns: a refusal that the caller must send, or nil if the request needs no further handling.
     @inline(__always)
     func read(_ get: GetRequest.Borrowed, at target: KeyLocation, _ exchange: ActiveRequest) -> Refusal? {
-        gate.serveIfCommitted(get, at: target, exchange) ? nil : readUnderLock(get, exchange)
+        if gate.serveIfCommitted(get, at: target, exchange) { return nil }
+        return readUnderLock(get, exchange)
     }
 
     @inline(never)
@@ -23,9 +27,9 @@ struct ReadService {
 
     /// Answers any read of one key.
     /// - Parameters:
-    ///   - mayForward: whether a follower that cannot answer forwards the request, which `RequestRouter.forward` must
-    ///     then know. Otherwise it names the primary in its refusal.
-    ///   - respond: writes the reply from the key's record, which is nil if it has no value.
+    ///   - mayForward: whether a follower that cannot answer forwards the request to the primary. If true,
+    ///     `RequestRouter.forward` must support the method. If false, the follower's refusal names the primary.
+    ///   - respond: writes the response. The record is nil if the key has no value.
     func read(
         key: UnsafeRawBufferPointer,
         mayForward: Bool = false,
@@ -37,9 +41,8 @@ struct ReadService {
         case .refused(let refusal): return refusal
         case .elsewhere(let shard): return .notHosted(shard: shard)
         case .here(let target):
-            return gate.serve(.init(shard: target.shard, key: key, mayForward: mayForward), exchange) {
-                replica,
-                reply in
+            let call = CommitGate.Call(shard: target.shard, key: key, mayForward: mayForward)
+            return gate.serve(call, exchange) { replica, reply in
                 replica.read(key: key, at: target.hashes, returnsValue: returnsValue, now: exchange.now) {
                     respond($0, reply)
                 }
@@ -47,7 +50,7 @@ struct ReadService {
         }
     }
 
-    /// Answers a Touch with slack like a read if it can, and otherwise like any write.
+    /// Serves a Touch with slack as a read if possible, and otherwise executes it as a write.
     @inline(never)
     func touch(_ touch: TouchWrite, at target: KeyLocation, _ exchange: ActiveRequest) -> Refusal? {
         let mutation = Mutation.touch(touch)
@@ -61,6 +64,7 @@ struct ReadService {
         let refusal = gate.serve(call, exchange) { replica, reply in
             replica.read(touch, at: target.hashes, as: write, now: exchange.now, reply: reply)
         }
-        return refusal == nil ? nil : gate.execute(mutation, at: target.hashes, of: target.shard, exchange)
+        if refusal == nil { return nil }
+        return gate.execute(mutation, at: target.hashes, of: target.shard, exchange)
     }
 }

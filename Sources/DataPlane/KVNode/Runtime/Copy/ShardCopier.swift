@@ -9,19 +9,29 @@ import KVWire
 /// One attempt to fill a joining replica from a member, page by page, with GetShardContents (rules S8, S9 and R9 of
 /// docs/replication.md). New writes arrive meanwhile as the primary's entries.
 ///
-/// The replica's `CatchUp` says what to do next, and keeps the progress. So an attempt may fail at any point, and the
-/// next one goes on from there.
+/// The replica's `CatchUp` chooses the next step and records the progress. An attempt may therefore fail at any point,
+/// and the next attempt resumes from there.
 struct ShardCopier: Sendable {
     /// The estimated work of one slice of a scan over local records, in nanoseconds.
     static let sliceBudget = 300_000
-    /// About what a record takes in memory besides its key and its value.
+    /// The approximate memory that a record uses in addition to its key and value.
     private static let recordOverheadBytes = 48
-    /// How many records a request may name as known, by the size limit of its method.
+    /// The most records that a request may list as already known without exceeding the request size limit.
     private static let maxKnownRecords = 6000
+    /// Each record's summary consists of two words: a hash and a stamp.
+    private static let wordsPerSummary = 2
+    /// How many bytes of a slice's budget are charged for checking one summary.
+    private static let summaryCostBytes = 32
+    /// A slice of a merge ends once it reaches the memory limit divided by this number.
+    private static let slicesPerMemoryLimit = 512
+    private static let slicePauseMilliseconds: UInt64 = 1
+    private static let minEntryPollMilliseconds: UInt64 = 2
+    private static let diskPollMilliseconds: UInt64 = 5
+    private static let memoryPollMilliseconds: UInt64 = 20
 
     let handle: ReplicaHandle
     let source: String
-    /// It is greater than those of the shard's earlier attempts.
+    /// Identifies this attempt. Later attempts for the same shard have greater ids.
     let id: UInt64
     let task: NodeTask
     let copies: ShardCopyManager
@@ -39,7 +49,7 @@ struct ShardCopier: Sendable {
             try handle.update { $0.beginCopy(id: id) }
             try await copyRecords()
             if !node.ablations.contains(.copyCalls) { try await copyCalls() }
-            try change { $0.noteAllPagesCopied() }
+            try updateReplica { $0.noteAllPagesCopied() }
         }
         try handle.update { $0.complete() }
         try await flush()
@@ -48,7 +58,7 @@ struct ShardCopier: Sendable {
 
     private func copyRecords() async throws(RPCError) {
         let budget = node.slices.scanBudget(Self.sliceBudget)
-        while let step = try change({ $0.nextCopyStep() }) {
+        while let step = try updateReplica({ $0.nextCopyStep() }) {
             switch step {
             case .fetch(let pass): try await copy(pass)
             case .compareDigests: try await compareDigests()
@@ -67,7 +77,7 @@ struct ShardCopier: Sendable {
         if isRepair { try await advance(&pass) }
         let needsTurn = pass.isOfWholeShard && !pass.isComplete
         if needsTurn {
-            report { $0.obstacle = nil }
+            updateStatus { $0.obstacle = nil }
             let members = membership.read { $0.urgency(of: shard).members }
             try await task.wait { resume in copies.takeTurn(members: members) { resume(()) } }
         }
@@ -75,6 +85,7 @@ struct ShardCopier: Sendable {
         while !pass.isComplete { try await advance(&pass) }
     }
 
+    /// Copies the next page, or restarts the pass if the source no longer accepts the page token.
     private func advance(_ pass: inout CopyPass) async throws(RPCError) {
         do {
             try await copyPage(of: &pass)
@@ -86,10 +97,11 @@ struct ShardCopier: Sendable {
 
     private func restart(_ pass: inout CopyPass) {
         RareBranch.passRestarted.reach()
-        report { $0.noteSetback(.changedSource, now: node.environment.now) }
+        updateStatus { $0.noteSetback(.changedSource, now: node.environment.now) }
         pass.restart()
     }
 
+    /// Copies one page. A pass that compares first fetches summaries, and fetches records only if some are missing.
     private func copyPage(of pass: inout CopyPass) async throws(RPCError) {
         let start = node.environment.now
         var selection = pass.selection
@@ -99,14 +111,14 @@ struct ShardCopier: Sendable {
         }
         var page = try await fetch(selection, at: pass.pageToken)
         let known = try await confirm(page.summaries)
-        if known.count < page.summaries.count / 2 {
+        if known.count < page.summaries.count / Self.wordsPerSummary {
             selection.summarize = false
             selection.known = Array(known.prefix(Self.maxKnownRecords))
             page = try await fetch(selection, at: pass.pageToken)
         }
         try await merge(page.values)
         pass.advance(past: page, from: source)
-        try change { $0.notePage(of: pass, purgeVersion: page.purgeVersion) }
+        try updateReplica { $0.notePage(of: pass, purgeVersion: page.purgeVersion) }
         try reportProgress(of: pass)
         try await pace(after: page, since: start)
     }
@@ -116,8 +128,8 @@ struct ShardCopier: Sendable {
         // Digests do not cover deadlines, so uncertain ones make all buckets suspect.
         let digests = try hasUncertainDeadlines ? [] : try await fetch(ShardCopy(part: .digests)).digests
         if digests.isEmpty { RareBranch.uncertainDeadlines.reach() }
-        try change { $0.compare(digests: digests) }
-        report { $0.noteSetback(.missedDeletes, now: node.environment.now) }
+        try updateReplica { $0.compare(digests: digests) }
+        updateStatus { $0.noteSetback(.missedDeletes, now: node.environment.now) }
     }
 
     /// Copies the deduplication table.
@@ -125,7 +137,8 @@ struct ShardCopier: Sendable {
         var token: [UInt8] = []
         repeat {
             let page = try await fetch(ShardCopy(part: .calls), at: token)
-            guard try change({ $0.merge(callPage: page.calls) }) else {
+            let isWellFormed = try updateReplica { $0.merge(callPage: page.calls) }
+            guard isWellFormed else {
                 throw RPCError(.internal, "\(source) has sent a malformed deduplication table")
             }
             token = page.nextPageToken
@@ -140,7 +153,7 @@ struct ShardCopier: Sendable {
     {
         try await waitForDisk()
         var selection = selection
-        selection.view = try change { $0.willRequestPage() }
+        selection.view = try updateReplica { $0.willRequestPage() }
         let request = GetShardContentsRequest(
             shard: shard,
             pageToken: token,
@@ -158,12 +171,13 @@ struct ShardCopier: Sendable {
     /// Returns the ids of the summarized records that the replica has.
     private func confirm(_ summaries: [UInt64]) async throws(RPCError) -> [UInt64] {
         let isLate = try lateDeadlines()
-        let sliceCount = 2 * max(1, node.slices.pageBytes / 32)
+        let wordsPerSlice = Self.wordsPerSummary * max(1, node.slices.pageBytes / Self.summaryCostBytes)
         var known: [UInt64] = []
-        for start in stride(from: 0, to: summaries.count, by: sliceCount) {
-            if start > 0 { try await sleep(milliseconds: 0) }
-            try change { replica in
-                for index in stride(from: start, to: min(start + sliceCount, summaries.count - 1), by: 2) {
+        for start in stride(from: 0, to: summaries.count, by: wordsPerSlice) {
+            if start > 0 { try await yieldToOtherWork() }
+            try updateReplica { replica in
+                let end = min(start + wordsPerSlice, summaries.count - 1)
+                for index in stride(from: start, to: end, by: Self.wordsPerSummary) {
                     let summary = RecordSummary(hash: summaries[index], stamp: summaries[index + 1])
                     if replica.confirm(summary, unless: isLate) { known.append(summary.id) }
                 }
@@ -174,55 +188,66 @@ struct ShardCopier: Sendable {
 
     /// Merges a page that has just arrived.
     ///
-    /// Many pages may arrive together, on the event loop for whose answers all commits wait. So that loop merges only
-    /// the first slice of each, and a timer's thread the others.
+    /// Many pages may arrive at once on the event loop that handles replication, and blocking that loop would delay all
+    /// commits. The loop therefore merges only the first slice of each page, and a timer thread merges the rest.
     private func merge(_ values: [ShardValue]) async throws(RPCError) {
         let arrival = node.environment.now
         let isLate = try lateDeadlines()
-        let limit = node.pool.limitBytes
-        let sliceBytes = min(node.slices.pageBytes, limit == 0 ? .max : max(1, limit / 512))
-        var rest = values[...]
-        while !rest.isEmpty {
+        let limitBytes = node.pool.limitBytes
+        let sliceBytes = min(
+            node.slices.pageBytes,
+            limitBytes == 0 ? .max : max(1, limitBytes / Self.slicesPerMemoryLimit)
+        )
+        var remaining = values[...]
+        while !remaining.isEmpty {
             var bytes = 0
-            let slice = rest.prefix { value in
+            let slice = remaining.prefix { value in
                 defer { bytes += value.key.count + value.value.count + Self.recordOverheadBytes }
                 return bytes < sliceBytes
             }
             try await waitForMemory()
-            guard try change({ $0.merge(slice, isLate: isLate, now: arrival) }) else { throw lackOfMemory() }
-            rest = rest.dropFirst(slice.count)
-            if !rest.isEmpty { try await sleep(milliseconds: 0) }
+            let didFit = try updateReplica { $0.merge(slice, isLate: isLate, now: arrival) }
+            guard didFit else { throw outOfMemoryError() }
+            remaining = remaining.dropFirst(slice.count)
+            if !remaining.isEmpty { try await yieldToOtherWork() }
         }
     }
 
     // MARK: The replica
 
     /// Runs `body` under the shard's lock, unless the replica is dropped or complete, or a later attempt has begun.
-    private func change<Result>(_ body: (inout ShardReplica) -> Result) throws(RPCError) -> Result {
-        let result = try handle.update { $0.copyID == id && $0.markInconsistent() ? Result?.some(body(&$0)) : nil }
+    private func updateReplica<Result>(_ body: (inout ShardReplica) -> Result) throws(RPCError) -> Result {
+        let result = try handle.update { replica -> Result? in
+            guard replica.copyID == id, replica.markInconsistent() else { return nil }
+            return .some(body(&replica))
+        }
         guard let result else { throw .replicaEnded }
         return result
     }
 
-    /// Runs one slice of a scan over the replica's own records, and lets requests have their turn.
+    /// Throws if this attempt may no longer change the replica.
+    private func checkIsCurrentAttempt() throws(RPCError) { try updateReplica { _ in } }
+
+    /// Runs one slice of a scan over the replica's own records, and then pauses so that requests can be served.
     private func runSlice(_ body: (inout ShardReplica) -> Void) async throws(RPCError) {
         try await waitForDisk()
-        try change(body)
-        report { $0.noteAdvance(to: 0, now: node.environment.now) }
-        try await sleep(milliseconds: 1)
+        try updateReplica(body)
+        updateStatus { $0.noteAdvance(to: 0, now: node.environment.now) }
+        try await sleep(milliseconds: Self.slicePauseMilliseconds)
     }
 
-    /// Whether the expiry times from the disk may be late, so that the member's must replace them.
+    /// Whether the expiry times loaded from disk may be too late, and must be replaced with those of the source.
     private var hasUncertainDeadlines: Bool {
         get throws(RPCError) {
-            try change { $0.catchUp?.hasDiskDeadlines == true } && handle.replicas.deadlines.areUncertain
+            try updateReplica { $0.catchUp?.hasDiskDeadlines == true } && handle.replicas.deadlines.areUncertain
         }
     }
 
-    /// Returns a test for the records that have such an expiry time.
+    /// Returns a predicate that matches the records whose expiry time may be too late.
     private func lateDeadlines() throws(RPCError) -> (RecordView) -> Bool {
         guard try hasUncertainDeadlines else { return { _ in false } }
-        // These will be exact once the time is agreed, which the member's may never be.
+        // Keep provisional expiry times. They become exact once the nodes agree on the time, whereas the source's may
+        // never be exact.
         let provisional = handle.replicas.deadlines.provisional(in: shard)
         return { $0.expiresAt != 0 && provisional?.contains($0) != true }
     }
@@ -233,41 +258,41 @@ struct ShardCopier: Sendable {
     private func waitForEntries() async throws(RPCError) {
         let start = node.environment.now
         while try !handle.update({ $0.isCaughtUp }) {
-            let waited = node.environment.now.milliseconds(since: start)
-            guard waited <= node.times.silence else {
+            let waitedMilliseconds = node.environment.now.milliseconds(since: start)
+            guard waitedMilliseconds <= node.times.silence else {
                 throw RPCError(.unavailable, "the primary's entries do not arrive", reason: .notReady)
             }
-            try await sleep(milliseconds: 2 + waited / 2)
+            try await sleep(milliseconds: Self.minEntryPollMilliseconds + waitedMilliseconds / 2)
         }
     }
 
     /// Waits while the disk is behind. Otherwise a fast network would overflow the write-ahead log's buffer.
     private func waitForDisk() async throws(RPCError) {
         while let log = node.log, log.records.isBusy {
-            try change { _ in }
+            try checkIsCurrentAttempt()
             RareBranch.copyWaitsForDisk.reach()
-            report { $0.obstacle = .disk }
+            updateStatus { $0.obstacle = .disk }
             log.flushSoon()
-            try await sleep(milliseconds: 5)
+            try await sleep(milliseconds: Self.diskPollMilliseconds)
         }
     }
 
     /// Waits while memory is being freed (R13).
     private func waitForMemory() async throws(RPCError) {
         while true {
-            try change { _ in }
+            try checkIsCurrentAttempt()
             switch membership.memory.admission(to: shard, membership) {
             case .now: return
-            case .never: throw lackOfMemory()
+            case .never: throw outOfMemoryError()
             case .later:
                 RareBranch.copyWaitsForMemory.reach()
-                report { $0.obstacle = .memory }
-                try await sleep(milliseconds: 20)
+                updateStatus { $0.obstacle = .memory }
+                try await sleep(milliseconds: Self.memoryPollMilliseconds)
             }
         }
     }
 
-    private func lackOfMemory() -> RPCError {
+    private func outOfMemoryError() -> RPCError {
         RareBranch.noMemoryForCopy.reach()
         let message = "the memory limit of \(node.pool.limitBytes) bytes is reached: raise --max-memory"
         return RPCError(.resourceExhausted, message, reason: .memoryFull)
@@ -276,22 +301,25 @@ struct ShardCopier: Sendable {
     /// Waits until all of the replica's records are on the disk (R14). It retries while the disk fails.
     private func flush() async throws(RPCError) {
         guard let log = node.log, !node.ablations.contains(.kept) else { return }
-        report { $0.obstacle = .disk }
+        updateStatus { $0.obstacle = .disk }
         while try await !task.wait({ log.whenFlushed($0) }) {
             try await sleep(milliseconds: node.times.heartbeat)
             try handle.update { _ in }
         }
     }
 
-    /// Keeps the rate limit. That may be more than a slow or busy host can spare, so a copy that only moves a replica
-    /// also rests for as long as its page has taken, up to a heartbeat.
+    /// Pauses to enforce the copy rate limit. Even that rate may overload a slow or busy host, so a copy that only
+    /// moves a replica pauses at least as long as the page took, up to one heartbeat interval.
     private func pace(after page: GetShardContentsResponse, since start: MonotonicTime) async throws(RPCError) {
         let now = node.environment.now
         let isRepair = isRepair
-        let rest = isRepair || page.values.isEmpty ? 0 : min(now.milliseconds(since: start), node.times.heartbeat)
-        let pause = max(rest, copies.pause(after: page.copiedBytes, isRepair: isRepair, now: now))
+        let idleMilliseconds =
+            isRepair || page.values.isEmpty ? 0 : min(now.milliseconds(since: start), node.times.heartbeat)
+        let pause = max(idleMilliseconds, copies.pause(after: page.copiedBytes, isRepair: isRepair, now: now))
         if pause > 0 { try await sleep(milliseconds: pause) }
     }
+
+    private func yieldToOtherWork() async throws(RPCError) { try await sleep(milliseconds: 0) }
 
     private func sleep(milliseconds: UInt64) async throws(RPCError) {
         try await task.wait { resume in node.environment.after(milliseconds: milliseconds) { resume(()) } }
@@ -299,17 +327,22 @@ struct ShardCopier: Sendable {
 
     // MARK: Status
 
-    private func report(_ body: (inout CopyStatus) -> Void) { copies.update(shard, id: id, body) }
+    private func updateStatus(_ body: (inout CopyStatus) -> Void) { copies.update(shard, id: id, body) }
 
-    /// A pass that only makes up for an absence brings the copy no closer to its end.
+    /// Reports how far the copy has advanced. An extra pass that only fetches missed changes does not count.
     private func reportProgress(of pass: CopyPass) throws(RPCError) {
-        let (stepCount, stripeCount) = try change { ($0.catchUp?.steps.count ?? 0, $0.records?.stripeCount ?? 1) }
+        let (stepCount, stripeCount) = try updateReplica {
+            ($0.catchUp?.steps.count ?? 0, $0.records?.stripeCount ?? 1)
+        }
         guard stepCount == 1, let cursor = PageToken(pass.pageToken)?.cursor else { return }
-        report { $0.noteAdvance(to: cursor.share(ofStripes: stripeCount), now: node.environment.now) }
+        updateStatus { $0.noteAdvance(to: cursor.share(ofStripes: stripeCount), now: node.environment.now) }
     }
 }
 
 extension GetShardContentsResponse {
     /// The bytes of the page's keys, values and summaries.
-    fileprivate var copiedBytes: Int { values.reduce(8 * summaries.count) { $0 + $1.key.count + $1.value.count } }
+    fileprivate var copiedBytes: Int {
+        let summaryBytes = summaries.count * MemoryLayout<UInt64>.size
+        return values.reduce(summaryBytes) { $0 + $1.key.count + $1.value.count }
+    }
 }

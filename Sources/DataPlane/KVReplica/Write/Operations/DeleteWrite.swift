@@ -1,6 +1,6 @@
 import KVWire
 
-/// Removes a key's value.
+/// Delete: removes a key's value, unless the request has a condition that does not hold.
 package struct DeleteWrite: WriteOperation {
     let request: DeleteRequest.Borrowed
 
@@ -8,7 +8,8 @@ package struct DeleteWrite: WriteOperation {
 
     func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) {
         let item = draft.find(request.key)
-        guard try draft.begin(item, if: request.condition, withValue: request.withOldValue, response) else { return }
+        let conditionHolds = try draft.begin(item, if: request.condition, withValue: request.withOldValue, response)
+        guard conditionHolds else { return }
         draft.delete(item)
     }
 }
