@@ -81,26 +81,26 @@ package struct ShardTable: @unchecked Sendable {
 
     /// The fast path of a Get, which locks only the key's stripe. It applies if the replica has a lease and the record
     /// is committed and not expired, or if the caller allows a stale read.
-    /// - Returns: whether it has written the reply, which then need not wait.
+    /// - Returns: whether it has written the response, which then need not wait.
     package func readCommitted(
         _ get: GetRequest.Borrowed,
-        at target: KeyLocation,
+        at location: KeyLocation,
         now: MonotonicTime,
-        reply: borrowing ResponseWriter
+        writer: borrowing ResponseWriter
     )
         -> Bool
     {
-        let gate = gate(target.shard)
-        target.stripe.lock()
-        defer { target.stripe.unlock() }
+        let gate = gate(location.shard)
+        location.stripe.lock()
+        defer { location.stripe.unlock() }
         let isClear =
-            gate.pointee.store.load(ordering: .sequentiallyConsistent) == target.store
-            && hasLease(target.shard, now: now)
-        let record = target.stripe.find(get.key, hash: target.hashes.hash)
+            gate.pointee.store.load(ordering: .sequentiallyConsistent) == location.store
+            && hasLease(location.shard, now: now)
+        let record = location.stripe.find(get.key, hash: location.hashes.hash)
         let readable = gate.pointee.readable.load(ordering: .acquiring)
         let isSettled = record.map { $0.version.rawValue <= readable && !$0.isExpired(at: now) } ?? (readable > 0)
         guard isClear && isSettled || get.staleAllowed else { return false }
-        reply.write(record, for: get, now: now)
+        writer.write(record, for: get, now: now)
         return true
     }
 

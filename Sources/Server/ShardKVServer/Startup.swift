@@ -268,7 +268,7 @@ struct Startup {
             copyOptions: configuration.copyOptions,
             ablations: configuration.ablations,
             log: data?.log,
-            found: data?.found,
+            replayed: data?.found,
             quarantineFolder: data?.quarantineFolder,
             environment: environment,
             report: { [logger] in logger.report($0) }
@@ -322,7 +322,7 @@ struct Startup {
         }
         let rules = configuration.security.rules?.rules
         return EpollServer(configuration: serverConfiguration, logger: logger, dialer: dialer) { _, answers in
-            node.makeHandler(answers: answers, rules: rules)
+            node.makeHandler(sink: answers, rules: rules)
         }
     }
 

@@ -83,7 +83,7 @@ package final class SimulatedLoop: @unchecked Sendable {
         self.environment = environment
         self.batchSize = batchSize
         random = SeededRandom(seed: seed)
-        handler = node.makeHandler(answers: mailbox, rules: rules)
+        handler = node.makeHandler(sink: mailbox, rules: rules)
         mailbox.loop = self
     }
 

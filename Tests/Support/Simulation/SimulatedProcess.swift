@@ -100,7 +100,7 @@ package final class SimulatedProcess {
             ablations: Ablations(ablations),
             bucketCount: Self.bucketCount,
             log: data?.log,
-            found: data?.found,
+            replayed: data?.found,
             quarantineFolder: quarantineFolder,
             environment: environment,
             report: report

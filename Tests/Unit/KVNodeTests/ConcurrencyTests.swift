@@ -35,7 +35,7 @@ import Testing
     }
 
     private static func use(_ node: Node, worker: UInt8) {
-        let handler = node.makeHandler(answers: World())
+        let handler = node.makeHandler(sink: World())
         let output = OutputBuffer()
         for round in 0..<3000 {
             let key = [worker, UInt8(round % 50)]

@@ -61,7 +61,7 @@ final class Server {
             environment: world
         )
         node.redis.configure(shape: .standard, makeScriptRunner: scripts)
-        handler = node.makeHandler(answers: world, rules: rules)
+        handler = node.makeHandler(sink: world, rules: rules)
         connection = ServerConnection(limit: node.settings.requestLimit, number: 1)
         handler.accepted(connection: 1, from: "")
         let hello = exchange(Preface.bytes)

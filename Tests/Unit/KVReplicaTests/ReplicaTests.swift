@@ -141,16 +141,16 @@ private final class Host {
         let frames = ResponseFrames()
         let output = OutputBuffer()
         defer { withExtendedLifetime((decoder, frames, output)) {} }
-        let outcome = try request.encoded().withUnsafeBytes { payload in
+        let disposition = try request.encoded().withUnsafeBytes { payload in
             decoder.reset(firstPayloadBytes: payload.count)
             let mutation = try #require(Mutation.decode(.increment, payload, decoder))
             let write = Write(mutation, owner: .unrestricted)
-            let reply = ResponseWriter(frames: .passUnretained(frames), output: .passUnretained(output), requestID: 1)
+            let writer = ResponseWriter(frames: .passUnretained(frames), output: .passUnretained(output), requestID: 1)
             return withReplica {
-                $0.execute(mutation, at: KeyHashes(mutation.key, pool), as: write, now: clocks.now, reply: reply)
+                $0.execute(mutation, at: KeyHashes(mutation.key, pool), as: write, now: clocks.now, writer: writer)
             }
         }
-        guard case .reply(let dependency) = outcome else { throw RPCError(.internal, "\(outcome)") }
+        guard case .reply(let dependency) = disposition else { throw RPCError(.internal, "\(disposition)") }
         return dependency
     }
 

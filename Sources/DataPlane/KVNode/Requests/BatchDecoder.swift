@@ -7,13 +7,13 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// Turns a batch of frames into validated, authorized commands, and prefetches the memory that they will need. Looking
+/// Turns a batch of frames into validated, authorized requests, and prefetches the memory that they will need. Looking
 /// up a key takes two dependent cache misses, and prefetching overlaps the misses of a whole batch.
 final class BatchDecoder {
     private let locator: KeyLocator
     private let deadlines: CallDeadlines
     private let decoder = RequestDecoder()
-    private let commands = UnsafeMutablePointer<DecodedRequest>.allocate(capacity: ServerConnection.batchLimit)
+    private let results = UnsafeMutablePointer<DecodedRequest>.allocate(capacity: ServerConnection.batchLimit)
     private let identified = UnsafeMutablePointer<NodeRequest>.allocate(capacity: ServerConnection.batchLimit)
 
     // Copied from the loop's context, to save each request an indirection.
@@ -28,14 +28,14 @@ final class BatchDecoder {
     }
 
     deinit {
-        commands.deallocate()
+        results.deallocate()
         identified.deallocate()
     }
 
-    /// The commands of the last batch. They are valid until the next call of `decode`.
-    var decoded: UnsafePointer<DecodedRequest> { UnsafePointer(commands) }
-    /// The requests of those commands, with their callers.
-    var decodedRequests: UnsafePointer<NodeRequest> { UnsafePointer(identified) }
+    /// The decoded requests of the last batch. They are valid until the next call of `decode`.
+    var decodedRequests: UnsafePointer<DecodedRequest> { UnsafePointer(results) }
+    /// The same requests in encoded form, with their callers.
+    var identifiedRequests: UnsafePointer<NodeRequest> { UnsafePointer(identified) }
 
     /// Decodes requests until the decoder's arena is full, and returns how many it decoded: at least one.
     func decode(_ requests: UnsafeBufferPointer<RequestFrame>, now: StopwatchTime) -> Int {
@@ -46,8 +46,8 @@ final class BatchDecoder {
             let (request, verdict) = access.identify(requests[count])
             (identified + count).initialize(to: request)
             deadlines.apply(to: &identified[count], now: now)
-            (commands + count).initialize(to: command(identified[count], verdict))
-            if case .refused = commands[count], decoder.isFull, count > 0 { break }
+            (results + count).initialize(to: decodeRequest(identified[count], verdict))
+            if case .refused = results[count], decoder.isFull, count > 0 { break }
             count += 1
             // End the batch after an Authenticate, because the permissions of the following requests depend on its
             // result.
@@ -62,11 +62,11 @@ final class BatchDecoder {
     @inline(never)
     func decode(authorized request: NodeRequest) -> DecodedRequest {
         decoder.reset(firstPayloadBytes: request.payload.count)
-        return command(request, .admitted)
+        return decodeRequest(request, .admitted)
     }
 
     @inline(__always)
-    private func command(_ request: NodeRequest, _ verdict: AccessControl.Verdict) -> DecodedRequest {
+    private func decodeRequest(_ request: NodeRequest, _ verdict: AccessControl.Verdict) -> DecodedRequest {
         if verdict == .denied { return .denied }
         switch request.method.path {
         case .get:
@@ -74,10 +74,10 @@ final class BatchDecoder {
             if verdict == .limited, !get.allKeys(satisfy: { access.allows($0, to: .read, on: request.connection) }) {
                 return .denied
             }
-            return command(at: locator.locate(get), key: get.key) { .get(get, $0) }
+            return decodeRequest(at: locator.locate(get), key: get.key) { .get(get, $0) }
         case .write:
-            let command = write(request.method, request.payload, verdict, of: request)
-            return request.hasExpired ? command.expired : command
+            let decoded = write(request.method, request.payload, verdict, of: request)
+            return request.hasExpired ? decoded.expired : decoded
         case .replicate: return replicate(request, verdict)
         case .appendEntries:
             return AppendEntriesRequest.Borrowed(request.payload, decoder).map { .appendEntries($0) }
@@ -93,16 +93,16 @@ final class BatchDecoder {
         guard let request = ReplicateRequest.Borrowed(frame.payload, decoder) else { return .refused(.malformed) }
         let method = Method(rawValue: UInt16(clamping: request.writeMethod))
         guard method.path == .write else { return .refused(.notReplicable) }
-        let command = write(method, request.write, verdict, of: frame)
-        guard case .write(let mutation, let target) = command else { return command }
+        let decoded = write(method, request.write, verdict, of: frame)
+        guard case .write(let mutation, let location) = decoded else { return decoded }
         guard mutation.options.hasID else { return .refused(.notReplicable) }
         // The view of another shard may have the same number, and other members.
-        guard target.shard == request.shard else {
+        guard location.shard == request.shard else {
             return .refused(
                 .invalid("the key is of another shard: fetch the shard map, and route by its numShards and hashTags")
             )
         }
-        return .replicate(mutation, shard: target.shard)
+        return .replicate(mutation, shard: location.shard)
     }
 
     @inline(__always)
@@ -119,17 +119,17 @@ final class BatchDecoder {
             return .denied
         }
         if verdict != .admitted, !RedisLayoutGuard(access: access).admit(mutation, request) { return .layoutDenied }
-        return command(at: locator.locate(mutation), key: mutation.key) { .write(mutation, $0) }
+        return decodeRequest(at: locator.locate(mutation), key: mutation.key) { .write(mutation, $0) }
     }
 
     @inline(__always)
-    private func command(
-        at location: KeyLocator.Location,
+    private func decodeRequest(
+        at lookup: KeyLocator.Location,
         key: @autoclosure () -> UnsafeRawBufferPointer,
-        _ command: (KeyLocation) -> DecodedRequest
+        _ makeRequest: (KeyLocation) -> DecodedRequest
     ) -> DecodedRequest {
-        switch location {
-        case .here(let target): command(target)
+        switch lookup {
+        case .here(let location): makeRequest(location)
         case .elsewhere(let shard): .elsewhere(key: key(), shard: shard)
         case .refused(let refusal): .refused(refusal)
         }
@@ -137,18 +137,18 @@ final class BatchDecoder {
 
     private func prefetch(_ count: Int) {
         for index in 0..<count {
-            guard let target = commands[index].target else { continue }
-            let isWrite = if case .get = commands[index] { false } else { true }
-            target.prefetchSlot(isWrite: isWrite)
-            guard case .write = commands[index] else { continue }
-            table.prefetchCall(.slot, of: target.client, in: target.shard)
+            guard let location = results[index].location else { continue }
+            let isWrite = if case .get = results[index] { false } else { true }
+            location.prefetchSlot(isWrite: isWrite)
+            guard case .write = results[index] else { continue }
+            table.prefetchCall(.slot, of: location.client, in: location.shard)
         }
         for index in 0..<count {
-            guard let target = commands[index].target else { continue }
-            target.prefetchRecord()
-            guard case .write = commands[index] else { continue }
-            table.prefetchCall(.outcomes, of: target.client, in: target.shard)
-            target.prefetchDigest()
+            guard let location = results[index].location else { continue }
+            location.prefetchRecord()
+            guard case .write = results[index] else { continue }
+            table.prefetchCall(.outcomes, of: location.client, in: location.shard)
+            location.prefetchDigest()
         }
     }
 }

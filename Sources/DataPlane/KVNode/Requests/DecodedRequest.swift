@@ -36,13 +36,13 @@ enum DecodedRequest {
     /// What becomes of a write whose caller may have given up.
     var expired: DecodedRequest {
         if case .elsewhere(_, let shard) = self { return .refused(.expired(shard: shard)) }
-        return target.map { .refused(.expired(shard: $0.shard)) } ?? self
+        return location.map { .refused(.expired(shard: $0.shard)) } ?? self
     }
 
     @inline(__always)
-    var target: KeyLocation? {
+    var location: KeyLocation? {
         switch self {
-        case .get(_, let target), .write(_, let target): target
+        case .get(_, let location), .write(_, let location): location
         case .replicate, .run, .appendEntries, .cold, .refused, .elsewhere, .denied, .layoutDenied: nil
         }
     }

@@ -35,7 +35,7 @@ final class LoopContext {
     let settings: NodeSettings
     let routing: KeyRouting
 
-    private let answers: any DeferredResponseSink
+    private let sink: any DeferredResponseSink
     private let readSection: EpochReclamation.ReadSection
     /// The shards that other threads want this loop to visit.
     private let inbox: LoopInboxes.Inbox
@@ -47,11 +47,11 @@ final class LoopContext {
         pool = node.pool
         settings = node.settings
         routing = node.cluster.routing
-        (index, inbox) = node.replicas.inboxes.add(channel.answers)
+        (index, inbox) = node.replicas.inboxes.add(channel.sink)
         loopBit = LoopSignals.bit(ofLoop: index)
         responder = Responder(node, channel: channel)
-        answers = channel.answers
-        wake = { [answers = channel.answers] in answers.wake() }
+        sink = channel.sink
+        wake = { [sink = channel.sink] in sink.wake() }
         let trustsNonMembers = node.ablations.contains(.membership)
         access = AccessControl(
             rules: rules,
@@ -68,7 +68,7 @@ final class LoopContext {
     /// Traps in a debug build unless the caller runs on this loop. A completion calls it before it uses a loop's state.
     @inline(__always)
     func assertIsCurrent(file: StaticString = #fileID, line: UInt = #line) {
-        assert(answers.isCurrent, "another thread uses the state of loop \(index)", file: file, line: line)
+        assert(sink.isCurrent, "another thread uses the state of loop \(index)", file: file, line: line)
     }
 
     // MARK: Shards

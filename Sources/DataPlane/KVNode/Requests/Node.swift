@@ -36,7 +36,7 @@ package final class Node: Sendable {
     private let copies: ShardCopyManager
     private let quarantine: QuarantineWriter
     private let checkpointer: Checkpointer?
-    private let damage: ScrubberDriver
+    private let scrubber: ScrubberDriver
     let planner: PlannerDriver
     /// The revision under which this process has registered, or 0.
     private let claimedIncarnation = Atomic<UInt64>(0)
@@ -66,7 +66,7 @@ package final class Node: Sendable {
     ///   - bucketCount: the number of buckets in each store's digests. It must be the same on all nodes, and by default
     ///     follows from the number of shards.
     ///   - log: the write-ahead log, or nil to keep records in memory only.
-    ///   - found: the records that were recovered from the log, in stores of `pool`.
+    ///   - replayed: the records that were recovered from the log, in stores of `pool`.
     ///   - asideFolder: where to save copies with writes that their shard lost in a recovery.
     ///   - report: receives events for the operator, on any thread.
     package init(
@@ -84,7 +84,7 @@ package final class Node: Sendable {
         ablations: Ablations = [],
         bucketCount: Int? = nil,
         log: WriteAheadLog? = nil,
-        found: ReplayedShards? = nil,
+        replayed: ReplayedShards? = nil,
         quarantineFolder: (any QuarantineFolder)? = nil,
         environment: any NodeEnvironment,
         report: @escaping @Sendable (ReplicationEvent) -> Void = { _ in }
@@ -110,20 +110,20 @@ package final class Node: Sendable {
         )
         let bucketCount = bucketCount ?? BucketLayout.bucketCount(shardCount: cluster.shardCount)
         copies = ShardCopyManager(copyOptions)
-        replicas = LocalReplicas(context, copies: found?.copies ?? [:], bucketCount: bucketCount)
+        replicas = LocalReplicas(context, copies: replayed?.copies ?? [:], bucketCount: bucketCount)
         quarantine = QuarantineWriter(context, replicas: replicas, folder: quarantineFolder)
         membership = MembershipDriver(
             context,
             replicas: replicas,
             copies: copies,
             quarantine: quarantine,
-            registry: found?.registry ?? RegistryCopy(),
-            intactSince: found?.intactSince,
+            registry: replayed?.registry ?? RegistryCopy(),
+            intactSince: replayed?.intactSince,
             now: now
         )
         checkpointer = Checkpointer(context, replicas: replicas, membership: membership)
         disk = NodeDisk(context, replicas: replicas, membership: membership, checkpointer: checkpointer)
-        damage = ScrubberDriver(context)
+        scrubber = ScrubberDriver(context)
         info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: now) { environment.stopwatch }
         outages = OutageRecorder(noticeMilliseconds: times.isolation)
         rebuilder = RegistryRebuilder(context, membership: membership, location: registry)
@@ -144,7 +144,7 @@ package final class Node: Sendable {
             membership: membership,
             copies: copies,
             disk: disk,
-            damage: damage,
+            scrubber: scrubber,
             quarantine: quarantine
         )
         planner = PlannerDriver(context, membership: membership, reporter: reporter)
@@ -170,10 +170,10 @@ package final class Node: Sendable {
 
     /// Creates the handler of one event loop. The loop must also call its `maintain`, for background work.
     /// - Parameters:
-    ///   - answers: receives the responses that are not ready by the end of their batch.
+    ///   - sink: receives the responses that are not ready by the end of their batch.
     ///   - rules: the ACL, or nil if clients need no token.
-    package func makeHandler(answers: any DeferredResponseSink, rules: AccessRules? = nil) -> NodeHandler {
-        NodeHandler(node: self, answers: answers, rules: rules)
+    package func makeHandler(sink: any DeferredResponseSink, rules: AccessRules? = nil) -> NodeHandler {
+        NodeHandler(node: self, sink: sink, rules: rules)
     }
 
     /// Runs the node's timers. Call it about every 50 ms. It visits only the shards that wait for something.
@@ -343,7 +343,7 @@ package final class Node: Sendable {
     /// - Parameter isWanted: start a checkpoint however short the write-ahead log is.
     /// - Returns: whether there is more to do now.
     package func advanceCheckpoint(isWanted: Bool = false) -> Bool {
-        damage.scrub()
+        scrubber.scrub()
         if let (shard, isEmpty) = quarantine.writeNext() {
             membership.step(.quarantine(shard: shard, isEmpty: isEmpty))
         } else if membership.loader.isDue, quarantine.isIdle {

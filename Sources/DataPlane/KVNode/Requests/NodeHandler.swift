@@ -42,19 +42,19 @@ package final class NodeHandler: RequestHandler {
     @exclusivity(unchecked) private var lastPassAt: MonotonicTime
 
     // Cached from the components above, to save each request an indirection.
-    private let commands: UnsafePointer<DecodedRequest>
-    private let decodedRequests: UnsafePointer<NodeRequest>
+    private let decodedRequests: UnsafePointer<DecodedRequest>
+    private let identifiedRequests: UnsafePointer<NodeRequest>
     package let meter: CallMeter
     private let counts: RequestCounts
     private let needsTokens: Bool
     private let leaseMilliseconds: UInt64
 
-    init(node: Node, answers: any DeferredResponseSink, rules: AccessRules?) {
+    init(node: Node, sink: any DeferredResponseSink, rules: AccessRules?) {
         self.node = node
         leaseMilliseconds = node.times.lease
         lastPassAt = node.environment.now
         (meter, counts) = node.info.makeMeters()
-        channel = ReplyChannel(answers: answers, meter: meter, sharedMeter: node.info.sharedMeter)
+        channel = ReplyChannel(sink: sink, meter: meter, sharedMeter: node.info.sharedMeter)
         loop = LoopContext(node, channel: channel, counts: counts, rules: rules)
         access = loop.access
         needsTokens = loop.needsTokens
@@ -65,8 +65,8 @@ package final class NodeHandler: RequestHandler {
         gate = CommitGate(loop, router: router, takeovers: takeovers, runs: redisExecutor, channel: channel)
         deadlines = CallDeadlines(loop)
         decoder = BatchDecoder(loop, deadlines: deadlines)
-        commands = decoder.decoded
         decodedRequests = decoder.decodedRequests
+        identifiedRequests = decoder.identifiedRequests
         reads = ReadService(gate: gate, locator: KeyLocator(loop.table))
         locks = LockService(loop, gate: gate, router: router, waiting: waiting)
         redisService = RunService(loop, executor: redisExecutor, gate: gate)
@@ -96,8 +96,8 @@ package final class NodeHandler: RequestHandler {
         let count = decoder.decode(requests, now: begunAt)
         var handledCount = 0
         repeat {
-            let exchange = ActiveRequest(request: decodedRequests + handledCount, now: now, output: output)
-            dispatch(handledCount, exchange, begunAt: begunAt)
+            let active = ActiveRequest(request: identifiedRequests + handledCount, now: now, output: output)
+            dispatch(handledCount, active, begunAt: begunAt)
             handledCount += 1
         } while handledCount < count && output.count &+ lateBytes < outputLimit
         return handledCount
@@ -117,8 +117,8 @@ package final class NodeHandler: RequestHandler {
             let count = decoder.decode(UnsafeBufferPointer(rebasing: requests[first...]), now: begunAt)
             for index in 0..<count {
                 channel.lateBytes = 0
-                let exchange = ActiveRequest(request: decodedRequests + index, now: now, output: output)
-                dispatch(index, exchange, begunAt: begunAt)
+                let active = ActiveRequest(request: identifiedRequests + index, now: now, output: output)
+                dispatch(index, active, begunAt: begunAt)
                 answered(first + index, lateBytes)
             }
             first += count
@@ -130,10 +130,10 @@ package final class NodeHandler: RequestHandler {
         let begunAt = beginBatch(now: now)
         deadlines.apply(to: &request, now: begunAt)
         return withUnsafePointer(to: request) { request in
-            let exchange = ActiveRequest(request: request, now: now, output: output)
+            let active = ActiveRequest(request: request, now: now, output: output)
             let responseStart = output.count
-            let remainingSteps = loop.withStores { beginCold(exchange) }
-            recordMetrics(exchange, .cold, from: responseStart, begunAt: begunAt)
+            let remainingSteps = loop.withStores { beginCold(active) }
+            recordMetrics(active, .cold, from: responseStart, begunAt: begunAt)
             return remainingSteps
         }
     }
@@ -149,27 +149,27 @@ package final class NodeHandler: RequestHandler {
     /// - Parameter responseStart: the offset of the response in the output, unless the response is deferred.
     @inline(__always)
     private func recordMetrics(
-        _ exchange: ActiveRequest,
-        _ command: @autoclosure () -> DecodedRequest,
+        _ active: ActiveRequest,
+        _ decoded: @autoclosure () -> DecodedRequest,
         from responseStart: Int,
         begunAt: StopwatchTime
     ) {
-        let request = exchange.request
+        let request = active.request
         var endedAt = begunAt
         if !request.pointee.method.isSimple || request.pointee.payload.count >= Self.smallPayloadBytes {
             endedAt = meter.now
             observer.noteExecution(
                 of: request,
-                command(),
+                decoded(),
                 nanoseconds: endedAt.nanoseconds(since: begunAt),
-                now: exchange.now
+                now: active.now
             )
         }
-        observer.note(request, command(), begunAt: begunAt, now: exchange.now)
+        observer.note(request, decoded(), begunAt: begunAt, now: active.now)
         switch request.pointee.call.port {
         case .native:
             if needsTokens { access.count(calls: 1, on: request.pointee.connection) }
-            channel.endCall(exchange, from: responseStart, now: endedAt)
+            channel.endCall(active, from: responseStart, now: endedAt)
         case .redis, .peer: counts.countInternal(request.pointee.method)
         case .grpc: break
         }
@@ -178,74 +178,75 @@ package final class NodeHandler: RequestHandler {
     /// Executes one decoded request. Services return a refusal instead of writing the error response themselves, so
     /// that the error message is built while no lock is held.
     @inline(__always)
-    private func dispatch(_ index: Int, _ exchange: ActiveRequest, begunAt: StopwatchTime) {
-        var responseStart = channel.output(of: exchange).count
+    private func dispatch(_ index: Int, _ active: ActiveRequest, begunAt: StopwatchTime) {
+        var responseStart = channel.output(of: active).count
         let refusal: Refusal?
-        switch commands[index] {
-        case .get(let get, let target): refusal = reads.read(get, at: target, exchange)
-        case .write(.lock(let lock), let target): refusal = locks.lock(lock.request, at: target, exchange)
-        case .write(.touch(let touch), let target) where touch.hasSlack:
-            refusal = reads.touch(touch, at: target, exchange)
-        case .write(let mutation, let target):
-            refusal = gate.execute(mutation, at: target.hashes, of: target.shard, exchange)
+        switch decodedRequests[index] {
+        case .get(let get, let location): refusal = reads.read(get, at: location, active)
+        case .write(.lock(let lock), let location): refusal = locks.lock(lock.request, at: location, active)
+        case .write(.touch(let touch), let location) where touch.hasSlack:
+            refusal = reads.touch(touch, at: location, active)
+        case .write(let mutation, let location):
+            refusal = gate.execute(mutation, at: location.hashes, of: location.shard, active)
         case .replicate(let mutation, let shard):
-            gate.serveReceipt(for: mutation, of: shard, exchange)
+            gate.serveReceipt(for: mutation, of: shard, active)
             refusal = nil
-        case .run: refusal = redisService.run(exchange)
-        case .appendEntries(let request): refusal = receiver.receive(request, exchange)
+        case .run: refusal = redisService.run(active)
+        case .appendEntries(let request): refusal = receiver.receive(request, active)
         case .refused(let reason): refusal = reason
         case .elsewhere(_, let shard): refusal = .notHosted(shard: shard)
         case .denied:
-            deny(exchange)
+            deny(active)
             refusal = nil
         case .layoutDenied:
-            denyRedisLayoutWrite(exchange)
+            denyRedisLayoutWrite(active)
             refusal = nil
         case .cold:
             // A response that is built in steps cannot yield to other requests inside a batch, so run all its steps
             // now.
-            let remainingSteps = beginCold(exchange)
-            while remainingSteps?.step(now: exchange.now, output: channel.output(of: exchange)) == false {}
+            let remainingSteps = beginCold(active)
+            while remainingSteps?.step(now: active.now, output: channel.output(of: active)) == false {}
             // An incremental response has already counted the call, so `recordMetrics` must not count it again.
             if remainingSteps != nil { responseStart = .max }
             refusal = nil
         }
-        if let refusal { router.refuse(refusal, exchange) }
-        let command = commands + index
-        recordMetrics(exchange, command.pointee, from: responseStart, begunAt: begunAt)
+        if let refusal { router.refuse(refusal, active) }
+        let decoded = decodedRequests + index
+        recordMetrics(active, decoded.pointee, from: responseStart, begunAt: begunAt)
     }
 
     /// Executes a write that has waited for its primary to take over.
-    private func resumeWrite(_ exchange: ActiveRequest) {
+    private func resumeWrite(_ active: ActiveRequest) {
         let refusal = loop.withStores { () -> Refusal? in
-            switch decoder.decode(authorized: exchange.request.pointee) {
-            case .write(let mutation, let target): gate.execute(mutation, at: target.hashes, of: target.shard, exchange)
-            case .run: redisService.run(exchange)
+            switch decoder.decode(authorized: active.request.pointee) {
+            case .write(let mutation, let location):
+                gate.execute(mutation, at: location.hashes, of: location.shard, active)
+            case .run: redisService.run(active)
             case .elsewhere(_, let shard): .notHosted(shard: shard)
             case .refused(let reason): reason
             case .get, .replicate, .appendEntries, .denied, .layoutDenied, .cold:
                 preconditionFailure("only writes wait for takeovers")
             }
         }
-        if let refusal { router.refuse(refusal, exchange) }
+        if let refusal { router.refuse(refusal, active) }
     }
 
     @inline(never)
-    private func deny(_ exchange: ActiveRequest) {
-        let error = access.denial(of: exchange.request.pointee.method, on: exchange.request.pointee.connection)
-        loop.responder.fail(error, exchange)
+    private func deny(_ active: ActiveRequest) {
+        let error = access.denial(of: active.request.pointee.method, on: active.request.pointee.connection)
+        loop.responder.fail(error, active)
     }
 
     @inline(never)
-    private func denyRedisLayoutWrite(_ exchange: ActiveRequest) {
-        let error = access.audited(RedisLayoutGuard.refusal, on: exchange.request.pointee.connection)
-        loop.responder.fail(error, exchange)
+    private func denyRedisLayoutWrite(_ active: ActiveRequest) {
+        let error = access.audited(RedisLayoutGuard.refusal, on: active.request.pointee.connection)
+        loop.responder.fail(error, active)
     }
 
     /// Starts a request that is not on the hot path. Returns the remaining steps if the response is incremental.
     @inline(never)
-    private func beginCold(_ exchange: ActiveRequest) -> LongReply? {
-        let request = exchange.request.pointee
+    private func beginCold(_ active: ActiveRequest) -> LongReply? {
+        let request = active.request.pointee
         do throws(RPCError) {
             guard let method = ColdMethod(request.method) else {
                 throw Refusal.unknownMethod.error(method: request.method, node: node)
@@ -253,9 +254,9 @@ package final class NodeHandler: RequestHandler {
             let decoded = try access.admit(request) { () throws(RPCError) in
                 try method.request(from: request.payload, loop.settings.storedLimits)
             }
-            return try ColdService(handler: self, exchange: exchange).answer(decoded)
+            return try ColdService(handler: self, active: active).answer(decoded)
         } catch {
-            loop.responder.fail(error, exchange)
+            loop.responder.fail(error, active)
             return nil
         }
     }

@@ -23,28 +23,28 @@ final class RequestRouter {
     /// Answers a request with the error for `refusal`. A request for another node's shard is forwarded instead, if it
     /// allows that (`isRouted`).
     @inline(never)
-    func refuse(_ refusal: Refusal, _ exchange: ActiveRequest) {
+    func refuse(_ refusal: Refusal, _ active: ActiveRequest) {
         var refusal = refusal
-        if case .notHosted(let shard) = refusal, exchange.request.pointee.isRouted {
-            guard let other = forward(exchange.request.pointee, of: shard, now: exchange.now) else { return }
+        if case .notHosted(let shard) = refusal, active.request.pointee.isRouted {
+            guard let other = forward(active.request.pointee, of: shard, now: active.now) else { return }
             refusal = other
         }
-        var error = refusal.error(method: exchange.request.pointee.method, node: node)
-        if case .severalShards = refusal, exchange.request.pointee.method == .transact,
-            let request = try? TransactRequest(decoding: exchange.request.pointee.payload)
+        var error = refusal.error(method: active.request.pointee.method, node: node)
+        if case .severalShards = refusal, active.request.pointee.method == .transact,
+            let request = try? TransactRequest(decoding: active.request.pointee.payload)
         {
             error.message = request.explainShards(loop.routing)
         }
         switch refusal {
         case .memoryFull: node.reporter.reportFullMemory()
         case .overloaded, .tooManyWaiters: node.budget.noteRefusal()
-        case .expired where exchange.request.pointee.refusalDelayMilliseconds > 0:
-            let reply = loop.responder.deferReply(to: exchange.request.pointee)
-            let delay = UInt64(exchange.request.pointee.refusalDelayMilliseconds)
+        case .expired where active.request.pointee.refusalDelayMilliseconds > 0:
+            let reply = loop.responder.deferReply(to: active.request.pointee)
+            let delay = UInt64(active.request.pointee.refusalDelayMilliseconds)
             return node.environment.after(milliseconds: delay) { [error] in reply.send(error) }
         default: break
         }
-        loop.responder.fail(error, exchange)
+        loop.responder.fail(error, active)
     }
 
     /// Forwards a Get, a write or a GetShardContents to the shard's primary, or returns why it cannot.

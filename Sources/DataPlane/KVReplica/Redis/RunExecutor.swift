@@ -17,7 +17,7 @@ package final class RunExecutor {
         let partition: RedisPartition
         /// The key of the record that says whether the database is sharded. It begins with the partition's hash tag.
         let layoutKey: Bytes
-        let layoutPlace: KeyHashes
+        let layoutHashes: KeyHashes
         let tag: Bytes
         let shard: Int
 
@@ -27,7 +27,7 @@ package final class RunExecutor {
             memory.copyBytes(from: key)
             self.partition = partition
             layoutKey = Bytes(memory)
-            layoutPlace = KeyHashes(layoutKey, settings.pool)
+            layoutHashes = KeyHashes(layoutKey, settings.pool)
             tag = Bytes(rebasing: layoutKey.dropLast(RecordSpace.layout.separator.utf8CodeUnitCount))
             shard = settings.shard(of: tag)
         }
@@ -204,7 +204,7 @@ package final class RunExecutor {
     /// Refuses to treat a database as unsharded if its layout record says that it is sharded or `changing`. An expired
     /// `changing` record counts until it is deleted, because it may not have expired by the next primary's clock.
     private func checkLayout(in store: ShardStore) throws(Refusal) {
-        let hash = location.layoutPlace.hash
+        let hash = location.layoutHashes.hash
         guard let record = store.stripe(hash).find(location.layoutKey, hash: hash), record.kind == .live else { return }
         isBlocked = record.expiresAt != 0
         let isCommitted = record.version.rawValue <= table.gate(shard).pointee.readable.load(ordering: .acquiring)

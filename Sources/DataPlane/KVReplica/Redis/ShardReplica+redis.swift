@@ -11,7 +11,7 @@ extension ShardReplica {
     /// Executes the current Run of `runs`, which only reads. Usually the replica's lease and commit prove that all the
     /// records were current at one moment. Otherwise the primary must execute it and append an empty entry, whose
     /// commit gives that proof.
-    package mutating func read(_ runs: RunExecutor, now: MonotonicTime, reply: borrowing ResponseWriter)
+    package mutating func read(_ runs: RunExecutor, now: MonotonicTime, writer: borrowing ResponseWriter)
         -> RequestDisposition
     {
         let hasLease = hasLease(at: now)
@@ -20,7 +20,7 @@ extension ShardReplica {
             var draft = Draft(
                 version: readable,
                 store: store,
-                firstPlace: .unknown,
+                firstKeyHashes: .unknown,
                 steps: 0,
                 scratch: scratch,
                 now: now
@@ -33,7 +33,7 @@ extension ShardReplica {
                 guard role.isPrimary || runs.scriptsToRenew.isEmpty,
                     let version = try confirmReads(draft, newest: newest, hasLease: hasLease, now: now)
                 else { return .needsPrimary() }
-                reply.write(response, maxBytes: draft.maxBytes(of: response))
+                writer.write(response, maxBytes: draft.maxBytes(of: response))
                 runs.renewScripts(in: &self, now: now)
                 return .reply(after: dependency(on: version, .read))
             } catch {

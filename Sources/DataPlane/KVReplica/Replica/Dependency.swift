@@ -1,6 +1,7 @@
 package import KVCore
 
-/// What a reply must wait for before it may leave the node (rule S4 of docs/replication.md). Only a replica makes one.
+/// What a response must wait for before it may leave the node (rule S4 of docs/replication.md). Only a replica makes
+/// one.
 package struct Dependency {
     package enum Need: Int {
         /// A page for a joining replica waits until all replicas have its records in memory.
@@ -12,24 +13,24 @@ package struct Dependency {
     }
 
     package let shard: Int
-    /// Identifies the local replica that has produced the reply.
+    /// Identifies the local replica that has produced the response.
     package let replicaID: UInt64
-    /// The newest version that the reply reveals, also by what it omits.
+    /// The newest version that the response reveals, also by what it omits.
     package private(set) var version: Version
     /// Nil if the caller accepts uncommitted records, or a mutation test has disabled the wait.
     package let need: Need?
 
-    /// Makes the reply also wait for a record that it has examined.
+    /// Makes the response also wait for a record that it has examined.
     package mutating func include(_ other: Version) { version = max(version, other) }
 
-    /// Whether the reply may be sent. That never becomes true once its replica has been replaced.
+    /// Whether the response may be sent. That never becomes true once its replica has been replaced.
     package func isMet(by progress: ReplicaProgress) -> Bool {
         guard let need else { return true }
         return replicaID == progress.replicaID && version <= progress.reached(need)
     }
 }
 
-/// A replica's state at one moment, by which an event loop releases its held answers.
+/// A replica's state at one moment, by which an event loop releases its pending responses.
 package struct ReplicaProgress {
     package let replicaID: UInt64
     package let watermarks: Watermarks

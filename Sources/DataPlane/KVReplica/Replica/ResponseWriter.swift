@@ -3,7 +3,7 @@ package import KVServerProtocol
 package import KVStorage
 package import KVWire
 
-/// What becomes of a request that a replica has examined.
+/// Tells the node what to do with a request that a replica has processed: respond, refuse, or defer to the primary.
 package enum RequestDisposition {
     /// The `ResponseWriter` is written, and may be sent once its dependency is met.
     case reply(after: Dependency)
@@ -13,8 +13,8 @@ package enum RequestDisposition {
     case needsPrimary(answerBytes: Int = 0)
 }
 
-/// Takes the response to one request. Writing it sends nothing: the node's `CommitGate` lends it out under the shard's
-/// lock, and then sends, holds or discards the bytes, according to the `RequestDisposition`.
+/// Encodes the response to one request, without sending it. The node's `CommitGate` lends out the writer under the
+/// shard's lock, and then sends, holds or discards the bytes, according to the `RequestDisposition`.
 package struct ResponseWriter: ~Copyable {
     private let frames: Unmanaged<ResponseFrames>
     private let output: Unmanaged<OutputBuffer>
@@ -68,7 +68,7 @@ package struct ResponseWriter: ~Copyable {
         }
     }
 
-    /// Both objects outlive the reply, so a request need not retain them.
+    /// Both objects outlive the writer, so a request need not retain them.
     @inline(__always)
     private func withOutput(_ body: (ResponseFrames, OutputBuffer) -> Void) {
         frames._withUnsafeGuaranteedRef { frames in output._withUnsafeGuaranteedRef { body(frames, $0) } }

@@ -74,23 +74,23 @@ extension ShardReplica {
     /// Executes a write against the newest records, committed or not. All of its changes become one log entry.
     /// - Parameters:
     ///   - hashes: the hashes of the mutation's `key`.
-    ///   - reply: may have been written to even if the write is refused.
+    ///   - writer: may have been written to even if the write is refused.
     package mutating func execute(
         _ mutation: Mutation,
         at hashes: KeyHashes,
         as write: Write,
         now: MonotonicTime,
-        reply: borrowing ResponseWriter
+        writer: borrowing ResponseWriter
     ) -> RequestDisposition {
         guard role.isPrimary, let store else { return .needsPrimary() }
-        if let disposition = admit(write, now: now, reply) { return disposition }
+        if let disposition = admit(write, now: now, writer) { return disposition }
         let header = nextHeader(call: write.call, flags: [])
         let steps = mutation.steps
         return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: steps + 1), alignment: 8) { scratch in
             var draft = Draft(
                 version: header.version,
                 store: store,
-                firstPlace: hashes,
+                firstKeyHashes: hashes,
                 steps: steps,
                 scratch: scratch,
                 now: now
@@ -98,13 +98,13 @@ extension ShardReplica {
             let response = draft.makeResponse()
             do throws(Refusal) {
                 try mutation.run(in: &draft, response)
-                try append(draft, header, response, as: write, now: now, reply)
+                try append(draft, header, response, as: write, now: now, writer)
                 mutation.finish(draft, in: &self)
                 return .reply(after: dependency(on: last, .write, rule: .holdWrite))
             } catch {
                 if case .stepRefused(let byLimit) = error {
                     let step = RefusedStep(lastOf: response, byLimit: byLimit)
-                    return abortTransaction(draft, header, at: step, write, now: now, reply)
+                    return abortTransaction(draft, header, at: step, write, now: now, writer)
                 }
                 mutation.note(error)
                 return .refuse(error)
@@ -121,7 +121,7 @@ extension ShardReplica {
         _ response: Draft.Response,
         as write: Write,
         now: MonotonicTime,
-        _ reply: borrowing ResponseWriter
+        _ writer: borrowing ResponseWriter
     ) throws(Refusal) {
         let renews = !hasJoiningReplica || !keeps(.wholeRecords)
         var totals = draft.totals(response, renews: renews)
@@ -142,7 +142,7 @@ extension ShardReplica {
         guard settings.budget.admits(shardBytes: shardBytes) else { throw .overloaded }
         let hasEntry = !response.isConditionFailed || keeps(.entryForEveryWrite)
         // Encode the response now, because applying the entry may overwrite the stored values that it points to.
-        if draft.hasReferences || !hasEntry { reply.write(response, maxBytes: draft.maxBytes(of: response)) }
+        if draft.hasReferences || !hasEntry { writer.write(response, maxBytes: draft.maxBytes(of: response)) }
         guard hasEntry else { return }
 
         var header = header
@@ -166,7 +166,7 @@ extension ShardReplica {
             precondition(isSingleKey, "the system has no memory for the rest of a transaction")
             throw .memoryFull
         }
-        if !draft.hasReferences { reply.write(encoded: entry.result.response) }
+        if !draft.hasReferences { writer.write(encoded: entry.result.response) }
         replicate()
     }
 
@@ -180,7 +180,7 @@ extension ShardReplica {
         at step: RefusedStep,
         _ write: Write,
         now: MonotonicTime,
-        _ reply: borrowing ResponseWriter
+        _ writer: borrowing ResponseWriter
     ) -> RequestDisposition {
         // The step may have been refused because a value expired. Log tombstones, so that no such value can reappear.
         var body: [UInt8] = []
@@ -206,17 +206,17 @@ extension ShardReplica {
             append(header, body: body, now: now)
             guard last == header.version else { return .refuse(.memoryFull) }
         }
-        reply.write(step)
+        writer.write(step)
         return .reply(after: dependency(on: last, .write, rule: .holdWrite))
     }
 
     /// Returns the earlier result of a retried write, or a refusal. Returns nil if the write should be executed.
     @inline(__always)
-    private func admit(_ write: Write, now: MonotonicTime, _ reply: borrowing ResponseWriter) -> RequestDisposition? {
+    private func admit(_ write: Write, now: MonotonicTime, _ writer: borrowing ResponseWriter) -> RequestDisposition? {
         switch keeps(.deduplication) ? calls.find(write.call, digest: write.digest) : .new {
         case .known(let version, let storedResult):
             if let step = storedResult.refusedStep {
-                reply.write(step)
+                writer.write(step)
                 return .reply(after: dependency(on: version, .write, rule: .holdRetry))
             }
             guard let response = storedResult.whole(in: store) else { return .refuse(tooOld(write)) }
@@ -227,7 +227,7 @@ extension ShardReplica {
             {
                 return .refuse(.overloaded)
             }
-            response.withUnsafeBytes { reply.write(encoded: $0) }
+            response.withUnsafeBytes { writer.write(encoded: $0) }
             return .reply(after: dependency(on: version, .write, rule: .holdRetry))
         case .tooOld: return .refuse(tooOld(write))
         case .reused: return .refuse(.idReused)

@@ -53,7 +53,7 @@ extension ShardReplica {
         at hashes: KeyHashes,
         as write: Write,
         now: MonotonicTime,
-        reply: borrowing ResponseWriter
+        writer: borrowing ResponseWriter
     ) -> RequestDisposition {
         // If an earlier attempt of this call was executed as a write, a retry must return that result (S5).
         guard role.isPrimary, hasLease(at: now), let store,
@@ -63,7 +63,7 @@ extension ShardReplica {
             var draft = Draft(
                 version: .none,
                 store: store,
-                firstPlace: hashes,
+                firstKeyHashes: hashes,
                 steps: 1,
                 scratch: scratch,
                 now: now
@@ -71,7 +71,7 @@ extension ShardReplica {
             let response = draft.makeResponse()
             let view = keeps(.ownDeadline) ? view : nil
             guard let version = touch.read(in: &draft, at: hashes, view: view, response) else { return .needsPrimary() }
-            reply.write(response, maxBytes: draft.maxBytes(of: response))
+            writer.write(response, maxBytes: draft.maxBytes(of: response))
             return .reply(after: dependency(on: version, .read))
         }
     }

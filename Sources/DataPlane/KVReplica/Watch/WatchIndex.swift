@@ -19,7 +19,7 @@ package final class WatchTarget: @unchecked Sendable {
     /// The Redis messages or key events that the prefix stands for, if any.
     package let feed: Feed?
 
-    // When the interest was last used. The lock of `WatchIndex` guards this field and the following ones.
+    // When the target was last used. The lock of `WatchIndex` guards this field and the following ones.
     fileprivate var usedAt = MonotonicTime.zero
     fileprivate var isForgotten = false
     /// The mailboxes of the event loops to notify of the next matching write.
@@ -42,20 +42,20 @@ package final class WatchTarget: @unchecked Sendable {
         return shards.contains(shard) ? shard - shards.lowerBound : nil
     }
 
-    /// The interest's estimated memory, excluding the entries of its journals.
+    /// The target's estimated memory, excluding the entries of its journals.
     fileprivate var bytes: Int { 256 + key.count + journals.count * MemoryLayout<WatchJournal?>.stride }
 
     func matches(_ other: UnsafeRawBufferPointer) -> Bool {
         (isPrefix || other.count == key.count) && other.begins(with: key)
     }
 
-    /// Whether a record of the table belongs to the interest.
+    /// Whether a record of the table belongs to the target.
     package func covers(_ record: UnsafeRawBufferPointer) -> Bool {
         guard let feed, feed.spansPartitions || feed.kind.hasKeyEvents else { return matches(record) }
         return feed.alias(of: record)?.starts(with: key) == true
     }
 
-    /// Whether the interest's journals take a write. A message's tombstone is of no use to its subscribers.
+    /// Whether the target's journals take a write. A message's tombstone is of no use to its subscribers.
     fileprivate func accepts(_ entry: WatchJournal.Entry) -> Bool {
         switch feed?.kind {
         case .messages: !entry.isTombstone
@@ -67,15 +67,15 @@ package final class WatchTarget: @unchecked Sendable {
 
 /// The keys and prefixes that a node's watchers and lock waiters wait for.
 ///
-/// Without interests, a write costs one extra branch. With interests, it also costs a Bloom filter lookup, and takes
+/// Without targets, a write costs one extra branch. With targets, it also costs a Bloom filter lookup, and takes
 /// this object's lock only if the filter matches. That lock is always taken after the shard's.
 package final class WatchIndex: @unchecked Sendable {
-    /// How long an interest outlives its last use, in milliseconds: longer than any wait.
+    /// How long a target outlives its last use, in milliseconds: longer than any wait.
     static let retention: UInt64 = 30_000
     /// The maximum length of a watched prefix. It bounds the cost of a write, which needs one lookup for each length in
     /// use.
     package static let maxPrefixBytes = 1024
-    /// How many interests `forgetUnused` examines at once.
+    /// How many targets `forgetUnused` examines at once.
     private static let maxExaminations = 500
     private static let filterWords = 8192
     /// The number of leading bytes of a prefix that are hashed for the Bloom filter.
@@ -83,14 +83,14 @@ package final class WatchIndex: @unchecked Sendable {
     private static let keysBit: UInt64 = 1 << 63
 
     private struct State {
-        /// The interests, by the hash of their key or prefix.
+        /// The targets, by the hash of their key or prefix.
         var targets: [UInt64: [WatchTarget]] = [:]
-        /// The keys of `targets`, in the order in which they are examined for interests that nobody uses.
+        /// The keys of `targets`, in the order in which they are examined for targets that nobody uses.
         var examinations: ArraySlice<UInt64> = []
-        /// The lengths of all prefixes, and how many interests have each.
+        /// The lengths of all prefixes, and how many targets have each.
         var prefixLengths: [Int] = []
         var prefixCounts: [Int: Int] = [:]
-        /// How many interests need each bit that is set in the filter, or in `lengths`, which counts as its word -1.
+        /// How many targets need each bit that is set in the filter, or in `lengths`, which counts as its word -1.
         var bitCounts: [Int: Int] = [:]
         var watchTargetBytes = 0
         var journalBytes = 0
@@ -102,7 +102,7 @@ package final class WatchIndex: @unchecked Sendable {
     private let state = Mutex(State())
     /// Bit n is set if the filter has prefixes of n bytes, and `keysBit` if it has keys.
     private let lengths = Atomic<UInt64>(0)
-    /// The number of interests in feeds of key events, in those that also want other events than removals, and in the
+    /// The number of targets in feeds of key events, in those that also want other events than removals, and in the
     /// messages of several partitions. Their keys are no records' keys.
     private let eventFeeds = Atomic(0)
     private let writeFeeds = Atomic(0)
@@ -178,7 +178,7 @@ package final class WatchIndex: @unchecked Sendable {
     }
 
     /// - Parameters:
-    ///   - key: what the interests must match. It differs from the entry's key for some feeds.
+    ///   - key: what the targets must match. It differs from the entry's key for some feeds.
     ///   - hash: the hash of `key`, or nil if only prefixes can match.
     @inline(never)
     private func notify(_ key: UnsafeRawBufferPointer, hash: UInt64? = nil, of entry: WatchJournal.Entry, _ shard: Int)
@@ -237,7 +237,7 @@ package final class WatchIndex: @unchecked Sendable {
 
     // MARK: Waiters
 
-    /// Finds or registers an interest. Every write that is applied after this call is matched against it.
+    /// Finds or registers a target. Every write that is applied after this call is matched against it.
     /// - Parameter fewShards: those of the shards that can have matching keys, or nil for all.
     package func watchTarget(
         in key: [UInt8],
@@ -252,7 +252,7 @@ package final class WatchIndex: @unchecked Sendable {
                 known.usedAt = now
                 return known
             }
-            // New interests displace unused ones faster than they arrive.
+            // New targets displace unused ones faster than they arrive.
             if state.watchTargetBytes > budget.maxWaiterBytes / 16 { examine(2, in: &state, now: now, isCrowded: true) }
             let watchTarget = WatchTarget(key: key, isPrefix: isPrefix, shards: shards, fewShards: fewShards())
             watchTarget.usedAt = now
@@ -289,7 +289,7 @@ package final class WatchIndex: @unchecked Sendable {
         }
     }
 
-    /// Examines some interests, and forgets those that nobody has used for the time of `retention`.
+    /// Examines some targets, and forgets those that nobody has used for the time of `retention`.
     /// - Parameter isCrowded: whether memory is short, in which case those without a current waiter are
     ///   forgotten too.
     package func forgetUnused(now: MonotonicTime, isCrowded: Bool = false) {
@@ -326,7 +326,7 @@ package final class WatchIndex: @unchecked Sendable {
 
     // MARK: The filter
 
-    /// Adds an interest to the Bloom filter and to the memory budget, or with a `change` of -1 removes it. Writes read
+    /// Adds a target to the Bloom filter and to the memory budget, or with a `change` of -1 removes it. Writes read
     /// the filter concurrently, and never miss a bit that is still needed.
     private func count(_ watchTarget: WatchTarget, by change: Int, in state: inout State) {
         state.watchTargetBytes += change * watchTarget.bytes

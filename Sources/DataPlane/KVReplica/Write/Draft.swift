@@ -80,7 +80,7 @@ package struct Draft {
     private let records: Unmanaged<ShardStore>
     let now: MonotonicTime
     /// The hashes of the first key that the call names.
-    private let firstPlace: KeyHashes
+    private let firstKeyHashes: KeyHashes
     private(set) var items: UnsafeMutablePointer<ItemState>
     private(set) var count = 0
     private let returned: UnsafeMutablePointer<Returned>
@@ -101,14 +101,14 @@ package struct Draft {
     init(
         version: Version,
         store: ShardStore,
-        firstPlace: KeyHashes,
+        firstKeyHashes: KeyHashes,
         steps: Int,
         scratch: UnsafeMutableRawBufferPointer,
         now: MonotonicTime
     ) {
         self.version = version
         records = .passUnretained(store)
-        self.firstPlace = firstPlace
+        self.firstKeyHashes = firstKeyHashes
         self.now = now
         scratchEnd = scratch.baseAddress.unsafelyUnwrapped + scratch.count
         items = scratch.baseAddress.unsafelyUnwrapped.bindMemory(to: ItemState.self, capacity: steps)
@@ -157,7 +157,7 @@ package struct Draft {
     /// Returns a key's item, looking it up on first use. An expired value is marked for deletion, because the call's
     /// result relies on the key being absent.
     mutating func find(_ key: UnsafeRawBufferPointer) -> Item {
-        let hashes = count == 0 ? firstPlace : KeyHashes(key, store.pool)
+        let hashes = count == 0 ? firstKeyHashes : KeyHashes(key, store.pool)
         for index in 0..<count where items[index].hashes.hash == hashes.hash && items[index].key.hasSameBytes(as: key) {
             return item(at: index)
         }

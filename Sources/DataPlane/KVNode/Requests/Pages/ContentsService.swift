@@ -22,9 +22,9 @@ struct ContentsService {
 
     /// Validates the request, checks that this replica may serve it, and starts building the page.
     /// - Returns: the remaining steps of the response, or nil if the request is already answered or forwarded.
-    func contents(_ request: GetShardContentsRequest, _ exchange: ActiveRequest) throws(RPCError) -> LongReply? {
-        let frame = exchange.request.pointee
-        let now = exchange.now
+    func contents(_ request: GetShardContentsRequest, _ active: ActiveRequest) throws(RPCError) -> LongReply? {
+        let frame = active.request.pointee
+        let now = active.now
         let shard = request.shard
         let maxBytes = ContentsPageBuilder.maxBytes(for: request, loop)
         try validate(request, frame)
@@ -49,11 +49,11 @@ struct ContentsService {
         }
         guard let store else { throw node.directory.notReady(shard) }
         if request.snapshot, request.copy == nil {
-            return try beginSnapshotPage(request, after: dependency, exchange)
+            return try beginSnapshotPage(request, after: dependency, active)
         }
         let cursor = try startCursor(request.pageToken, of: shard, replicaID: dependency.replicaID)
         if request.copy?.part == .digests || request.copy?.part == .calls {
-            answerWithoutRecords(request, cursor: cursor, after: dependency, exchange)
+            answerWithoutRecords(request, cursor: cursor, after: dependency, active)
             return nil
         }
         if request.maxPageBytes == 0 && store.statistics.liveBytes > maxBytes {
@@ -67,7 +67,7 @@ struct ContentsService {
             from: cursor,
             expiresValues: role.isPrimary && !request.staleAllowed
         )
-        return gate.begin(page, exchange)
+        return gate.begin(page, active)
     }
 
     /// Throws if the shard does not exist, or if the request has options that are invalid or forbidden to the caller.
@@ -116,7 +116,7 @@ struct ContentsService {
         _ request: GetShardContentsRequest,
         cursor: ScanCursor,
         after dependency: Dependency,
-        _ exchange: ActiveRequest
+        _ active: ActiveRequest
     ) {
         let replicaID = dependency.replicaID
         var dependency = dependency
@@ -135,7 +135,7 @@ struct ContentsService {
             return replica.last
         }
         dependency.include(lastVersion)
-        gate.send(response, after: dependency, exchange)
+        gate.send(response, after: dependency, active)
     }
 
     /// The position at which the requested page starts.
@@ -168,18 +168,18 @@ extension ContentsService {
     private func beginSnapshotPage(
         _ request: GetShardContentsRequest,
         after dependency: Dependency,
-        _ exchange: ActiveRequest
+        _ active: ActiveRequest
     ) throws(RPCError) -> LongReply {
         let token = try parseToken(request.pageToken)
         let page = try SnapshotPageBuilder(
             loop,
             request,
             token: token,
-            owner: exchange.request.pointee.caller.id,
+            owner: active.request.pointee.caller.id,
             after: dependency,
-            now: exchange.now
+            now: active.now
         )
-        return gate.begin(page, exchange)
+        return gate.begin(page, active)
     }
 }
 

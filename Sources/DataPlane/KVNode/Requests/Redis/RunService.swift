@@ -19,35 +19,35 @@ final class RunService {
     }
 
     @inline(never)
-    func run(_ exchange: ActiveRequest) -> Refusal? {
+    func run(_ active: ActiveRequest) -> Refusal? {
         let mutation = Mutation.run(RunWrite(executor: .passUnretained(runs)))
         do throws(Refusal) {
-            try runs.decode(exchange.request.pointee.payload, from: exchange.request.pointee.caller)
+            try runs.decode(active.request.pointee.payload, from: active.request.pointee.caller)
             try mutation.options.checkID()
         } catch { return error }
-        defer { if runs.end() { auditDenial(exchange) } }
-        guard loop.table.hasReplica(runs.shard) || exchange.request.pointee.isRouted else {
+        defer { if runs.end() { auditDenial(active) } }
+        guard loop.table.hasReplica(runs.shard) || active.request.pointee.isRouted else {
             return .notHosted(shard: runs.shard)
         }
         defer {
-            if runs.isBlocked { loop.withReplica(runs.shard) { runs.removeExpiredBlock(in: &$0, now: exchange.now) } }
+            if runs.isBlocked { loop.withReplica(runs.shard) { runs.removeExpiredBlock(in: &$0, now: active.now) } }
         }
-        guard runs.mayWrite else { return read(mutation.options, exchange) }
-        if exchange.request.pointee.hasExpired { return .expired(shard: runs.shard) }
-        return gate.execute(mutation, at: .unknown, of: runs.shard, exchange)
+        guard runs.mayWrite else { return read(mutation.options, active) }
+        if active.request.pointee.hasExpired { return .expired(shard: runs.shard) }
+        return gate.execute(mutation, at: .unknown, of: runs.shard, active)
     }
 
-    private func read(_ options: WriteOptions, _ exchange: ActiveRequest) -> Refusal? {
-        let mayForward = options.view == View.Number.none || exchange.request.pointee.isRouted
+    private func read(_ options: WriteOptions, _ active: ActiveRequest) -> Refusal? {
+        let mayForward = options.view == View.Number.none || active.request.pointee.isRouted
         let call = CommitGate.Call(shard: runs.shard, key: runs.tag, mayForward: mayForward, needsID: !options.hasID)
-        return gate.serve(call, exchange) { replica, reply in
-            replica.read(runs, now: exchange.now, reply: reply)
+        return gate.serve(call, active) { replica, writer in
+            replica.read(runs, now: active.now, writer: writer)
         }
     }
 
     @inline(never)
-    private func auditDenial(_ exchange: ActiveRequest) {
-        let request = exchange.request.pointee
+    private func auditDenial(_ active: ActiveRequest) {
+        let request = active.request.pointee
         let text = "\(request.caller.name.debugDescription) may not use a key or a channel of database \(runs.database)"
         loop.access.audit(.denied, request, text)
     }

@@ -55,12 +55,12 @@ final class FlushTracker {
 
     /// Takes over the answer to an AppendEntries request whose entries wait for a flush. Returns false if the disk is
     /// not quick; the caller must then answer at once.
-    func delay(_ response: AppendEntriesResponse, until flush: UInt64, _ exchange: ActiveRequest) -> Bool {
-        guard exchange.now < lateAt, log.averageFlushMilliseconds < Self.quickMilliseconds else {
+    func delay(_ response: AppendEntriesResponse, until flush: UInt64, _ active: ActiveRequest) -> Bool {
+        guard active.now < lateAt, log.averageFlushMilliseconds < Self.quickMilliseconds else {
             unreported = max(unreported, flush)
             return false
         }
-        let reply = loop.responder.deferReply(to: exchange.request.pointee)
+        let reply = loop.responder.deferReply(to: active.request.pointee)
         answers.append(Answer(flush: flush, reply: reply, response: response))
         return true
     }

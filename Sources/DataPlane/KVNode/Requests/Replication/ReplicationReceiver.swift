@@ -25,17 +25,17 @@ final class ReplicationReceiver {
     }
 
     /// Applies an AppendEntries request, and answers with each shard's newest applied and flushed versions.
-    func receive(_ request: AppendEntriesRequest.Borrowed, _ exchange: ActiveRequest) -> Refusal? {
+    func receive(_ request: AppendEntriesRequest.Borrowed, _ active: ActiveRequest) -> Refusal? {
         let batches = request.batches
         guard loop.table.checkAndPrefetch(batches) else { return .malformed }
         if !request.views.isEmpty { node.membership.take(views: request.views.map { $0.copied() }) }
-        let shift = DeadlineConverter(theirs: request.now, ours: exchange.now)
+        let shift = DeadlineConverter(theirs: request.now, ours: active.now)
         var response = AppendEntriesResponse(positions: Swift.exchange(&spareBytes, with: []))
         var flush: UInt64 = 0
         EntryBatch.forEach(in: batches) { batch, entries in
             let position = loop.withReplica(Int(batch.shard)) { replica in
-                guard replica.receive(batch, entries, shift: shift, now: exchange.now) else {
-                    let wait = replica.leaseWaitEnd.milliseconds(since: exchange.now)
+                guard replica.receive(batch, entries, shift: shift, now: active.now) else {
+                    let wait = replica.leaseWaitEnd.milliseconds(since: active.now)
                     response.waitMilliseconds = max(response.waitMilliseconds, Int(wait))
                     return FollowerPosition()
                 }
@@ -44,8 +44,8 @@ final class ReplicationReceiver {
             }
             response.positions.append(bytesOf: position)
         }
-        if flush > 0, flushes?.delay(response, until: flush, exchange) == true { return nil }
-        loop.responder.send(response, exchange)
+        if flush > 0, flushes?.delay(response, until: flush, active) == true { return nil }
+        loop.responder.send(response, active)
         response.positions.removeAll(keepingCapacity: true)
         spareBytes = response.positions
         return nil

@@ -35,14 +35,14 @@ final class CommitGate {
     private let takeovers: TakeoverQueue
     /// Used only to name a Redis command in the slow log.
     private let redisExecutor: RunExecutor
-    private let held = UnsafeMutablePointer<PendingResponses>.allocate(capacity: 1)
+    private let pending = UnsafeMutablePointer<PendingResponses>.allocate(capacity: 1)
     /// The watchers whose changes are waiting for a commit, by shard.
     @exclusivity(unchecked) private var watchers: [Int: [(number: Int, dependency: Dependency)]] = [:]
     @exclusivity(unchecked) private var deadlineCheckAt = MonotonicTime.zero
 
     // Cached from the components above, to save each request an indirection.
     private let table: ShardTable
-    private let answers: any DeferredResponseSink
+    private let sink: any DeferredResponseSink
     private let longestCallMilliseconds: UInt64
 
     init(_ loop: LoopContext, router: RequestRouter, takeovers: TakeoverQueue, runs: RunExecutor, channel: ReplyChannel)
@@ -55,20 +55,20 @@ final class CommitGate {
         self.channel = channel
         receipts = ReceiptQueue(loop, channel: channel)
         table = loop.table
-        answers = channel.answers
+        sink = channel.sink
         longestCallMilliseconds = node.times.longestCall
         let client = node.context.secretNumber(for: "calls of loop \(loop.index)")
-        held.initialize(to: PendingResponses(shardCount: node.shardCount, client: client, budget: node.budget))
+        pending.initialize(to: PendingResponses(shardCount: node.shardCount, client: client, budget: node.budget))
     }
 
-    deinit { held.deinitialize(count: 1).deallocate() }
+    deinit { pending.deinitialize(count: 1).deallocate() }
 
     // MARK: Reads and writes
 
     /// Answers a Get without the shard's lock, if its record is committed. Returns whether it did.
     @inline(__always)
-    func serveIfCommitted(_ get: GetRequest.Borrowed, at target: KeyLocation, _ exchange: ActiveRequest) -> Bool {
-        table.readCommitted(get, at: target, now: exchange.now, reply: channel.reply(to: exchange))
+    func serveIfCommitted(_ get: GetRequest.Borrowed, at location: KeyLocation, _ active: ActiveRequest) -> Bool {
+        table.readCommitted(get, at: location, now: active.now, writer: channel.writer(to: active))
     }
 
     /// Runs `body` under the shard's lock. Depending on the result, sends or holds the response, or forwards the
@@ -77,30 +77,30 @@ final class CommitGate {
     @inline(__always)
     func serve(
         _ call: Call,
-        _ exchange: ActiveRequest,
+        _ active: ActiveRequest,
         _ body: (inout ShardReplica, borrowing ResponseWriter) -> RequestDisposition
     ) -> Refusal? {
-        serve(call, exchange) { replica, reply, _ in body(&replica, reply) }
+        serve(call, active) { replica, writer, _ in body(&replica, writer) }
     }
 
     /// Serves a write, such as Set or Delete. Unlike a read, a write needs its call id before it executes, and the
     /// memory to hold its response must also be checked beforehand.
-    func execute(_ mutation: Mutation, at hashes: KeyHashes, of shard: Int, _ exchange: ActiveRequest) -> Refusal? {
-        var write = Write(mutation, owner: exchange.request.pointee.callOwner)
-        let retainedRequestBytes = write.hasAssignedID ? exchange.request.pointee.payload.count : 0
-        write.heldBytes = held.pointee.bytes(of: shard, .write) + retainedRequestBytes
-        write.uncommittedBytes = held.pointee.loggedBytes
-        let mayForward = write.view == View.Number.none || exchange.request.pointee.isRouted
+    func execute(_ mutation: Mutation, at hashes: KeyHashes, of shard: Int, _ active: ActiveRequest) -> Refusal? {
+        var write = Write(mutation, owner: active.request.pointee.callOwner)
+        let retainedRequestBytes = write.hasAssignedID ? active.request.pointee.payload.count : 0
+        write.heldBytes = pending.pointee.bytes(of: shard, .write) + retainedRequestBytes
+        write.uncommittedBytes = pending.pointee.loggedBytes
+        let mayForward = write.view == View.Number.none || active.request.pointee.isRouted
         let call = Call(shard: shard, key: mutation.key, mayForward: mayForward, writeView: write.view)
-        return serve(call, exchange) { replica, reply, context in
+        return serve(call, active) { replica, writer, context in
             if write.hasAssignedID {
-                write.call = held.pointee.assignID(of: shard, .write, began: replica.newCallTime(now: exchange.now))
+                write.call = pending.pointee.assignID(of: shard, .write, began: replica.newCallTime(now: active.now))
             }
             let appendedBytesBefore = replica.appendedBytes
-            let outcome = replica.execute(mutation, at: hashes, as: write, now: exchange.now, reply: reply)
+            let disposition = replica.execute(mutation, at: hashes, as: write, now: active.now, writer: writer)
             context.loggedBytes = replica.appendedBytes - appendedBytesBefore
-            if write.hasAssignedID, case .reply = outcome { context.assignedID = write.call }
-            return outcome
+            if write.hasAssignedID, case .reply = disposition { context.assignedID = write.call }
+            return disposition
         }
     }
 
@@ -114,68 +114,68 @@ final class CommitGate {
     @inline(__always)
     private func serve(
         _ call: Call,
-        _ exchange: ActiveRequest,
+        _ active: ActiveRequest,
         _ body: (inout ShardReplica, borrowing ResponseWriter, inout ResponseContext) -> RequestDisposition
     ) -> Refusal? {
-        let start = channel.output(of: exchange).count
+        let start = channel.output(of: active).count
         var context = ResponseContext(key: call.key)
         var mustWait = false
         var refusalDependency: Dependency?
-        let outcome = loop.withReplica(call.shard) { replica in
-            let outcome = body(&replica, channel.reply(to: exchange), &context)
-            if case .refuse(let refusal) = outcome, refusal.dependsOnRecords {
+        let disposition = loop.withReplica(call.shard) { replica in
+            let disposition = body(&replica, channel.writer(to: active), &context)
+            if case .refuse(let refusal) = disposition, refusal.dependsOnRecords {
                 refusalDependency = replica.dependencyOnAllRecords
             }
-            if case .needsPrimary = outcome, let view = call.writeView {
+            if case .needsPrimary = disposition, let view = call.writeView {
                 mustWait = takeovers.expectsTakeover(of: &replica, view: view)
             }
-            guard case .reply(let dependency) = outcome else { return outcome }
+            guard case .reply(let dependency) = disposition else { return disposition }
             mustWait = replica.mustWait(for: dependency, notifying: loop.loopBit)
             if mustWait, call.needsID, let need = dependency.need {
-                let callTime = replica.newCallTime(now: exchange.now)
-                context.assignedID = held.pointee.assignID(of: call.shard, need, began: callTime)
+                let callTime = replica.newCallTime(now: active.now)
+                context.assignedID = pending.pointee.assignID(of: call.shard, need, began: callTime)
             }
-            return outcome
+            return disposition
         }
-        switch outcome {
+        switch disposition {
         case .reply(let dependency):
             // The response is already in the output, and is sent unless `hold` removes it.
             guard mustWait else { return nil }
-            return hold(from: start, until: dependency, context, exchange)
+            return hold(from: start, until: dependency, context, active)
         case .refuse(let refusal):
-            channel.output(of: exchange).truncate(to: start)
-            return refuse(refusal, after: refusalDependency, of: call.shard, exchange)
+            channel.output(of: active).truncate(to: start)
+            return refuse(refusal, after: refusalDependency, of: call.shard, active)
         case .needsPrimary(let answerBytes):
-            channel.output(of: exchange).truncate(to: start)
+            channel.output(of: active).truncate(to: start)
             if mustWait, let view = call.writeView {
-                let isQueued = takeovers.add(exchange.request.pointee, view: view, of: call.shard, now: exchange.now)
+                let isQueued = takeovers.add(active.request.pointee, view: view, of: call.shard, now: active.now)
                 if isQueued { return nil }
             }
             guard call.mayForward else { return .wrongView(shard: call.shard) }
-            return router.forward(exchange.request.pointee, of: call.shard, answerBytes: answerBytes, now: exchange.now)
+            return router.forward(active.request.pointee, of: call.shard, answerBytes: answerBytes, now: active.now)
         }
     }
 
     /// Handles a request that the replica has refused. A refusal that reveals something about the records has a
     /// `dependency`, and waits for the commit like any other response.
     @inline(never)
-    private func refuse(_ refusal: Refusal, after dependency: Dependency?, of shard: Int, _ exchange: ActiveRequest)
+    private func refuse(_ refusal: Refusal, after dependency: Dependency?, of shard: Int, _ active: ActiveRequest)
         -> Refusal?
     {
-        let request = exchange.request.pointee
+        let request = active.request.pointee
         var refusal = refusal
-        if mayRegainMemory(after: refusal, of: shard, now: exchange.now) { refusal = .awaitsMemory(shard: shard) }
+        if mayRegainMemory(after: refusal, of: shard, now: active.now) { refusal = .awaitsMemory(shard: shard) }
         switch refusal {
         case .notReady, .awaitsMemory:
             // The forwarder retries a write on behalf of a caller that leaves routing to the node.
             guard request.isRouted, request.method.writeRequest != nil else { break }
-            return router.forward(request, of: shard, now: exchange.now)
+            return router.forward(request, of: shard, now: active.now)
         default: break
         }
         guard let dependency else { return refusal }
-        let start = channel.output(of: exchange).count
-        router.refuse(refusal, exchange)
-        finish(from: start, after: dependency, exchange)
+        let start = channel.output(of: active).count
+        router.refuse(refusal, active)
+        finish(from: start, after: dependency, active)
         return nil
     }
 
@@ -193,24 +193,24 @@ final class CommitGate {
     // MARK: Pages
 
     /// Answers with a response that is too large to encode under the shard's lock.
-    func send(_ response: some Message, after dependency: Dependency, _ exchange: ActiveRequest) {
-        let start = channel.output(of: exchange).count
-        channel.reply(to: exchange).write(response)
-        finish(from: start, after: dependency, exchange)
+    func send(_ response: some Message, after dependency: Dependency, _ active: ActiveRequest) {
+        let start = channel.output(of: active).count
+        channel.writer(to: active).write(response)
+        finish(from: start, after: dependency, active)
     }
 
     /// Answers with a page that is written in steps.
-    func begin(_ page: some ShardPage, _ exchange: ActiveRequest) -> LongReply {
-        LongReply(page, to: exchange.request.pointee, on: channel) { exchange, start in
-            self.finish(from: start, after: page.dependency, exchange)
+    func begin(_ page: some ShardPage, _ active: ActiveRequest) -> LongReply {
+        LongReply(page, to: active.request.pointee, on: channel) { active, start in
+            self.finish(from: start, after: page.dependency, active)
         }
     }
 
     /// Holds the frame that begins at `start` if it must wait. The caller does not hold the shard's lock.
-    private func finish(from start: Int, after dependency: Dependency, _ exchange: ActiveRequest) {
+    private func finish(from start: Int, after dependency: Dependency, _ active: ActiveRequest) {
         guard mustWait(for: dependency) else { return }
-        if let refusal = hold(from: start, until: dependency, ResponseContext(), exchange) {
-            router.refuse(refusal, exchange)
+        if let refusal = hold(from: start, until: dependency, ResponseContext(), active) {
+            router.refuse(refusal, active)
         }
     }
 
@@ -221,8 +221,8 @@ final class CommitGate {
     // MARK: Receipts and watches
 
     /// Answers a replicating client's copy of a write, once this replica has the primary's entry for it (S10).
-    func serveReceipt(for mutation: Mutation, of shard: Int, _ exchange: ActiveRequest) {
-        receipts.receive(mutation, of: shard, exchange)
+    func serveReceipt(for mutation: Mutation, of shard: Int, _ active: ActiveRequest) {
+        receipts.receive(mutation, of: shard, active)
     }
 
     /// Gates the changes that a watcher has read. If they are not committed yet, the gate wakes the watcher when the
@@ -251,40 +251,45 @@ final class CommitGate {
         from start: Int,
         until dependency: Dependency,
         _ context: ResponseContext,
-        _ exchange: ActiveRequest
-    )
-        -> Refusal?
-    {
+        _ active: ActiveRequest
+    ) -> Refusal? {
         guard let need = dependency.need else { return nil }
-        let request = exchange.request.pointee
-        let output = channel.output(of: exchange)
+        let request = active.request.pointee
+        let output = channel.output(of: active)
         let frame = UnsafeRawBufferPointer(start: output.base + start, count: output.count - start)
         defer { output.truncate(to: start) }
         // A write has already checked the memory budget, and has notified the loop that replicates its entry.
         if need != .write {
             let bytes = frame.count + (context.assignedID.isNone ? 0 : request.payload.count)
-            guard node.budget.admits(shardBytes: held.pointee.bytes(of: dependency.shard, need) + bytes) else {
+            guard node.budget.admits(shardBytes: pending.pointee.bytes(of: dependency.shard, need) + bytes) else {
                 return .overloaded
             }
             loop.look(at: dependency.shard)
         }
-        let subject =
+        let summary =
             request.method == .run ? SlowCallSummary(redisExecutor) : SlowCallSummary(request.method, key: context.key)
-        let callDeadline = request.deadline(now: exchange.now, longestCall: longestCallMilliseconds)
-        let answer = PendingResponses.Held(
+        let callDeadline = request.deadline(now: active.now, longestCall: longestCallMilliseconds)
+        let response = PendingResponses.Held(
             version: dependency.version,
             replicaID: dependency.replicaID,
             call: request.call,
             caller: request.caller,
-            heldAt: exchange.now,
+            heldAt: active.now,
             deadline: callDeadline.earlier(by: request.isRouted ? request.replyMilliseconds : 0),
             assignedID: context.assignedID,
             requestID: request.requestID,
             method: request.method.rawValue,
-            redis: subject.redis,
+            redis: summary.redis,
             loggedBytes: context.loggedBytes
         )
-        held.pointee.hold(answer, frame: frame, request: request.payload, key: subject.key, of: dependency.shard, need)
+        pending.pointee.hold(
+            response,
+            frame: frame,
+            request: request.payload,
+            key: summary.key,
+            of: dependency.shard,
+            need
+        )
         channel.lateCount += 1
         channel.lateBytes += frame.count
         return nil
@@ -293,7 +298,7 @@ final class CommitGate {
     /// Whether a response or a watcher waits for a commit of the shard.
     @inline(__always)
     func isHolding(for shard: Int) -> Bool {
-        held.pointee.isHolding(for: shard) || !watchers.isEmpty && watchers[shard] != nil
+        pending.pointee.isHolding(for: shard) || !watchers.isEmpty && watchers[shard] != nil
     }
 
     /// Sends the shard's responses whose versions `progress` has reached, and fails those that can no longer succeed.
@@ -312,13 +317,17 @@ final class CommitGate {
         receipts.visit(shard, now: now)
         takeovers.visit(shard, now: now)
         if !watchers.isEmpty { releaseWatchers(of: shard, by: progress, wake) }
-        guard held.pointee.isHolding(for: shard) else { return }
-        let nextDeadline = held.pointee.release(shard, by: progress, now: now) { released, ending in
+        guard pending.pointee.isHolding(for: shard) else { return }
+        let nextDeadline = pending.pointee.release(shard, by: progress, now: now) { released, ending in
             observe(released)
-            let answer = released.held
-            guard case .ready = ending else { return fail(answer, of: shard, released.request, now: now) }
-            channel.meter.endIfNative(answer.call, frame: released.frame.baseAddress.unsafelyUnwrapped, now: stopwatch)
-            answers.sendFromLoop(released.frame, to: answer.call.connection)
+            let response = released.held
+            guard case .ready = ending else { return fail(response, of: shard, released.request, now: now) }
+            channel.meter.endIfNative(
+                response.call,
+                frame: released.frame.baseAddress.unsafelyUnwrapped,
+                now: stopwatch
+            )
+            sink.sendFromLoop(released.frame, to: response.call.connection)
         }
         deadlineCheckAt = min(deadlineCheckAt, nextDeadline)
     }
@@ -337,41 +346,43 @@ final class CommitGate {
     func checkDeadlines(now: MonotonicTime) {
         guard now >= dueAt else { return }
         deadlineCheckAt = now + Self.deadlineCheckMilliseconds
-        for shard in 1...node.shardCount where held.pointee.isHolding(for: shard) { loop.look(at: shard) }
+        for shard in 1...node.shardCount where pending.pointee.isHolding(for: shard) { loop.look(at: shard) }
         for shard in receipts.shards + takeovers.shards { loop.look(at: shard) }
     }
 
     /// When `checkDeadlines` must be called next, or `.max` if nothing waits.
     var dueAt: MonotonicTime {
-        held.pointee.count > 0 || receipts.count > 0 || takeovers.count > 0 ? deadlineCheckAt : .max
+        pending.pointee.count > 0 || receipts.count > 0 || takeovers.count > 0 ? deadlineCheckAt : .max
     }
 
     /// Frees buffers that are no longer needed.
-    func trim() { held.pointee.trim() }
+    func trim() { pending.pointee.trim() }
 
     @inline(never)
     private func fail(
-        _ answer: PendingResponses.Held,
+        _ response: PendingResponses.Held,
         of shard: Int,
         _ request: UnsafeRawBufferPointer,
         now: MonotonicTime
     ) {
-        let method = Method(rawValue: answer.method)
-        let address = channel.address(of: answer.call, requestID: answer.requestID)
+        let method = Method(rawValue: response.method)
+        let address = channel.address(of: response.call, requestID: response.requestID)
         let cause = node.directory.notReady(shard)
         guard let writeType = method.writeRequest else { return address.send(cause) }
-        if answer.assignedID.isNone { return address.send(.inDoubt(cause.message, mayRepeat: true, view: cause.view)) }
+        if response.assignedID.isNone {
+            return address.send(.inDoubt(cause.message, mayRepeat: true, view: cause.view))
+        }
         // S5: the caller cannot safely retry a write that had no id, so this node does.
         let origin = Forwarder.Origin(
-            caller: answer.caller,
+            caller: response.caller,
             shard: shard,
             address: address,
-            deadline: answer.deadline,
-            connection: router.lateLiveness(of: answer.call.connection),
+            deadline: response.deadline,
+            connection: router.lateLiveness(of: response.call.connection),
             bytes: request.count
         )
         if let write = try? writeType.init(decoding: request) {
-            node.forwarder.write(write, repeating: answer.assignedID, for: origin)
+            node.forwarder.write(write, repeating: response.assignedID, for: origin)
         } else {
             address.send(.inDoubt(cause.message, mayRepeat: false, view: cause.view))
         }

@@ -33,7 +33,7 @@ struct ResponseParts<Response: Message>: ~Copyable {
 
 /// Runs a `SteppedResponse`, and frames it.
 final class LongReply: IncrementalResponse {
-    /// Is called once the frame that begins at `start` of the exchange's output is complete.
+    /// Is called once the frame that begins at `start` of the request's output is complete.
     typealias Completion = (ActiveRequest, _ start: Int) -> Void
 
     private let source: any SteppedResponse

@@ -31,17 +31,17 @@ final class ReceiptQueue {
 
     /// Answers a copy now, or lets it wait for its write.
     @inline(never)
-    func receive(_ mutation: Mutation, of shard: Int, _ exchange: ActiveRequest) {
-        let copy = Write(mutation, owner: exchange.request.pointee.callOwner)
+    func receive(_ mutation: Mutation, of shard: Int, _ active: ActiveRequest) {
+        let copy = Write(mutation, owner: active.request.pointee.callOwner)
         let limits = loop.node.context.slices
         var mayWait = count < limits.waitersOfLoop && waiters[shard]?.count ?? 0 < limits.waitersOfShard
         // A Touch with slack usually makes no entry that a copy could wait for.
         if case .touch(let touch) = mutation, touch.hasSlack { mayWait = false }
         if let receipt = loop.withReplica(shard, { answer(to: copy, in: &$0, mayWait: mayWait) }) {
-            return channel.frames.response(exchange.id, receipt, to: channel.output(of: exchange))
+            return channel.frames.response(active.id, receipt, to: channel.output(of: active))
         }
-        let address = channel.address(of: exchange.request.pointee)
-        let deadline = exchange.now + loop.node.times.silence
+        let address = channel.address(of: active.request.pointee)
+        let deadline = active.now + loop.node.times.silence
         waiters[shard, default: []].append(Waiter(copy: copy, address: address, deadline: deadline))
         count += 1
     }

@@ -25,7 +25,7 @@ struct ActiveRequest {
 final class ReplyChannel {
     let frames = ResponseFrames()
     /// Delivers the responses that were not ready by the end of their batch.
-    let answers: any DeferredResponseSink
+    let sink: any DeferredResponseSink
     let meter: CallMeter
     private let sharedMeter: CallMeter
     /// The number of requests so far whose answer was deferred.
@@ -33,27 +33,27 @@ final class ReplyChannel {
     /// The expected size of the current batch's deferred answers. It counts as their connection's memory.
     @exclusivity(unchecked) var lateBytes = 0
 
-    init(answers: any DeferredResponseSink, meter: CallMeter, sharedMeter: CallMeter) {
-        self.answers = answers
+    init(sink: any DeferredResponseSink, meter: CallMeter, sharedMeter: CallMeter) {
+        self.sink = sink
         self.meter = meter
         self.sharedMeter = sharedMeter
     }
 
     /// Counts a native call if its response begins at `start` of the output. A deferred one is counted when it is sent.
     @inline(__always)
-    func endCall(_ exchange: ActiveRequest, from start: Int, now: @autoclosure () -> StopwatchTime) {
-        let output = output(of: exchange)
-        guard output.count > start, case .native = exchange.request.pointee.call.port else { return }
-        meter.endIfNative(exchange.request.pointee.call, frame: output.base + start, now: now())
+    func endCall(_ active: ActiveRequest, from start: Int, now: @autoclosure () -> StopwatchTime) {
+        let output = output(of: active)
+        guard output.count > start, case .native = active.request.pointee.call.port else { return }
+        meter.endIfNative(active.request.pointee.call, frame: output.base + start, now: now())
     }
 
     /// The buffer that takes the response, unless that is deferred.
     @inline(__always)
-    func output(of exchange: ActiveRequest) -> OutputBuffer { exchange.output.takeUnretainedValue() }
+    func output(of active: ActiveRequest) -> OutputBuffer { active.output.takeUnretainedValue() }
 
     @inline(__always)
-    func reply(to exchange: ActiveRequest) -> ResponseWriter {
-        ResponseWriter(frames: .passUnretained(frames), output: exchange.output, requestID: exchange.id)
+    func writer(to active: ActiveRequest) -> ResponseWriter {
+        ResponseWriter(frames: .passUnretained(frames), output: active.output, requestID: active.id)
     }
 
     /// Defers the answer to a request, and returns where to send it. Call it at most once for each request.
@@ -64,6 +64,6 @@ final class ReplyChannel {
 
     /// Where to send an answer that was deferred before.
     func address(of call: ClientCall, requestID: UInt32) -> ReplyAddress {
-        ReplyAddress(answers: answers, call: call, requestID: requestID, meter: sharedMeter)
+        ReplyAddress(answers: sink, call: call, requestID: requestID, meter: sharedMeter)
     }
 }

@@ -18,17 +18,17 @@ final class Responder {
         longestCall = node.times.longestCall
     }
 
-    func send(_ response: some UngatedResponse, _ exchange: ActiveRequest) {
-        channel.frames.response(exchange.id, response, to: channel.output(of: exchange))
+    func send(_ response: some UngatedResponse, _ active: ActiveRequest) {
+        channel.frames.response(active.id, response, to: channel.output(of: active))
     }
 
-    func fail(_ error: RPCError, _ exchange: ActiveRequest) {
-        channel.frames.error(exchange.id, error, to: channel.output(of: exchange))
+    func fail(_ error: RPCError, _ active: ActiveRequest) {
+        channel.frames.error(active.id, error, to: channel.output(of: active))
     }
 
     /// Answers with a response that is written in steps.
-    func begin(_ source: some SteppedResponse<some UngatedResponse>, _ exchange: ActiveRequest) -> LongReply {
-        LongReply(source, to: exchange.request.pointee, on: channel) { _, _ in }
+    func begin(_ source: some SteppedResponse<some UngatedResponse>, _ active: ActiveRequest) -> LongReply {
+        LongReply(source, to: active.request.pointee, on: channel) { _, _ in }
     }
 
     /// Defers the answer to a request. Call it at most once for each request.
@@ -37,11 +37,11 @@ final class Responder {
     /// Lets `body` answer a deferred request as if it had just arrived.
     func resume(_ request: NodeRequest, now: MonotonicTime, _ body: (ActiveRequest) -> Void) {
         withUnsafePointer(to: request) { request in
-            let exchange = ActiveRequest(request: request, now: now, output: scratch)
-            body(exchange)
-            channel.endCall(exchange, from: 0, now: channel.meter.now)
+            let active = ActiveRequest(request: request, now: now, output: scratch)
+            body(active)
+            channel.endCall(active, from: 0, now: channel.meter.now)
         }
-        if scratch.count > 0 { channel.answers.sendFromLoop(scratch.bytes, to: request.connection) }
+        if scratch.count > 0 { channel.sink.sendFromLoop(scratch.bytes, to: request.connection) }
         scratch.clear()
     }
 

@@ -10,10 +10,10 @@ import KVWire
 /// Answers one request that is off the hot path, after its permission has been checked.
 struct ColdService {
     let handler: NodeHandler
-    let exchange: ActiveRequest
+    let active: ActiveRequest
 
-    private var frame: NodeRequest { exchange.request.pointee }
-    private var now: MonotonicTime { exchange.now }
+    private var frame: NodeRequest { active.request.pointee }
+    private var now: MonotonicTime { active.now }
     private var gate: CommitGate { handler.gate }
     private var loop: LoopContext { handler.loop }
     private var node: Node { handler.node }
@@ -25,10 +25,10 @@ struct ColdService {
         switch request {
         // Applications
         case .getShardContents(let request):
-            return try ContentsService(loop, gate: gate, router: handler.router).contents(request, exchange)
+            return try ContentsService(loop, gate: gate, router: handler.router).contents(request, active)
         case .scan(let request):
             let page = try ScanService(loop, router: handler.router).scan(request, frame, now: now)
-            return page.map { gate.begin($0, exchange) }
+            return page.map { gate.begin($0, active) }
         case .watch(let request):
             try WatchService(loop, gate: gate, waiting: handler.waiting).watch(request, frame, now: now)
         case .getShardMap(let request): respond(try cluster.shardMap(request))
@@ -42,11 +42,11 @@ struct ColdService {
             // The details name tokens and clients, as GetTop does.
             if handler.access.verdict(on: .getTop, of: frame.connection) != .allowed { request.withDetails = false }
             if try !relay(request, to: request.node) {
-                return loop.responder.begin(StatusResponseBuilder(loop, request), exchange)
+                return loop.responder.begin(StatusResponseBuilder(loop, request), active)
             }
         case .getTop(let request):
             if try !relay(request, to: request.node) {
-                return loop.responder.begin(TopResponseBuilder(loop, for: frame.caller, now: now), exchange)
+                return loop.responder.begin(TopResponseBuilder(loop, for: frame.caller, now: now), active)
             }
         case .raiseVersions(let request): try raiseVersions(request)
         case .recover(let request): try recover(request)
@@ -107,7 +107,7 @@ struct ColdService {
         try handler.router.relay(request, frame, to: name, now: now)
     }
 
-    private func respond(_ response: some UngatedResponse) { loop.responder.send(response, exchange) }
+    private func respond(_ response: some UngatedResponse) { loop.responder.send(response, active) }
 
     /// Defers the response, and returns a completion handler that sends it.
     private func respondLater<Response: UngatedResponse>() -> @Sendable (Result<Response, RPCError>) -> Void {

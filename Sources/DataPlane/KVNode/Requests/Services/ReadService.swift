@@ -12,16 +12,16 @@ struct ReadService {
     /// Serves a Get. The fast path reads a committed record without taking the shard's lock.
     /// - Returns: a refusal that the caller must send, or nil if the request needs no further handling.
     @inline(__always)
-    func read(_ get: GetRequest.Borrowed, at target: KeyLocation, _ exchange: ActiveRequest) -> Refusal? {
-        if gate.serveIfCommitted(get, at: target, exchange) { return nil }
-        return readUnderLock(get, exchange)
+    func read(_ get: GetRequest.Borrowed, at location: KeyLocation, _ active: ActiveRequest) -> Refusal? {
+        if gate.serveIfCommitted(get, at: location, active) { return nil }
+        return readUnderLock(get, active)
     }
 
     @inline(never)
-    private func readUnderLock(_ get: GetRequest.Borrowed, _ exchange: ActiveRequest) -> Refusal? {
+    private func readUnderLock(_ get: GetRequest.Borrowed, _ active: ActiveRequest) -> Refusal? {
         let mayForward = get.view == View.Number.none
-        return read(key: get.key, mayForward: mayForward, returnsValue: !get.metadataOnly, exchange) { record, reply in
-            reply.write(record, for: get, now: exchange.now)
+        return read(key: get.key, mayForward: mayForward, returnsValue: !get.metadataOnly, active) { record, writer in
+            writer.write(record, for: get, now: active.now)
         }
     }
 
@@ -34,17 +34,17 @@ struct ReadService {
         key: UnsafeRawBufferPointer,
         mayForward: Bool = false,
         returnsValue: Bool = false,
-        _ exchange: ActiveRequest,
+        _ active: ActiveRequest,
         respond: (RecordView?, borrowing ResponseWriter) -> Void
     ) -> Refusal? {
         switch locator.locate(key: key) {
         case .refused(let refusal): return refusal
         case .elsewhere(let shard): return .notHosted(shard: shard)
-        case .here(let target):
-            let call = CommitGate.Call(shard: target.shard, key: key, mayForward: mayForward)
-            return gate.serve(call, exchange) { replica, reply in
-                replica.read(key: key, at: target.hashes, returnsValue: returnsValue, now: exchange.now) {
-                    respond($0, reply)
+        case .here(let location):
+            let call = CommitGate.Call(shard: location.shard, key: key, mayForward: mayForward)
+            return gate.serve(call, active) { replica, writer in
+                replica.read(key: key, at: location.hashes, returnsValue: returnsValue, now: active.now) {
+                    respond($0, writer)
                 }
             }
         }
@@ -52,19 +52,19 @@ struct ReadService {
 
     /// Serves a Touch with slack as a read if possible, and otherwise executes it as a write.
     @inline(never)
-    func touch(_ touch: TouchWrite, at target: KeyLocation, _ exchange: ActiveRequest) -> Refusal? {
+    func touch(_ touch: TouchWrite, at location: KeyLocation, _ active: ActiveRequest) -> Refusal? {
         let mutation = Mutation.touch(touch)
-        let write = Write(mutation, owner: exchange.request.pointee.callOwner)
+        let write = Write(mutation, owner: active.request.pointee.callOwner)
         let call = CommitGate.Call(
-            shard: target.shard,
+            shard: location.shard,
             key: mutation.key,
             mayForward: false,
             needsID: write.hasAssignedID
         )
-        let refusal = gate.serve(call, exchange) { replica, reply in
-            replica.read(touch, at: target.hashes, as: write, now: exchange.now, reply: reply)
+        let refusal = gate.serve(call, active) { replica, writer in
+            replica.read(touch, at: location.hashes, as: write, now: active.now, writer: writer)
         }
         if refusal == nil { return nil }
-        return gate.execute(mutation, at: target.hashes, of: target.shard, exchange)
+        return gate.execute(mutation, at: location.hashes, of: location.shard, active)
     }
 }

@@ -34,14 +34,14 @@ struct LoadObserver {
     @inline(__always)
     mutating func note(
         _ request: UnsafePointer<NodeRequest>,
-        _ command: @autoclosure () -> DecodedRequest,
+        _ decoded: @autoclosure () -> DecodedRequest,
         begunAt: StopwatchTime,
         now: MonotonicTime
     ) {
-        if schedule.isDue() { sample(request.pointee, command(), now: now) }
+        if schedule.isDue() { sample(request.pointee, decoded(), now: now) }
         let waited = begunAt.nanoseconds(since: request.pointee.call.startedAt) / 1_000_000
         if waited >= SlowLog.thresholdMilliseconds, slowLog.wants(milliseconds: waited, now: now) {
-            log(request.pointee, command(), as: SlowCall(.loop, microseconds: 1000 * waited, endedAt: now))
+            log(request.pointee, decoded(), as: SlowCall(.loop, microseconds: 1000 * waited, endedAt: now))
         }
     }
 
@@ -49,7 +49,7 @@ struct LoadObserver {
     @inline(__always)
     mutating func noteExecution(
         of request: UnsafePointer<NodeRequest>,
-        _ command: @autoclosure () -> DecodedRequest,
+        _ decoded: @autoclosure () -> DecodedRequest,
         nanoseconds: UInt64,
         now: MonotonicTime
     ) {
@@ -60,7 +60,7 @@ struct LoadObserver {
         guard nanoseconds >= SlowLog.thresholdMilliseconds * 1_000_000 else { return }
         let endedAt = now + nanoseconds / 1_000_000
         busyPeriod = now...endedAt
-        log(request.pointee, command(), as: SlowCall(.itself, microseconds: nanoseconds / 1000, endedAt: endedAt))
+        log(request.pointee, decoded(), as: SlowCall(.itself, microseconds: nanoseconds / 1000, endedAt: endedAt))
     }
 
     func charge(nanoseconds: UInt64, to connection: UInt64) {
@@ -70,29 +70,29 @@ struct LoadObserver {
 
     /// Logs a response that had to wait for replication, if the wait was long. Call it for every such response.
     @inline(__always)
-    func note(_ answer: PendingResponses.Released, now: MonotonicTime) {
-        let milliseconds = now.milliseconds(since: answer.held.heldAt)
-        if milliseconds >= SlowLog.thresholdMilliseconds { noteSlow(answer, milliseconds, now: now) }
+    func note(_ response: PendingResponses.Released, now: MonotonicTime) {
+        let milliseconds = now.milliseconds(since: response.held.heldAt)
+        if milliseconds >= SlowLog.thresholdMilliseconds { noteSlow(response, milliseconds, now: now) }
     }
 
     mutating func maintain(now: MonotonicTime) { schedule.adapt(now: now) }
 
     @inline(never)
-    private mutating func sample(_ request: NodeRequest, _ command: DecodedRequest, now: MonotonicTime) {
+    private mutating func sample(_ request: NodeRequest, _ decoded: DecodedRequest, now: MonotonicTime) {
         schedule.planNext()
         // Skip requests from other nodes, because the forwarding node has already counted them.
         if access.isMember(request.connection) { return }
         let client = access.name(of: request.connection)
         let weight = schedule.interval
-        if case .run = command {
+        if case .run = decoded {
             return runs.forEachCommand { [samples] key, isWrite in
                 let hash = RoutingHash.fingerprint(key)
                 samples.add(key: key, hash: hash, isWrite: isWrite, from: client, weight: weight, now: now)
             }
         }
-        let hash = command.target?.hashes.fingerprint ?? RoutingHash.fingerprint(command.key)
+        let hash = decoded.location?.hashes.fingerprint ?? RoutingHash.fingerprint(decoded.key)
         samples.add(
-            key: command.key,
+            key: decoded.key,
             hash: hash,
             isWrite: request.method != .get,
             from: client,
@@ -112,26 +112,26 @@ struct LoadObserver {
     }
 
     @inline(never)
-    private func log(_ request: NodeRequest, _ command: DecodedRequest, as call: SlowCall) {
+    private func log(_ request: NodeRequest, _ decoded: DecodedRequest, as call: SlowCall) {
         if request.method.isForMembers || request.method == .introduce { return }
         var call = call
-        let subject =
-            if case .run = command { SlowCallSummary(runs) } else { SlowCallSummary(request.method, key: command.key) }
-        subject.describe(in: &call)
+        let summary =
+            if case .run = decoded { SlowCallSummary(runs) } else { SlowCallSummary(request.method, key: decoded.key) }
+        summary.describe(in: &call)
         call.caller = client(on: request.connection)
         if request.caller.id != .unrestricted { call.caller.token = request.caller.name }
         slowLog.add(call)
     }
 
     @inline(never)
-    private func noteSlow(_ answer: PendingResponses.Released, _ milliseconds: UInt64, now: MonotonicTime) {
+    private func noteSlow(_ response: PendingResponses.Released, _ milliseconds: UInt64, now: MonotonicTime) {
         guard slowLog.wants(milliseconds: milliseconds, now: now) else { return }
-        let held = answer.held
+        let held = response.held
         let loopWait = busyPeriod.upperBound.milliseconds(since: max(busyPeriod.lowerBound, held.heldAt))
-        let diskWait = answer.diskWaitMilliseconds ?? 0
+        let diskWait = response.diskWaitMilliseconds ?? 0
         let cause: SlowCall.Cause = 2 * loopWait > milliseconds ? .loop : 3 * diskWait > milliseconds ? .disk : .replica
         var call = SlowCall(cause, microseconds: 1000 * milliseconds, endedAt: now)
-        SlowCallSummary(Method(rawValue: held.method), key: answer.key, redis: held.redis).describe(in: &call)
+        SlowCallSummary(Method(rawValue: held.method), key: response.key, redis: held.redis).describe(in: &call)
         call.caller = access.name(of: held.call.connection)
         if held.caller.id != .unrestricted { call.caller.token = held.caller.name }
         slowLog.add(call)

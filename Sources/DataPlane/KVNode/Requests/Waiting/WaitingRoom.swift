@@ -79,7 +79,7 @@ final class WaitingRoom {
     /// The waiting requests, by connection and request id.
     private var requests: [UInt64: [UInt32: Waiter]] = [:]
     private var listeners: [ObjectIdentifier: [Int: Waiter]] = [:]
-    /// The listeners that take turns, by interest.
+    /// The listeners that take turns, by watch target.
     private var queues: [ObjectIdentifier: WakeupQueue] = [:]
     private var routes: [Route]
     private var routesDueAt = MonotonicTime.zero

@@ -32,7 +32,7 @@ final class StatusReporter: Sendable {
     private let membership: MembershipDriver
     private let copies: ShardCopyManager
     private let disk: NodeDisk
-    private let damage: ScrubberDriver
+    private let scrubber: ScrubberDriver
     private let quarantine: QuarantineWriter
     private let probe: ReadinessProbe
     private let inputs = Mutex(Inputs())
@@ -46,7 +46,7 @@ final class StatusReporter: Sendable {
         membership: MembershipDriver,
         copies: ShardCopyManager,
         disk: NodeDisk,
-        damage: ScrubberDriver,
+        scrubber: ScrubberDriver,
         quarantine: QuarantineWriter
     ) {
         self.node = node
@@ -57,7 +57,7 @@ final class StatusReporter: Sendable {
         self.disk = disk
         self.quarantine = quarantine
         self.redis = redis
-        self.damage = damage
+        self.scrubber = scrubber
         probe = ReadinessProbe(node, membership: membership)
     }
 
@@ -181,7 +181,7 @@ final class StatusReporter: Sendable {
         problems += [disk.problem, memoryProblem, probe.problem].compactMap(\.self) + quarantine.problems
         problems += replicas.table.settings.databases.beingSharded.map(Problem.shardingUnfinished)
         problems += fullDatabases + redis.problems
-        problems += [damage.problem, replicas.deadlines.problem].compactMap(\.self) + node.clock.problems
+        problems += [scrubber.problem, replicas.deadlines.problem].compactMap(\.self) + node.clock.problems
         if node.budget.hasLastingRefusals, let largest = node.budget.parts.dropFirst(2).max(by: { $0.bytes < $1.bytes })
         {
             problems.append(.overloaded(at: node.name, largestPart: largest.name))

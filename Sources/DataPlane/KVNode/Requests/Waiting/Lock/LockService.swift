@@ -23,17 +23,17 @@ final class LockService {
     ///
     /// Only a call that the shard admits may wait. A retry leaves a waiting attempt in doubt, and its caller could then
     /// not replace an id that the shard refuses.
-    func lock(_ request: LockRequest.Borrowed, at target: KeyLocation, _ exchange: ActiveRequest) -> Refusal? {
+    func lock(_ request: LockRequest.Borrowed, at location: KeyLocation, _ active: ActiveRequest) -> Refusal? {
         let hasQueue = loop.node.lockQueues.hasWaiters(for: request.key) && !loop.node.ablations.contains(.lockQueue)
         let write = LockWrite(request: request, turn: hasQueue ? .joining : .unqueued)
-        let refusal = gate.execute(.lock(write), at: target.hashes, of: target.shard, exchange)
+        let refusal = gate.execute(.lock(write), at: location.hashes, of: location.shard, active)
         guard case .lockIsHeld? = refusal else { return refusal }
         let lock = request.copied()
-        let frame = exchange.request.pointee
-        let now = exchange.now
+        let frame = active.request.pointee
+        let now = active.now
         guard lock.waitMilliseconds == 0 || waiting.room.hasRoom(for: frame.connection, of: frame.caller, now: now)
         else { return .tooManyWaiters }
-        _ = LockWaiter(lock, frame, of: target.shard, in: waiting.room, service: self, now: now)
+        _ = LockWaiter(lock, frame, of: location.shard, in: waiting.room, service: self, now: now)
         return nil
     }
 
@@ -41,16 +41,16 @@ final class LockService {
     /// - Parameter hasTurn: whether the waiter is the first in its queue, and so may take the lock if that is free.
     func execute(_ lock: LockRequest, _ frame: NodeRequest, of shard: Int, hasTurn: Bool, now: MonotonicTime) {
         lock.encoded().withUnsafeBytes { payload in
-            loop.responder.resume(frame.with(payload: payload), now: now) { exchange in
+            loop.responder.resume(frame.with(payload: payload), now: now) { active in
                 let refusal = lock.withUnpacked { lock in
                     loop.withStores { () -> Refusal? in
                         guard loop.table.hasReplica(shard) else { return .notHosted(shard: shard) }
                         let write = LockWrite(request: .init(lock), turn: hasTurn ? .first : .behind)
                         let hashes = KeyHashes(write.request.key, loop.pool)
-                        return gate.execute(.lock(write), at: hashes, of: shard, exchange)
+                        return gate.execute(.lock(write), at: hashes, of: shard, active)
                     }
                 }
-                if let refusal { router.refuse(refusal, exchange) }
+                if let refusal { router.refuse(refusal, active) }
             }
         }
     }
