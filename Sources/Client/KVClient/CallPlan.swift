@@ -13,7 +13,7 @@ package protocol CallPlan: Sendable {
     var deadline: UInt64 { get }
 
     /// How long servers may hold the requests as long polls, or nil if they answer immediately.
-    var hold: LongPollBudget? { get }
+    var longPoll: LongPollBudget? { get }
 
     /// Returns the step to execute now.
     mutating func next(_ context: CallContext) -> CallStep<Request, Output>
@@ -33,7 +33,7 @@ package protocol CallPlan: Sendable {
 }
 
 extension CallPlan {
-    package var hold: LongPollBudget? { nil }
+    package var longPoll: LongPollBudget? { nil }
     package func received(_ receipt: Receipt) -> Bool { false }
     package func close() {}
 }

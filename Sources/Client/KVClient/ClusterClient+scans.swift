@@ -82,12 +82,12 @@ extension ClusterClient {
     private func plan<Request: RequestMessage>(_ request: Request, _ timeoutMilliseconds: UInt64) -> ReadPlan<Request> {
         retryBudget.count()
         let now = time.monotonicMilliseconds
-        let hold = LongPollBudget(request, now: now)
+        let longPoll = LongPollBudget(request, now: now)
         return ReadPlan(
             request,
-            deadline: saturatingSum(hold?.end ?? now, timeoutMilliseconds),
+            deadline: saturatingSum(longPoll?.end ?? now, timeoutMilliseconds),
             attemptMilliseconds: attemptMilliseconds,
-            hold: hold,
+            longPoll: longPoll,
             order: { route in (route.nodes.filter { !$0.isEjected } + route.nodes.filter(\.isEjected)).map(\.name) }
         )
     }

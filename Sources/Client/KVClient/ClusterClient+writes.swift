@@ -2,6 +2,8 @@ internal import KVCore
 package import KVWire
 internal import Synchronization
 
+private var microsecondsPerMillisecond: UInt64 { 1000 }
+
 extension ClusterClient {
     /// Executes a write on the replicas of its key, with retries that take effect at most once.
     /// - Parameters:
@@ -16,9 +18,9 @@ extension ClusterClient {
         _ completion: @escaping @Sendable (Result<MutationResponse, CallFailure>) -> Void
     ) -> @Sendable () -> Void {
         do throws(CallFailure) {
-            let now = time.monotonicMilliseconds
+            let startMilliseconds = time.monotonicMilliseconds
             _ = try admit(request)
-            let call = call(request, timeoutMilliseconds, began: now)
+            let call = makeWriteCall(request, timeoutMilliseconds, startMilliseconds: startMilliseconds)
             call.start(completion)
             return call.cancel
         } catch {
@@ -33,43 +35,51 @@ extension ClusterClient {
         _ request: Request,
         timeoutMilliseconds: UInt64
     ) async throws(CallFailure) -> MutationResponse {
-        let now = time.monotonicMicroseconds
-        guard let route = try admit(request), !replicatesWrites, timeoutMilliseconds > 0,
-            Request.method != .lock
-        else {
-            return try await end(of: call(request, timeoutMilliseconds, began: now / 1000))
+        let startMicroseconds = time.monotonicMicroseconds
+        let route = try admit(request)
+        guard let route, !replicatesWrites, timeoutMilliseconds > 0, Request.method != .lock else {
+            let startMilliseconds = startMicroseconds / microsecondsPerMillisecond
+            let call = makeWriteCall(request, timeoutMilliseconds, startMilliseconds: startMilliseconds)
+            return try await end(of: call)
         }
+
+        // Fast path: send the request to the primary, and return the response if it arrives in time.
         var request = request
         request.call = calls.begin(route.shard)
         request.view = route.view
-        let sent = SentRequest(Request.method, to: route.nodes[0], at: now)
+        let sent = SentRequest(Request.method, to: route.nodes[0], at: startMicroseconds)
         began(sent)
-        let follow: Attempt<MutationResponse>.Late
+        let observeResult: Attempt<MutationResponse>.Late
         do throws(RPCError) {
-            switch try await sender.attempt(
+            let attempt = try await sender.attempt(
                 request,
                 to: sent.node.name,
                 timeoutMilliseconds: UInt32(clamping: timeoutMilliseconds),
                 lateAfterMilliseconds: UInt32(clamping: attemptMilliseconds)
-            ) {
+            )
+            switch attempt {
             case .answered(let response):
                 answered(sent)
                 calls.end(request.call)
                 return response
-            case .late(let late): follow = late
+            case .late(let late): observeResult = late
             }
         } catch {
-            follow = { completion in
+            observeResult = { completion in
                 completion(.failure(error))
                 return {}
             }
         }
+
+        // Slow path: a `RunningCall` takes over the failed or pending request, and retries it if necessary.
         let opening = RunningCall<WritePlan<Request>, Sender, Time>.Opening(
             request: sent,
             route: route,
-            follow: follow
+            follow: observeResult
         )
-        return try await end(of: call(request, timeoutMilliseconds, began: now / 1000, opening))
+        let startMilliseconds = startMicroseconds / microsecondsPerMillisecond
+        let call = makeWriteCall(request, timeoutMilliseconds, startMilliseconds: startMilliseconds, opening)
+        return try await end(of: call)
     }
 
     /// Validates a new write, and counts it towards the retry budget.
@@ -78,31 +88,33 @@ extension ClusterClient {
         try Self.check(key: request.key)
         retryBudget.count()
         guard let route = try route(of: request.key) else { return nil }
-        // Fetch the shard's view (its current replicas). Without it writes succeed too, but need extra hops.
-        // A silent follower sends no receipts, and may have been replaced.
+        // Writes succeed without the shard's current view, but need extra hops. An unresponsive follower sends no
+        // receipts, and a newer view may have replaced it.
         let lacksReceipts = replicatesWrites && (!route.hasView || route.nodes.contains(where: \.isSilent))
-        if lacksReceipts || !route.hasView && route.nodes[0].isSilent {
-            refreshView(of: route.shard, from: route.nodes[Int(route.nextTurn() % UInt64(route.nodes.count))].name)
+        let needsView = lacksReceipts || (!route.hasView && route.nodes[0].isSilent)
+        if needsView {
+            let nodeIndex = Int(route.nextTurn() % UInt64(route.nodes.count))
+            refreshView(of: route.shard, from: route.nodes[nodeIndex].name)
         }
         return route
     }
 
     /// Creates the `RunningCall` of a write, without starting it.
-    /// - Parameter began: when the write began, in milliseconds.
-    private func call<Request: MutationRequest>(
+    /// - Parameter opening: the first request, if the fast path has already sent it.
+    private func makeWriteCall<Request: MutationRequest>(
         _ request: Request,
         _ timeoutMilliseconds: UInt64,
-        began: UInt64,
+        startMilliseconds: UInt64,
         _ opening: RunningCall<WritePlan<Request>, Sender, Time>.Opening? = nil
     ) -> RunningCall<WritePlan<Request>, Sender, Time> {
-        let hold = LongPollBudget(request, now: began)
+        let longPoll = LongPollBudget(request, now: startMilliseconds)
         let plan = WritePlan(
             request,
             calls: calls,
             replicates: replicatesWrites && !request.isUsuallyRead,
-            deadline: saturatingSum(hold?.end ?? began, timeoutMilliseconds),
+            deadline: saturatingSum(longPoll?.end ?? startMilliseconds, timeoutMilliseconds),
             attemptMilliseconds: attemptMilliseconds,
-            hold: hold
+            longPoll: longPoll
         )
         #if ABLATIONS
             .without(ablations.withLock { $0 })

@@ -24,7 +24,7 @@ package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Send
     let hedging: Hedging
     let routing: Mutex<Routing>
     let viewSearch = ViewSearch()
-    let heldRequests = LongPollTracker()
+    let longPolls = LongPollTracker()
     let mapFetch: MapFetch
     let observer: (any ClientObserver)?
     #if ABLATIONS

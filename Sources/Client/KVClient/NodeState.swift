@@ -27,7 +27,7 @@ package final class NodeState: Sendable {
     /// Whether the node is ejected, or has failed since its last answer. Only then does an answer change `ejection`.
     private let isFailing = Atomic(false)
     private let ejection = Mutex(Ejection())
-    /// Counts the node's signs of life. It grows whenever responses arrive.
+    /// A counter that increases whenever responses arrive from the node.
     private let responses = Atomic<UInt64>(0)
     /// The value of `responses` when the node was last found unresponsive.
     private let responseCountAtSilence = Atomic(UInt64.max)
@@ -101,7 +101,7 @@ package final class NodeState: Sendable {
         heard()
     }
 
-    /// Records a sign of life from the node.
+    /// Records that the node has responded.
     func heard() { responses.add(1, ordering: .relaxed) }
 
     func foundSilent() { responseCountAtSilence.store(responseCount, ordering: .relaxed) }

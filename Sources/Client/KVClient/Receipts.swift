@@ -7,34 +7,39 @@ internal import KVWire
 /// primary. A follower answers with a receipt when the primary has replicated the write to it. Equal receipts from all
 /// followers prove that the write is committed.
 struct Receipts {
+    /// The request to send to each follower.
     let copy: ReplicateRequest
     private let view: UInt64
-    private var unasked: ArraySlice<String>
-    private var missing: Int
-    private var first: Receipt?
+    private var uncontactedFollowers: ArraySlice<String>
+    private var missingReceiptCount: Int
+    private var expectedReceipt: Receipt?
 
-    /// Returns nil if the write cannot end on receipts: no view is known, it has no followers, or one is silent.
+    /// Returns nil if the write cannot be completed by receipts: the view is unknown, the view has no followers, or
+    /// a follower is unresponsive.
     init?(for write: some MutationRequest, along route: Route) {
         let followers = route.nodes.dropFirst()
         guard route.hasView, !followers.isEmpty, !followers.contains(where: \.isSilent) else { return nil }
         copy = ReplicateRequest(write, shard: route.shard)
         view = route.view
-        unasked = followers.map(\.name)[...]
-        missing = followers.count
+        uncontactedFollowers = followers.map(\.name)[...]
+        missingReceiptCount = followers.count
     }
 
-    /// Returns each follower once.
-    mutating func nextFollower() -> String? { unasked.popFirst() }
+    /// Returns the next follower to send `copy` to, or nil once all followers have been returned.
+    mutating func nextFollower() -> String? { uncontactedFollowers.popFirst() }
 
-    /// Counts one follower's answer, and returns the write's result if the receipts are now complete.
+    /// Records one follower's receipt, and returns the write's result if the receipts are now complete.
     mutating func add(_ receipt: Receipt) -> MutationResponse? {
-        guard receipt.view == view, !receipt.version.isNone, receipt == first ?? receipt else { return nil }
-        first = receipt
-        missing -= 1
-        return missing == 0 ? receipt.response.withUnsafeBytes { try? MutationResponse(decoding: $0) } : nil
+        guard receipt.view == view, !receipt.version.isNone else { return nil }
+        if let expectedReceipt, receipt != expectedReceipt { return nil }
+        expectedReceipt = receipt
+        missingReceiptCount -= 1
+        guard missingReceiptCount == 0 else { return nil }
+        return receipt.response.withUnsafeBytes { try? MutationResponse(decoding: $0) }
     }
 
     #if ABLATIONS
-        mutating func settleForOne() { missing = 1 }
+        /// Deliberately breaks rule S10 for tests, by accepting a single receipt as proof.
+        mutating func settleForOne() { missingReceiptCount = 1 }
     #endif
 }

@@ -119,7 +119,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
             switch step {
             case .ask(let name, _):
                 let node = client.nodes.state(of: name)
-                let request = SentRequest(Plan.Request.method, to: node, at: now, isHeld: state.plan.hold != nil)
+                let request = SentRequest(Plan.Request.method, to: node, at: now, isHeld: state.plan.longPoll != nil)
                 state.attempts.append(CallAttempt(request: state.opening?.request ?? request))
             case .replicate, .wait, .end: break
             }
@@ -144,7 +144,7 @@ final class RunningCall<Plan: CallPlan, Sender: ClusterSender, Time: ClientTime>
             client.began(sent)
             let timeout = UInt32(clamping: max(1, deadline - min(deadline, now)))
             if sent.isHeld, let shard = route?.shard {
-                cancel = client.startHeld(
+                cancel = client.startLongPoll(
                     request,
                     to: sent.node,
                     shard: shard,

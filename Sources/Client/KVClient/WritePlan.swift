@@ -7,9 +7,11 @@ internal import KVWire
 /// Every attempt carries the same call id, so the write takes effect once. If the primary does not answer, the client
 /// looks for a newer view (list of the shard's replicas), and also takes a detour: it sends the call to another
 /// replica, which forwards it. A replicating client also sends its first attempt to the other members (S10).
+///
+/// All times are in milliseconds, on the clock of `CallContext.now`.
 struct WritePlan<Request: MutationRequest>: CallPlan {
     let deadline: UInt64
-    let hold: LongPollBudget?
+    let longPoll: LongPollBudget?
     #if ABLATIONS
         private var ablations: Set<ClientAblation> = []
     #endif
@@ -26,14 +28,14 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     private var isInDoubt = false
     /// The error with which the shard refused the call id as too old. The write may restart with a new id only if all
     /// attempts in flight turn out not to have been executed.
-    private var tooOld: RPCError?
-    /// When to retry at the same primary. `retries` counts the backoffs so far.
+    private var expiredCallIDError: RPCError?
+    /// When to retry at the same primary. `backoffCount` counts the backoffs so far.
     private var retryAt: UInt64 = 0
-    private var retries = 0
+    private var backoffCount = 0
     /// The number of nodes that were tried and skipped as the primary while no view is known.
-    private var turn = 0
+    private var skippedNodeCount = 0
     /// Whether the last attempt at the primary could not be sent, or was the second in a row without an answer.
-    private var isUnreachable = false
+    private var isPrimaryUnreachable = false
     /// When the next detour may begin.
     private var detourAt: UInt64 = 0
     private var isOutOfBudget = false
@@ -50,9 +52,9 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         replicates: Bool,
         deadline: UInt64,
         attemptMilliseconds: UInt64,
-        hold: LongPollBudget? = nil
+        longPoll: LongPollBudget? = nil
     ) {
-        self.hold = hold
+        self.longPoll = longPoll
         self.request = request
         self.calls = calls
         self.replicates = replicates
@@ -71,34 +73,42 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     mutating func next(_ context: CallContext) -> CallStep<Request, MutationResponse> {
         let shard = shard ?? context.route.shard
         self.shard = shard
-        if outcome == nil, let error = tooOld, isInDoubt || !mayHaveHappened { renew(after: error, context) }
+        // An expired call id is handled once the write is known to be in doubt, or no attempt is in flight.
+        if outcome == nil, let error = expiredCallIDError, isInDoubt || !mayHaveExecuted {
+            renewCallID(after: error, context)
+        }
         if let outcome { return .end(outcome) }
         if context.now >= deadline { return .end(.failure(failure(.noAnswer))) }
-        if tooOld != nil { return .wait(until: deadline) }
+        if expiredCallIDError != nil { return .wait(until: deadline) }
         if request.call.isNone { request.call = calls.begin(shard) }
         if let node = receipts?.nextFollower(), let receipts { return .replicate(node: node, receipts.copy) }
 
         let (node, path) = primary(context.route)
-        guard let last = attempts.last(where: { $0.node == node && $0.path == path }) else {
-            return ask(node, path, context)
+        guard let lastAttempt = attempts.last(where: { $0.node == node && $0.path == path }) else {
+            return startAttempt(node, path, context)
         }
-        if last.isInFlight {
+        if lastAttempt.isInFlight {
             let isSilent = context.route.nodes[0].isSilent
-            let lateAt = isSilent ? last.sentAt + shortWait : max(last.sentAt, hold?.end ?? 0) + attemptMilliseconds
+            let lateAt: UInt64
+            if isSilent {
+                lateAt = lastAttempt.sentAt + shortWaitMilliseconds
+            } else {
+                lateAt = max(lastAttempt.sentAt, longPoll?.end ?? 0) + attemptMilliseconds
+            }
             if context.now < lateAt { return .wait(until: lateAt) }
             return wait(until: context.now + attemptMilliseconds, takesDetour: isSilent, context)
         }
         if context.now >= retryAt {
             // Charge the retry budget only for a retry that adds load. A retry is free after a redirect, an unsent
             // request, or a call id that was too old.
-            guard let error = last.error, !error.isRedirect, !error.isUnsent, error.reason != .tooOld,
-                !context.mayRetry()
-            else { return ask(node, path, context) }
+            guard let error = lastAttempt.error else { return startAttempt(node, path, context) }
+            let isFreeRetry = error.isRedirect || error.isUnsent || error.reason == .tooOld
+            if isFreeRetry || context.mayRetry() { return startAttempt(node, path, context) }
             isOutOfBudget = true
-            if error.reason == .overloaded, !mayHaveHappened { return .end(.failure(failure(error))) }
-            retryAt = context.now + RetryWait.milliseconds(attempt: retries, context.random)
+            if error.reason == .overloaded, !mayHaveExecuted { return .end(.failure(failure(error))) }
+            retryAt = context.now + RetryWait.milliseconds(attempt: backoffCount, context.random)
         }
-        return wait(until: retryAt, takesDetour: isUnreachable, context)
+        return wait(until: retryAt, takesDetour: isPrimaryUnreachable, context)
     }
 
     mutating func ended(_ number: Int, _ result: Result<MutationResponse, RPCError>, _ context: CallContext) {
@@ -107,7 +117,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         case .success(let response): outcome = .success(response)
         case .failure(let error):
             attempts[number].error = error
-            if outcome == nil { failed(attempts[number], error, context) }
+            if outcome == nil { handleFailure(attempts[number], error, context) }
         }
     }
 
@@ -121,8 +131,8 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     }
 
     func failure(_ error: RPCError) -> CallFailure {
-        let silent = attempts.filter { $0.isInFlight }.map { CallFailure.Replica(node: $0.node, error: error) }
-        var failure = CallFailure.write(failures + silent, isInDoubt: mayHaveHappened, isOutOfBudget: isOutOfBudget)
+        let unanswered = attempts.filter { $0.isInFlight }.map { CallFailure.Replica(node: $0.node, error: error) }
+        var failure = CallFailure.write(failures + unanswered, isInDoubt: mayHaveExecuted, isOutOfBudget: isOutOfBudget)
         if error.code == .cancelled { failure.code = .cancelled }
         return failure
     }
@@ -133,10 +143,11 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         receipts = nil
     }
 
-    private var mayHaveHappened: Bool { isInDoubt || attempts.contains { $0.isInFlight } }
+    /// Whether any attempt may have taken effect, including the attempts that are still in flight.
+    private var mayHaveExecuted: Bool { isInDoubt || attempts.contains { $0.isInFlight } }
 
     /// A shorter timeout, for cases in which falling back to another path is cheap.
-    private var shortWait: UInt64 { max(1, attemptMilliseconds / 10) }
+    private var shortWaitMilliseconds: UInt64 { max(1, attemptMilliseconds / 10) }
 
     /// Returns the node to treat as the primary. Without a view, each node is tried in turn until one answers or
     /// reports the view.
@@ -144,22 +155,24 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         let unknown = WriteAttempt.Path.primary(incarnation: 0)
         guard route.hasView else {
             let nodes = route.members + route.others
-            return (nodes[turn % nodes.count], unknown)
+            return (nodes[skippedNodeCount % nodes.count], unknown)
         }
         let node = route.nodes[0].name
         let path = WriteAttempt.Path.primary(incarnation: route.primaryIncarnation)
+        // Attempts sent to this node before the view was known count as attempts at the current primary.
         for index in attempts.indices where attempts[index].node == node && attempts[index].path == unknown {
             attempts[index].path = path
         }
         return (node, path)
     }
 
-    private mutating func ask(
+    /// Records a new attempt, and returns the step that sends it.
+    private mutating func startAttempt(
         _ node: String,
         _ path: WriteAttempt.Path,
         _ context: CallContext
     ) -> CallStep<Request, MutationResponse> {
-        let isForwarded = path == .detour || isUnreachable && !context.route.hasView
+        let isForwarded = path == .detour || (isPrimaryUnreachable && !context.route.hasView)
         attempts.append(
             WriteAttempt(
                 node: node,
@@ -170,8 +183,8 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
             )
         )
         request.view = isForwarded ? View.Number.none : context.route.view
-        if replicates, hold == nil, attempts.count == 1 { receipts = Receipts(for: request, along: context.route) }
-        return .ask(node: node, hold?.shorten(request, now: context.now) ?? request)
+        if replicates, longPoll == nil, attempts.count == 1 { receipts = Receipts(for: request, along: context.route) }
+        return .ask(node: node, longPoll?.shorten(request, now: context.now) ?? request)
     }
 
     /// Waits for the primary, or for a newer view.
@@ -185,66 +198,75 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
         let until = min(until, deadline)
         guard takesDetour, context.route.hasView else { return .wait(until: until, looksForView: true) }
         let detours = attempts.filter { $0.path == .detour }
-        let idle = context.route.members.dropFirst().filter { node in
+        let idleFollowers = context.route.members.dropFirst().filter { node in
             !attempts.contains { $0.node == node && $0.isInFlight && $0.isForwarded }
         }
-        if idle.isEmpty { return .wait(until: until, looksForView: true) }
+        if idleFollowers.isEmpty { return .wait(until: until, looksForView: true) }
         if context.now < detourAt { return .wait(until: min(until, detourAt), looksForView: true) }
         detourAt = context.now + attemptMilliseconds
-        return ask(idle[detours.count % idle.count], .detour, context)
+        return startAttempt(idleFollowers[detours.count % idleFollowers.count], .detour, context)
     }
 
-    private mutating func failed(_ attempt: WriteAttempt, _ error: RPCError, _ context: CallContext) {
+    /// Ends the write if the error is final, and otherwise schedules the next attempt.
+    private mutating func handleFailure(_ attempt: WriteAttempt, _ error: RPCError, _ context: CallContext) {
         failures.removeAll { $0.node == attempt.node }
         failures.append(CallFailure.Replica(node: attempt.node, error: error))
         if error.reason == .stepRefused {
-            // This is the call's result, so it also holds for the attempts without an answer.
+            // The refusal is the result of the whole call, so unanswered attempts leave no doubt about the outcome.
             outcome = .failure(.unanswered([CallFailure.Replica(node: attempt.node, error: error)]))
             return
         }
         if error.mayHaveExecuted || error.code == .unknown { isInDoubt = true }
         if error.reason == .tooOld {
             if let shard { calls.adjust(shard, to: error) }
-            tooOld = error
+            expiredCallIDError = error
             return
         }
-        guard error.isTransient || error.mayHaveExecuted || error.code == .unavailable, error.code != .unknown,
-            !error.endsCall
-        else {
+        let isRetryable = error.isTransient || error.mayHaveExecuted || error.code == .unavailable
+        guard isRetryable, error.code != .unknown, !error.endsCall else {
             outcome = .failure(failure(error))
             return
         }
+        scheduleRetry(of: attempt, after: error, context)
+    }
+
+    private mutating func scheduleRetry(of attempt: WriteAttempt, after error: RPCError, _ context: CallContext) {
         // A redirect that brought a newer view needs no backoff.
         let isRerouted = error.isRedirect && context.route.hasView && context.route.view != attempt.view
-        let wait = isRerouted ? 0 : RetryWait.milliseconds(after: error, attempt: retries, context.random)
-        if !isRerouted { retries += 1 }
+        var backoffMilliseconds: UInt64 = 0
+        if !isRerouted {
+            backoffMilliseconds = RetryWait.milliseconds(after: error, attempt: backoffCount, context.random)
+            backoffCount += 1
+        }
         guard attempt.path != .detour else {
-            detourAt = context.now + wait
+            detourAt = context.now + backoffMilliseconds
             return
         }
-        retryAt = context.now + wait
-        let silences = attempts.filter { $0.node == attempt.node }.suffix(2).count { $0.error?.isSilence == true }
-        isUnreachable = error.isSilence && (error.isUnsent || silences == 2)
-        if isUnreachable || error.reason == .notHosted || error.reason == .wrongView { turn += 1 }
+        retryAt = context.now + backoffMilliseconds
+        let lastTwoAttempts = attempts.filter { $0.node == attempt.node }.suffix(2)
+        let isUnansweredTwice = lastTwoAttempts.count { $0.error?.isSilence == true } == 2
+        isPrimaryUnreachable = error.isSilence && (error.isUnsent || isUnansweredTwice)
+        if isPrimaryUnreachable || error.reason == .notHosted || error.reason == .wrongView { skippedNodeCount += 1 }
     }
 
     /// Handles a call id that the shard refused as too old. The write restarts with a new id if no attempt can have
     /// been executed, and fails otherwise.
-    private mutating func renew(after error: RPCError, _ context: CallContext) {
-        tooOld = nil
+    private mutating func renewCallID(after error: RPCError, _ context: CallContext) {
+        expiredCallIDError = nil
         #if ABLATIONS
-            let isOnlyCopy = !mayHaveHappened || ablations.contains(.onlyCopy)
+            let isSafeToRestart = !mayHaveExecuted || ablations.contains(.onlyCopy)
         #else
-            let isOnlyCopy = !mayHaveHappened
+            let isSafeToRestart = !mayHaveExecuted
         #endif
-        guard isOnlyCopy else {
+        guard isSafeToRestart else {
             outcome = .failure(failure(error))
             return
         }
         close()
-        let isFirst = attempts.count { $0.error?.reason == .tooOld } == 1
-        retryAt = context.now + (isFirst ? 0 : RetryWait.milliseconds(attempt: retries, context.random))
-        retries += 1
+        let isFirstRenewal = attempts.count { $0.error?.reason == .tooOld } == 1
+        retryAt = context.now
+        if !isFirstRenewal { retryAt += RetryWait.milliseconds(attempt: backoffCount, context.random) }
+        backoffCount += 1
         detourAt = retryAt
     }
 }

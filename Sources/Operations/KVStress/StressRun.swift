@@ -2,6 +2,10 @@ import KVOperations
 import KVShardMap
 import Synchronization
 
+private let nanosecondsPerSecond: UInt64 = 1_000_000_000
+/// The longest uninterrupted sleep of a run, which bounds how long a sleeping run takes to notice `stop`.
+private let maxPauseNanoseconds: UInt64 = 100_000_000
+
 /// An open-loop load generator. It sends Gets and Sets at the configured rates without waiting for earlier answers, and
 /// passes the answers to the checker.
 package final class StressRun<Target: StressTarget>: Sendable {
@@ -30,7 +34,7 @@ package final class StressRun<Target: StressTarget>: Sendable {
         slots = Slots(count: configuration.maxPending)
         // Offset the clock by a second, so that no timestamp is 0.
         recorder = StressRecorder(configuration: configuration) {
-            (clock.now - origin).saturatedNanoseconds + 1_000_000_000
+            (clock.now - origin).saturatedNanoseconds + nanosecondsPerSecond
         }
     }
 
@@ -46,80 +50,94 @@ package final class StressRun<Target: StressTarget>: Sendable {
     package func run() async -> StressSummary {
         var generator = SeededRandom(seed: configuration.seed)
         let keys = configuration.keys(using: &generator)
-        var buckets: [(operation: Operation, bucket: TokenBucket)] = []
-        for (operation, rate) in [(Operation.set, configuration.setsPerSecond), (.get, configuration.getsPerSecond)]
-        where rate > 0 {
-            log.begin(operation == .get ? "Get" : "Set", perSecond: rate)
-            buckets.append((operation, TokenBucket(perSecond: rate, burst: configuration.burst, now: elapsed)))
-        }
-        let begin = elapsed
-        let end = begin.addingSaturated(configuration.duration.saturatedNanoseconds)
-        var sent = begin
+        var buckets = startRateLimiters()
+        let startTime = elapsedNanoseconds
+        let endTime = startTime.addingSaturated(configuration.duration.saturatedNanoseconds)
+        var sendingEndTime = startTime
         await withDiscardingTaskGroup { requests in
-            while isRunning(until: end) {
+            while isRunning(until: endTime) {
                 // Alternate between Gets and Sets, so that an unreachable rate of one does not starve the other.
-                for index in buckets.indices where buckets[index].bucket.take(now: elapsed) {
+                for index in buckets.indices {
+                    guard buckets[index].bucket.take(now: elapsedNanoseconds) else { continue }
                     await acquireSlot()
                     let keyIndex = keys.indices.randomElement(using: &generator)!
                     let key = keys[keyIndex]
                     let operation = buckets[index].operation
                     requests.addTask {
                         // The run may have ended while this request waited for a slot or a thread.
-                        if self.isRunning(until: end) {
+                        if self.isRunning(until: endTime) {
                             await self.perform(operation, keyIndex: keyIndex, key: key)
                         }
                         self.slots.release()
                     }
                 }
-                await pause(until: min(buckets.map(\.bucket.nextAt).min() ?? .max, end))
+                let nextTokenTime = buckets.map(\.bucket.nextAt).min() ?? .max
+                await pause(until: min(nextTokenTime, endTime))
             }
-            sent = elapsed
+            sendingEndTime = elapsedNanoseconds
         }
         latencies?.finish()
         var summary = recorder.summary
-        summary.elapsedSeconds = Double(sent - begin) / 1e9
+        summary.elapsedSeconds = Double(sendingEndTime - startTime) / Double(nanosecondsPerSecond)
         return summary
     }
 
-    private var elapsed: UInt64 { (clock.now - origin).saturatedNanoseconds }
-
-    private func isRunning(until end: UInt64) -> Bool {
-        !isStopped.load(ordering: .relaxed) && elapsed < end
+    /// Creates a token bucket for each operation with a positive rate, and logs the rate.
+    private func startRateLimiters() -> [(operation: Operation, bucket: TokenBucket)] {
+        let rates = [(Operation.set, configuration.setsPerSecond), (.get, configuration.getsPerSecond)]
+        var buckets: [(operation: Operation, bucket: TokenBucket)] = []
+        for (operation, rate) in rates where rate > 0 {
+            log.begin(operation == .get ? "Get" : "Set", perSecond: rate)
+            let bucket = TokenBucket(perSecond: rate, burst: configuration.burst, now: elapsedNanoseconds)
+            buckets.append((operation, bucket))
+        }
+        return buckets
     }
 
+    private var elapsedNanoseconds: UInt64 { (clock.now - origin).saturatedNanoseconds }
+
+    private func isRunning(until endTime: UInt64) -> Bool {
+        !isStopped.load(ordering: .relaxed) && elapsedNanoseconds < endTime
+    }
+
+    /// Waits until fewer than `maxPending` requests are in flight, and records whether the request was delayed.
     private func acquireSlot() async {
         if slots.tryAcquire() { return }
         recorder.holdBack()
         await slots.acquire()
     }
 
-    /// Sleeps until `time`, but for at most 100 ms, so that `stop` takes effect quickly.
+    /// Sleeps until `time`, but for at most `maxPauseNanoseconds`.
     private func pause(until time: UInt64) async {
-        let now = elapsed
+        let now = elapsedNanoseconds
         guard time > now else { return }
-        try? await clock.sleep(for: .nanoseconds(Int64(min(time - now, 100_000_000))))
+        let pauseNanoseconds = min(time - now, maxPauseNanoseconds)
+        try? await clock.sleep(for: .nanoseconds(Int64(pauseNanoseconds)))
     }
 
+    /// Sends one request, and records the result and the latency.
     private func perform(_ operation: Operation, keyIndex: Int, key: [UInt8]) async {
         switch operation {
         case .get:
             let ticket = recorder.beginGet(keyIndex: keyIndex)
             let result: Result<KeyHistory.Answer, StressFailure>
             do throws(StressFailure) {
-                result = .success(values.answer(try await target.get(key), key: key))
+                let value = try await target.get(key)
+                result = .success(values.answer(value, key: key))
             } catch {
                 result = .failure(error)
             }
-            let (latency, wrong) = recorder.endGet(ticket, result)
+            let (latency, violation) = recorder.endGet(ticket, result)
             latencies?.recordGet(latencyMicroseconds: latency, isSuccess: result.isSuccess)
             log.sample("get", result, key: key, latencyMicroseconds: latency)
-            if let wrong { log.report(wrong, key: key) }
+            if let violation { log.report(violation, key: key) }
         case .set:
             let ticket = recorder.beginSet(keyIndex: keyIndex)
             let value = values.value(key: key, sequence: ticket.sequence)
             let result: Result<Void, StressFailure>
             do throws(StressFailure) {
-                result = .success(try await target.set(key, value, ttl: configuration.ttl))
+                try await target.set(key, value, ttl: configuration.ttl)
+                result = .success(())
             } catch {
                 result = .failure(error)
             }

@@ -52,25 +52,28 @@ package struct ShardMap: Sendable, Equatable {
 
     /// Returns how many in-sync replicas a shard needs to accept writes: at least one, and at most its number of nodes.
     package func minMembers(of shard: Int) -> Int {
-        let wanted = members(of: shard).count
-        return max(1, min(wanted, minMembers ?? (wanted >= 3 ? 2 : 1)))
+        let replicaCount = members(of: shard).count
+        let defaultMinimum = replicaCount >= 3 ? 2 : 1
+        let requestedMinimum = minMembers ?? defaultMinimum
+        return max(1, min(replicaCount, requestedMinimum))
     }
 
     /// The shards that a node hosts, in ascending order. The list is empty for a node that is not in the map.
     package func shards(of node: String) -> [Int] {
-        nodes[node] == nil ? [] : shards.filter { members(of: $0).contains(node) }
+        guard nodes[node] != nil else { return [] }
+        return shards.filter { members(of: $0).contains(node) }
     }
 
     package var shards: ClosedRange<Int> { 1...numShards }
 
-    /// The names of all nodes, `n2` before `n10`.
+    /// The names of all nodes in natural order, in which `n2` precedes `n10`.
     package var nodeNames: [String] { nodes.keys.sorted(by: NaturalOrder.precedes) }
 
     package static func == (one: ShardMap, other: ShardMap) -> Bool {
         one.epoch == other.epoch && one.hasSameContent(as: other)
     }
 
-    /// Equal in everything but the epoch.
+    /// Whether both maps are equal, ignoring their epochs.
     package func hasSameContent(as other: ShardMap) -> Bool {
         nodes == other.nodes && zones == other.zones && hasSamePlacement(as: other)
     }
@@ -83,6 +86,7 @@ package struct ShardMap: Sendable, Equatable {
 
     package var routing: KeyRouting { KeyRouting(shardCount: numShards, hashTags: hashTags) }
 
+    /// Returns the shard that stores the keys with the given hash.
     @inlinable
     package func shard(of hash: UInt32) -> Int {
         Int(hash % UInt32(truncatingIfNeeded: numShards)) + 1

@@ -17,65 +17,70 @@ package struct ShardMapReloader: Sendable {
     package private(set) var epoch: UInt64 = 0
 
     /// The result of the last read. Unchanged content is neither parsed nor reported again.
-    private var seen: Result<[UInt8], ShardMapError>?
+    private var lastContent: Result<[UInt8], ShardMapError>?
     /// Whether the most recent content was rejected.
-    private var hasRefused = false
+    private var wasLastContentRefused = false
 
     package init() {}
 
+    /// Processes the result of reading the file, and adopts the map if it is a valid successor of the current one.
     /// - Parameters:
     ///   - content: the file's bytes, or why they could not be read.
-    ///   - modifiedAtMilliseconds: the file's modification time, milliseconds since 1970.
-    ///   - now: milliseconds since 1970.
+    ///   - modifiedAtMilliseconds: the file's modification time, in milliseconds since 1970.
+    ///   - now: the current time, in milliseconds since 1970.
     package mutating func observe(
         content: Result<[UInt8], ShardMapError>,
         modifiedAtMilliseconds: UInt64,
         now: UInt64
     ) -> Event {
-        if content == seen { return .unchanged }
-        seen = content
+        if content == lastContent { return .unchanged }
+        lastContent = content
         do throws(ShardMapError) {
-            let next = try ShardMap(json: content.get())
-            let event = try follow(next, modifiedAtMilliseconds: modifiedAtMilliseconds, now: now)
-            defer { hasRefused = false }
-            return event == .unchanged && hasRefused ? .restored : event
+            let newMap = try ShardMap(json: content.get())
+            let event = try adopt(newMap, modifiedAtMilliseconds: modifiedAtMilliseconds, now: now)
+            let isRestored = event == .unchanged && wasLastContentRefused
+            wasLastContentRefused = false
+            return isRestored ? .restored : event
         } catch {
-            hasRefused = true
+            wasLastContentRefused = true
             return .refused(error)
         }
     }
 
-    private mutating func follow(
-        _ next: ShardMap,
+    /// Makes `newMap` the current map.
+    /// - Throws: if `newMap` may not replace the current map, for example because the epoch does not increase.
+    private mutating func adopt(
+        _ newMap: ShardMap,
         modifiedAtMilliseconds: UInt64,
         now: UInt64
     ) throws(ShardMapError) -> Event {
-        let isSame = map.map { next.hasSameContent(as: $0) } ?? false
-        if isSame && (next.epoch ?? epoch) == epoch {
-            map = next
+        let hasSameContent = map.map { newMap.hasSameContent(as: $0) } ?? false
+        let keepsEpoch = newMap.epoch == nil || newMap.epoch == epoch
+        if hasSameContent && keepsEpoch {
+            map = newMap
             return .unchanged
         }
-        let number = MapEpoch.number(
-            declared: next.epoch,
+        let newEpoch = MapEpoch.number(
+            declared: newMap.epoch,
             modifiedAtMilliseconds: modifiedAtMilliseconds,
             current: map == nil ? nil : epoch,
             now: now
         )
         if let map {
-            var faults = ShardMap.checkSuccession(of: map, by: next)
+            var faults = ShardMap.checkSuccession(of: map, by: newMap)
             // Check the epoch here too, because it may come from the file's modification time, which `checkSuccession`
             // does not see.
-            if number <= epoch && !faults.contains(where: { $0.place == "epoch" }) {
-                faults.append(ShardMap.epochFault(number, inForce: epoch))
+            if newEpoch <= epoch && !faults.contains(where: { $0.place == "epoch" }) {
+                faults.append(ShardMap.epochFault(newEpoch, inForce: epoch))
             }
             if !faults.isEmpty { throw ShardMapError(faults: faults) }
         }
-        map = next
-        epoch = number
-        return .changed(next, epoch: number)
+        map = newMap
+        epoch = newEpoch
+        return .changed(newMap, epoch: newEpoch)
     }
 
-    /// Forgets the last map, for a caller that could not put it into force. The next map is then not checked against
-    /// it.
+    /// Discards the current map, so that the next map is not validated against it. Call this method if the current map
+    /// could not be applied.
     package mutating func forgetMap() { map = nil }
 }

@@ -1,19 +1,23 @@
-/// The 16 bytes before every payload, little-endian. proto/PROTOCOL.md is the contract.
+/// The 16-byte header that precedes every payload. Integers are little-endian. proto/PROTOCOL.md specifies the format.
 ///
 /// ```
 /// 0      4     5      6      8            12           16
 /// length type  flags  code   request id   auxiliary    payload …
 /// ```
-/// `code` is a request's method, or a response's status (low byte) and reason (high byte).
-/// `auxiliary` is a request's timeout in milliseconds (0 = none), or a response's load (low 16 bits) and
-/// retry-after in milliseconds (high 16 bits).
 @usableFromInline
 package struct FrameHeader: Sendable, Hashable {
+    /// The size of the payload in bytes, excluding this header.
     @usableFromInline package var payloadLength: UInt32
+    /// The raw value of a `FrameType`.
     @usableFromInline package var type: UInt8
+    /// A combination of `FrameFlags`.
     @usableFromInline package var flags: UInt8
+    /// In a request, the method. In a response, the status (low byte) and the reason (high byte).
     @usableFromInline package var code: UInt16
+    /// Matches a response or a cancellation to a request on the same connection.
     @usableFromInline package var requestID: UInt32
+    /// In a request, the timeout in milliseconds, or 0 for none. In a response, the server's load (low 16 bits) and
+    /// the retry-after delay in milliseconds (high 16 bits).
     @usableFromInline package var auxiliary: UInt32
 
     @inlinable package static var byteCount: Int { 16 }
@@ -35,7 +39,7 @@ package struct FrameHeader: Sendable, Hashable {
         self.auxiliary = auxiliary
     }
 
-    /// Reads a header; `bytes` must hold at least `byteCount` bytes.
+    /// Decodes a header from `bytes`, which must hold at least `byteCount` bytes.
     @inlinable
     package init(reading bytes: UnsafeRawPointer) {
         payloadLength = UInt32(littleEndian: bytes.loadUnaligned(as: UInt32.self))
@@ -46,7 +50,7 @@ package struct FrameHeader: Sendable, Hashable {
         auxiliary = UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: 12, as: UInt32.self))
     }
 
-    /// Writes `byteCount` bytes.
+    /// Encodes the header into `bytes`, which must have room for `byteCount` bytes.
     @inlinable
     package func write(to bytes: UnsafeMutableRawPointer) {
         bytes.storeBytes(of: payloadLength.littleEndian, as: UInt32.self)
@@ -78,16 +82,17 @@ package enum FrameFlags {
     @inlinable package static var routed: UInt8 { 2 }
 }
 
-/// The first bytes of a client, before any frame: seven letters and the protocol version.
+/// The bytes that a client sends before the first frame: "ShardKV" in ASCII, followed by the protocol version.
 package enum Preface {
     package static let version: UInt8 = 2
     package static let bytes: [UInt8] = Array("ShardKV".utf8) + [version]
 
     /// Returns the error message for a client that sent an invalid preface.
-    package static func complaint(about arrived: UnsafeRawBufferPointer) -> String {
-        guard arrived.count >= bytes.count, arrived.starts(with: bytes.dropLast()) else {
+    package static func complaint(about received: UnsafeRawBufferPointer) -> String {
+        guard received.count >= bytes.count, received.starts(with: bytes.dropLast()) else {
             return "expected the ShardKV preface, version \(version)"
         }
-        return "the client speaks protocol version \(arrived[bytes.count - 1]), and this server only version \(version)"
+        let clientVersion = received[bytes.count - 1]
+        return "the client speaks protocol version \(clientVersion), and this server only version \(version)"
     }
 }

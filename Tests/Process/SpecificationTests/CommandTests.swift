@@ -4,39 +4,46 @@ import TestCluster
 import TestTiers
 import Testing
 
+/// The exit code of `shardkv get` for a key that has no value.
+private let missingKeyExitCode: Int32 = 1
+/// The lowest exit code that indicates an error.
+private let errorExitCode: Int32 = 2
+private let usageExitCode: Int32 = 64
+
 extension Specification {
-    /// What a user types, against real servers.
+    /// Runs the `shardkv` commands against real server processes.
     @Suite(.serialized)
     struct CommandTests {
         @Test func setGetDelete() async throws {
             let cluster = try await Cluster.shared()
             let key = uniqueKey()
 
-            #expect(try await cluster.get(key).exitCode == 1)
+            #expect(try await cluster.get(key).exitCode == missingKeyExitCode)
             let set = try await cluster.set(key, "green")
-            #expect(set.exitCode == 0 && set.errors.isEmpty, "\(set.errors)")
+            #expect(set.exitCode == 0, "\(set.errors)")
+            #expect(set.errors.isEmpty, "\(set.errors)")
             let get = try await cluster.get(key)
             #expect(get.exitCode == 0)
             #expect(get.output == Array("green".utf8), "value bytes and nothing else: \(get.text)")
 
             #expect(try await cluster.run("delete", key).exitCode == 0)
             #expect(try await cluster.run("delete", key).exitCode == 0, "idempotent")
-            #expect(try await cluster.get(key).exitCode == 1)
+            #expect(try await cluster.get(key).exitCode == missingKeyExitCode)
         }
 
         @Test func valueIsStoredOnlyOnItsShardsReplicas() async throws {
             let cluster = try await Cluster.own(.initOptions(["--replicas", "2"]))
             #expect(try await cluster.set("color", "green").exitCode == 0)
-            var holders = 0
+            var replicaCount = 0
             for node in cluster.nodes {
-                let one = try await cluster.get("color", "--node", node)
-                if one.exitCode == 0 {
-                    holders += 1
+                let result = try await cluster.get("color", "--node", node)
+                if result.exitCode == 0 {
+                    replicaCount += 1
                 } else {
-                    #expect(one.errors.contains("NOT_FOUND"), "\(one.errors)")
+                    #expect(result.errors.contains("NOT_FOUND"), "\(result.errors)")
                 }
             }
-            #expect(holders == 2)
+            #expect(replicaCount == 2)
         }
 
         @Test func commandsWorkWithOnlySeedAddresses() async throws {
@@ -48,26 +55,30 @@ extension Specification {
             let get = try await shardkv("get", key, "--nodes", nodes, environment: cluster.credentials)
             #expect(get.text == "v", "\(get.errors)")
             let status = try await shardkv("status", "--nodes", nodes, environment: cluster.credentials)
-            #expect(status.exitCode == 0 && status.text.contains("n2"), "\(status.errors)")
+            #expect(status.exitCode == 0, "\(status.errors)")
+            #expect(status.text.contains("n2"), "\(status.errors)")
             let failed = try await shardkv("get", key, "--nodes", "127.0.0.1:1", "--timeout", "300ms")
-            #expect(failed.exitCode > 1 && failed.errors.contains("cannot be reached"), "\(failed.errors)")
+            #expect(failed.exitCode >= errorExitCode, "\(failed.errors)")
+            #expect(failed.errors.contains("cannot be reached"), "\(failed.errors)")
         }
 
         @Test func valuesAreBinaryAndMayBeEmpty() async throws {
             let cluster = try await Cluster.shared()
-            let (binary, blank) = (uniqueKey(), uniqueKey())
+            let binaryKey = uniqueKey()
+            let emptyValueKey = uniqueKey()
             let bytes = (0..<100_000).map { UInt8(truncatingIfNeeded: $0) }
-            let set = try await cluster.command(["set", binary, "-"], input: bytes).finish()
+            let set = try await cluster.command(["set", binaryKey, "-"], input: bytes).finish()
             #expect(set.exitCode == 0, "\(set.errors)")
-            #expect(try await cluster.get(binary).output == bytes)
-            #expect(try await cluster.set(blank, "").exitCode == 0)
-            let empty = try await cluster.get(blank)
-            #expect(empty.exitCode == 0 && empty.output.isEmpty, "an empty value is a value")
+            #expect(try await cluster.get(binaryKey).output == bytes)
+            #expect(try await cluster.set(emptyValueKey, "").exitCode == 0)
+            let empty = try await cluster.get(emptyValueKey)
+            #expect(empty.exitCode == 0, "an empty value is a value")
+            #expect(empty.output.isEmpty, "an empty value is a value")
         }
 
         @Test func keyAndValueArgumentsAcceptNonUTF8Bytes() async throws {
             let cluster = try await Cluster.shared()
-            // A shell, because Foundation passes text only.
+            // Use a shell, because Foundation can only pass arguments that are valid text.
             let script = #"""
                 set -e
                 "$0" set --timeout 60s "$1$(printf '\377')" "$(printf 'a\376')"
@@ -80,35 +91,38 @@ extension Specification {
                 environment: cluster.clientEnvironment
             )
             .finish()
-            #expect(result.exitCode == 0 && result.output == [UInt8(ascii: "a"), 0xfe, UInt8(ascii: "1")], "\(result)")
+            #expect(result.exitCode == 0, "\(result)")
+            #expect(result.output == [UInt8(ascii: "a"), 0xfe, UInt8(ascii: "1")], "\(result)")
         }
 
         @Test func timeToLive() async throws {
             let cluster = try await Cluster.shared()
             let key = uniqueKey()
             #expect(try await cluster.set(key + "short", "v", "400").exitCode == 0)
-            try await eventually("the value expires") { try await cluster.get(key + "short").exitCode == 1 }
+            try await eventually("the value expires") {
+                try await cluster.get(key + "short").exitCode == missingKeyExitCode
+            }
             #expect(try await cluster.set(key + "long", "v", "--ttl", "1h").exitCode == 0)
             #expect(try await cluster.get(key + "long").exitCode == 0)
             #expect(try await cluster.set(key + "forever", "v", "none").exitCode == 0)
             #expect(try await cluster.get(key + "forever", "--show-ttl").errors == "ttl none\n")
-            for none in [["0"], ["--ttl", "0s"]] {
-                let refused = try await cluster.command(["set", key + "over", "v"] + none).finish()
-                #expect(
-                    refused.exitCode >= 2 && refused.errors.contains("the TTL must be above 0"),
-                    "\(refused.errors)"
-                )
+            for zeroTTL in [["0"], ["--ttl", "0s"]] {
+                let refused = try await cluster.command(["set", key + "over", "v"] + zeroTTL).finish()
+                #expect(refused.exitCode >= errorExitCode, "\(refused.errors)")
+                #expect(refused.errors.contains("the TTL must be above 0"), "\(refused.errors)")
             }
-            #expect(try await cluster.get(key + "over").exitCode == 1)
+            #expect(try await cluster.get(key + "over").exitCode == missingKeyExitCode)
             #expect(try await cluster.set(key + "farthest", "v", "\(Int64.max)").exitCode == 0, "a deadline saturates")
             let farthest = try await cluster.get(key + "farthest", "--show-ttl")
-            #expect(farthest.exitCode == 0 && farthest.errors.hasPrefix("ttl "), "\(farthest.errors)")
+            #expect(farthest.exitCode == 0, "\(farthest.errors)")
+            #expect(farthest.errors.hasPrefix("ttl "), "\(farthest.errors)")
             let negative = try await cluster.set(key + "never", "v", "-5")
-            #expect(negative.exitCode >= 2 && negative.errors.contains("INVALID_ARGUMENT"), "\(negative.errors)")
-            #expect(try await cluster.get(key + "never").exitCode == 1)
+            #expect(negative.exitCode >= errorExitCode, "\(negative.errors)")
+            #expect(negative.errors.contains("INVALID_ARGUMENT"), "\(negative.errors)")
+            #expect(try await cluster.get(key + "never").exitCode == missingKeyExitCode)
         }
 
-        /// From the key to the node that a read would ask, and why.
+        /// `explain` shows a key's hash, shard and replicas, and why a read would choose a particular replica.
         @Test(.slow) func explainShowsKeyRoutingAndReplicaHealth() async throws {
             let cluster = try await Cluster.own(.mapFile([[1, 2, 3], [1, 2, 3]]))
             #expect(try await cluster.set("a", "value").exitCode == 0)
@@ -118,55 +132,57 @@ extension Specification {
                 let lines = result.text.split(separator: "\n").map { $0.split(separator: " ", maxSplits: 1) }
                 return Dictionary(uniqueKeysWithValues: lines.map { (String($0[0]), String($0.last ?? "")) })
             }
-            let well = try await explain()
-            #expect(well["hash"]?.contains("0x050c5d7e") == true, "\(well)")
-            #expect(well["shard"]?.contains("1 of 2") == true, "\(well)")
-            #expect(well["map"]?.contains("n1, n2, n3") == true, "\(well)")
-            #expect(well["view"]?.contains("; the first is the primary") == true, "\(well)")
-            #expect(well["REPLICA"]?.contains(/VERSION +TTL +LATENCY +STATE/) == true, "\(well)")
+            let healthy = try await explain()
+            #expect(healthy["hash"]?.contains("0x050c5d7e") == true, "\(healthy)")
+            #expect(healthy["shard"]?.contains("1 of 2") == true, "\(healthy)")
+            #expect(healthy["map"]?.contains("n1, n2, n3") == true, "\(healthy)")
+            #expect(healthy["view"]?.contains("; the first is the primary") == true, "\(healthy)")
+            #expect(healthy["REPLICA"]?.contains(/VERSION +TTL +LATENCY +STATE/) == true, "\(healthy)")
             for node in cluster.nodes {
-                let row = try #require(well[node])
+                let row = try #require(healthy[node])
                 #expect(row.contains("127.0.0.1:\(cluster.port(node))"), "\(row)")
                 #expect(row.contains(/live +\d+ +none +\d+\.\d\dms +healthy/), "\(row)")
             }
-            #expect(well["next"]?.contains("the cheaper of two random replicas, cost") == true, "\(well)")
+            #expect(healthy["next"]?.contains("the cheaper of two random replicas, cost") == true, "\(healthy)")
 
             cluster.server("n2").signal(SIGSTOP)
             defer { cluster.server("n2").signal(SIGCONT) }
             try await eventually("the view is without n2") { try await explain()["view"]?.contains("n2") == false }
             let degraded = try await explain()
             #expect(degraded["n2"] == nil, "\(degraded)")
-            #expect(degraded["n1"]?.hasSuffix("healthy") == true && degraded["n3"]?.hasSuffix("healthy") == true)
+            #expect(degraded["n1"]?.hasSuffix("healthy") == true)
+            #expect(degraded["n3"]?.hasSuffix("healthy") == true)
         }
 
         @Test func badInputIsExplained() async throws {
             let cluster = try await Cluster.shared()
             for arguments in [["get", ""], ["set", "", "v"], ["delete", ""]] {
                 let result = try await cluster.command(arguments).finish()
-                #expect(
-                    result.exitCode >= 2 && result.errors.contains("INVALID_ARGUMENT"),
-                    "\(arguments): \(result.errors)"
-                )
+                #expect(result.exitCode >= errorExitCode, "\(arguments): \(result.errors)")
+                #expect(result.errors.contains("INVALID_ARGUMENT"), "\(arguments): \(result.errors)")
                 #expect(result.output.isEmpty)
             }
             let badURL = try await shardkv("get", "k", environment: ["SHARDKV_URL": "redis://localhost"])
-            #expect(badURL.exitCode >= 2 && badURL.errors.contains("SHARDKV_URL must be"), "\(badURL.errors)")
+            #expect(badURL.exitCode >= errorExitCode, "\(badURL.errors)")
+            #expect(badURL.errors.contains("SHARDKV_URL must be"), "\(badURL.errors)")
             let missingMap = try await shardkv("get", "k", "--shardmap", "/nonexistent/map.json")
-            #expect(missingMap.exitCode >= 2 && missingMap.errors.contains("/nonexistent/map.json"))
+            #expect(missingMap.exitCode >= errorExitCode)
+            #expect(missingMap.errors.contains("/nonexistent/map.json"))
             let unknownNode = try await cluster.get("k", "--node", "n9")
-            #expect(unknownNode.exitCode >= 2 && unknownNode.errors.contains("n9"), "\(unknownNode.errors)")
+            #expect(unknownNode.exitCode >= errorExitCode, "\(unknownNode.errors)")
+            #expect(unknownNode.errors.contains("n9"), "\(unknownNode.errors)")
         }
 
         @Test func errorIdentifiesUnassignedShard() async throws {
             let cluster = try await Cluster.own(.mapFile([[1], []]))
-            let environment = try await shardkv("get", "k", environment: cluster.clientEnvironment)
-            #expect(environment.exitCode != 64, "the environment names the map: \(environment.errors)")
+            let configured = try await shardkv("get", "k", environment: cluster.clientEnvironment)
+            #expect(configured.exitCode != usageExitCode, "the environment names the map: \(configured.errors)")
 
-            // Of two shards only one has a node: some key falls into the other.
+            // Shard 2 has no node, and at least one of these keys belongs to it.
             var refusals = 0
             for index in 0..<8 {
                 let result = try await cluster.get("key\(index)")
-                if result.exitCode >= 2 {
+                if result.exitCode >= errorExitCode {
                     refusals += 1
                     #expect(result.errors.contains("shard 2"), "\(result.errors)")
                 }
@@ -203,14 +219,16 @@ extension Specification {
             }
             #expect(found == 50)
             let absent = try await cluster.run("contents", "2", "--node", "n1")
-            #expect(absent.exitCode >= 2 && absent.errors.contains("NOT_FOUND"), "\(absent.errors)")
+            #expect(absent.exitCode >= errorExitCode, "\(absent.errors)")
+            #expect(absent.errors.contains("NOT_FOUND"), "\(absent.errors)")
             let status = try await cluster.run("status")
             #expect(status.exitCode == 0)
-            #expect(status.text.contains("n1") && status.text.contains("n2"))
+            #expect(status.text.contains("n1"))
+            #expect(status.text.contains("n2"))
         }
 
         @Test func stressVerifiesResponsesAndReportsStatistics() async throws {
-            // On a busy machine any rate is an overload, and servers would rightly refuse a part of it.
+            // Disable load shedding, which can reject requests even at a low rate if the machine is busy.
             let cluster = try await Cluster.own(.serverOptions(["--max-wait", "0"]))
             let latencyLog = cluster.directory.appending(path: "latencies").path
             let result = try await cluster.run(
@@ -242,34 +260,38 @@ extension Specification {
             let correct = try #require(result.text.split(separator: "\n").first { $0.hasPrefix("Correct responses: ") })
             #expect(correct.hasSuffix("= 100.000000%"), "\(correct)")
             #expect(!correct.contains(" 0/0 "), "the checker saw answers")
-            let logged = try String(contentsOfFile: latencyLog, encoding: .utf8).split(separator: "\n").dropFirst()
-                .reduce(0) { $0 + (Int($1.split(separator: "\t")[2]) ?? 0) }
-            #expect(logged > 0 && result.text.contains("Total requests: \(logged) = "), "\(result.text)")
+            let latencyText = try String(contentsOfFile: latencyLog, encoding: .utf8)
+            let rows = latencyText.split(separator: "\n").dropFirst()
+            let countColumn = 2
+            let requestCounts = rows.map { Int($0.split(separator: "\t")[countColumn]) ?? 0 }
+            let loggedRequests = requestCounts.reduce(0, +)
+            #expect(loggedRequests > 0, "\(result.text)")
+            #expect(result.text.contains("Total requests: \(loggedRequests) = "), "\(result.text)")
         }
 
-        /// What a cluster holds, copied through the shell, TTLs included.
+        /// The records that `contents` prints, including their TTLs, can be written back through `shardkv shell`.
         @Test func contentsOutputIsValidShellSetInput() async throws {
             let cluster = try await Cluster.own(.shards(1))
             try await cluster.fill(["set a 1", "set b 2 3600000"])
             let contents = try await cluster.run("contents", "1")
             let records = contents.text.split(separator: "\n").map(String.init)
             #expect(records.contains(#""a" "1" none"#), "\(records)")
-            #expect(
-                try await cluster.shell(["delete a"] + records.map { "set \($0)" } + ["get a"]) == [
-                    "OK", "OK", "OK", "1",
-                ]
-            )
+            let setCommands = records.map { "set \($0)" }
+            let replies = try await cluster.shell(["delete a"] + setCommands + ["get a"])
+            #expect(replies == ["OK", "OK", "OK", "1"])
         }
 
-        /// A summary that people and scripts search for "100%" has none.
+        /// People and scripts search the summary for "100%", so a run without any success must not print it.
         @Test func stressWithoutServersClaimsNoSuccess() async throws {
             let cluster = try await Cluster.unstarted(.mapFile([[1]]))
             let arguments = ["stress", "--duration", "500ms", "--timeout", "100ms"]
             let result = try await cluster.command(arguments).finish()
-            #expect(result.exitCode == 2 && result.errors.contains("no request succeeded"), "\(result.errors)")
+            #expect(result.exitCode == errorExitCode, "\(result.errors)")
+            #expect(result.errors.contains("no request succeeded"), "\(result.errors)")
             #expect(!result.text.contains("100.0"), "\(result.text)")
             let explained = try await cluster.run("explain", "k")
-            #expect(explained.exitCode == 2 && explained.errors.contains("no replica"), "\(explained.errors)")
+            #expect(explained.exitCode == errorExitCode, "\(explained.errors)")
+            #expect(explained.errors.contains("no replica"), "\(explained.errors)")
         }
     }
 }

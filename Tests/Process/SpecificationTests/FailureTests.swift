@@ -6,7 +6,7 @@ import TestTiers
 import Testing
 
 extension Specification {
-    /// Replicas that die or hang.
+    /// Checks that reads, writes and migrations succeed when replicas crash or hang.
     @Suite(.serialized)
     struct FailureTests {
         @Test func getsSucceedWhenReplicaIsKilled() async throws {
@@ -37,22 +37,24 @@ extension Specification {
             defer { cluster.server("n1").signal(SIGCONT) }
             for _ in 0..<6 {
                 let get = try await cluster.get("k")
-                #expect(get.exitCode == 0 && get.text == "v", "\(get.errors)")
+                #expect(get.exitCode == 0, "\(get.errors)")
+                #expect(get.text == "v", "\(get.errors)")
             }
-            // One process after the other pays the hung replica once; one process alone knows it from then on.
+            // Each new process above may wait for the hung replica. A long-lived process learns to avoid it.
             let gets = try await cluster.shell(Array(repeating: "get k", count: 100))
             #expect(gets == Array(repeating: "v", count: 100))
-            // A write goes on with the others.
+            // A write succeeds with the remaining replicas.
             let set = try await cluster.set("k", "w")
             #expect(set.exitCode == 0, "\(set.errors)")
             #expect(try await cluster.get("k").text == "w")
         }
 
-        /// More than a server takes in advance of one connection.
+        /// Writes more data than a server buffers for one connection.
         @Test(.slow) func highWriteVolumeDoesNotEvictReplicas() async throws {
             let cluster = try await Cluster.own()
             let client = try cluster.patientClient()
-            let value = [UInt8](repeating: 1, count: 1 << 20)
+            let valueBytes = 1024 * 1024
+            let value = [UInt8](repeating: 1, count: valueBytes)
             for count in 0..<75 { try await client.set("key\(count % 25)", value) }
             await client.close()
             #expect(!cluster.logs.contains("went on without"), "\(cluster.logs)")
@@ -89,15 +91,17 @@ extension Specification {
             }
             var contents: [String] = []
             for node in cluster.nodes {
-                let keys = (0..<300).map { "get \(prefix)\($0)" }
-                contents.append(try await cluster.shell(keys, "--node", node).joined(separator: "\n"))
+                let getCommands = (0..<300).map { "get \(prefix)\($0)" }
+                let values = try await cluster.shell(getCommands, "--node", node)
+                contents.append(values.joined(separator: "\n"))
             }
-            #expect(contents[0] == contents[1] && contents[1] == contents[2])
+            #expect(contents[0] == contents[1])
+            #expect(contents[1] == contents[2])
             for client in clients { await client.close() }
         }
 
         @Test func aHungSourceDoesNotStopAMove() async throws {
-            // n3 is to copy from n1 or n2; n1 hangs.
+            // n3 can copy the shard from n1 or n2, and n1 hangs.
             let cluster = try await Cluster.own(.mapFile([[1, 2]]), .nodes(3))
             try await cluster.fill((0..<100).map { "set key\($0) value\($0)" })
             cluster.server("n1").signal(SIGSTOP)

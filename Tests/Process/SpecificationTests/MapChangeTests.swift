@@ -7,12 +7,12 @@ import TestTiers
 import Testing
 
 extension Specification {
-    /// Shard maps that change under running servers.
+    /// Changes the shard map while the servers are running.
     @Suite(.serialized)
     struct MapChangeTests {
         @Test func moveToDisjointReplicaSetLosesNoData() async throws {
             let cluster = try await Cluster.own(.mapFile([[1], [1]]), .nodes(2), .noDisks)
-            // In full, a shard has more than 4 MiB, which is larger than any page.
+            // At the full input size, each shard exceeds 4 MiB, so copying it takes several pages.
             let count = inputSize(small: 100, full: 1500)
             let filler = String(repeating: "f", count: 10_000)
             try await cluster.fill((0..<count).map { "set key\($0) value\($0)\(filler)" })
@@ -32,7 +32,7 @@ extension Specification {
             let migrated = [[2, 3], [2, 3], [3, 4], [3, 4], [4, 1], [4, 1], [1, 2], [1, 2]]
             let cluster = try await Cluster.own(.mapFile(initial))
             let client = try cluster.patientClient()
-            let following = Task { try await client.run() }
+            let mapReloading = Task { try await client.run() }
 
             let ledger = Ledger()
             try await withThrowingTaskGroup(of: Void.self) { group in
@@ -42,7 +42,7 @@ extension Specification {
                         while !ledger.hasEnded {
                             let key = "w\(writer)-\(count % 150)"
                             let value = "v\(count)"
-                            // A Set that fails may have happened or not: its key is not checked until the next success.
+                            // A failed Set may have taken effect, so the key is not checked until a Set succeeds.
                             do {
                                 try await client.set(key, Array(value.utf8))
                                 ledger[key] = value
@@ -70,7 +70,7 @@ extension Specification {
             }
             let expected = ledger.values
             #expect(expected.count > 100, "the load ran")
-            var wrong: [String] = []
+            var mismatches: [String] = []
             for node in cluster.nodes {
                 let replica = try client.replica(node)
                 for (key, value) in expected {
@@ -78,17 +78,17 @@ extension Specification {
                         let found = try await replica.get(key)
                         if found != Array(value.utf8) {
                             let shown = found.map { String(decoding: $0, as: UTF8.self) } ?? "nothing"
-                            wrong.append("\(node) \(key): \(shown) instead of \(value)")
+                            mismatches.append("\(node) \(key): \(shown) instead of \(value)")
                         }
                     } catch {
-                        // Not one of this shard's replicas.
+                        // The node is not a replica of the key's shard.
                         #expect(error.code == .notFound, "\(error)")
                     }
                 }
             }
-            #expect(wrong.isEmpty, "\(cluster.logs)")
-            following.cancel()
-            _ = try? await following.value
+            #expect(mismatches.isEmpty, "\(cluster.logs)")
+            mapReloading.cancel()
+            _ = try? await mapReloading.value
             await client.close()
         }
 
@@ -97,14 +97,14 @@ extension Specification {
             #expect(try await cluster.set("k", "v").exitCode == 0)
             let good = cluster.directory.appendingPathComponent("good.json").path
             try cluster.writeMap([[1], [2]], to: good)
-            let bad = [
+            let invalidMaps = [
                 "", "{}", "null", "[]", "{\"numShards\": 2", "\u{0}",
                 cluster.mapText([[1], [2], [1]]),  // another numShards
                 cluster.mapText([[1], [2]]).replacingOccurrences(of: "\"1\": ", with: "\"0\": "),
                 cluster.mapText([[1], [2]]).replacingOccurrences(of: "\"1\": ", with: "\"9\": "),
                 cluster.mapText([[7], [2]]), cluster.mapText([[1, 1], [2]]),
             ]
-            for text in bad {
+            for text in invalidMaps {
                 try Data(text.utf8).write(to: URL(fileURLWithPath: cluster.mapPath), options: .atomic)
                 try await eventually("n1 reports that it refuses \(text.debugDescription)") {
                     let status = try await shardkv(
@@ -118,7 +118,7 @@ extension Specification {
                 }
                 #expect(try await shardkv("get", "k", "--shardmap", good, environment: cluster.credentials).text == "v")
             }
-            // The next good map is followed.
+            // The servers apply the next valid map.
             try cluster.writeMap([[2], [1]])
             try await cluster.waitReady()
             #expect(try await cluster.get("k").text == "v")
@@ -127,7 +127,7 @@ extension Specification {
         @Test func mapReloadsAfterSymlinkSwapWithRelativeOrUnnormalizedPath() async throws {
             let cluster = try await Cluster.unstarted(.mapFile([[1]]), .nodes(2), .noTLS)
             let directory = cluster.directory
-            // As Kubernetes does: map.json → data/map.json, data → the newest directory.
+            // Imitate a Kubernetes volume: linked.json links to data/map.json, and data links to the newest directory.
             for (version, shards) in [("v1", [[1]]), ("v2", [[2]])] {
                 let folder = directory.appendingPathComponent(version)
                 try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
@@ -138,7 +138,7 @@ extension Specification {
             let linked = directory.appendingPathComponent("linked.json").path
             try FileManager.default.createSymbolicLink(atPath: linked, withDestinationPath: "data/map.json")
 
-            // n1 by a bare name in its working directory, n2 by an unclean path.
+            // n1 gets a relative path to the map, and n2 gets a path that is not normalized.
             let first = try RunningProcess(
                 ["server", "--shardmap", "linked.json", "--node", "n1"],
                 currentDirectory: directory
@@ -189,7 +189,8 @@ extension Specification {
         }
 
         @Test func fiveNodesStartTogether() async throws {
-            let cluster = try await Cluster.own(.mapFile((0..<10).map { i in (0..<3).map { (i + $0) % 5 + 1 } }))
+            let replicasByShard: [[Int]] = (0..<10).map { shard in (0..<3).map { (shard + $0) % 5 + 1 } }
+            let cluster = try await Cluster.own(.mapFile(replicasByShard))
             #expect(try await cluster.set("k", "v").exitCode == 0)
             #expect(try await cluster.get("k").text == "v")
         }
@@ -206,7 +207,7 @@ extension Specification {
     }
 }
 
-/// What was acknowledged, by key; shared by the writers of a test.
+/// The last acknowledged value of each key. The concurrent writers of a test share one ledger.
 final class Ledger: Sendable {
     private let state = Mutex((values: [String: String](), hasEnded: false))
 

@@ -4,6 +4,9 @@ import KVWire
 import Testing
 
 @Suite struct ReadTests {
+    /// How long the client waits for one replica before it also asks the next.
+    private let attemptMilliseconds: UInt64 = 250
+
     @Test func asksOneReplicaWhenItAnswers() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.store("v")
@@ -26,15 +29,15 @@ import Testing
         #expect(cluster.network.arrivals.map(\.node) == ["n1", "n2", "n3"])
     }
 
-    /// n1 hangs: after its share of the deadline n2 is asked too, and n1 is left out from then on.
+    /// n1 hangs. After the attempt timeout the client also asks n2, and later reads skip n1.
     @Test func hungReplicaIsEjectedAfterAttemptTimeout() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.store("v")
         cluster.network.script("n1", .hang)
         let start = cluster.now
         #expect(try cluster.get() == "v")
-        #expect(cluster.now == start + 250)
-        #expect(cluster.network.cancelled == ["n1"], "it is told that nobody waits")
+        #expect(cluster.now == start + attemptMilliseconds)
+        #expect(cluster.network.cancelled == ["n1"], "the request to n1 is cancelled")
         for _ in 0..<10 { #expect(try cluster.get() == "v") }
         #expect(cluster.network.arrivals(at: "n1").count == 1)
     }
@@ -52,7 +55,7 @@ import Testing
         #expect(cluster.network.arrivals.map(\.node) == ["n1", "n2", "n3"])
     }
 
-    /// After a while one read tries the node again, and no other until that one's outcome is known.
+    /// When the ejection expires, one read probes the node. Other reads skip the node until the probe completes.
     @Test func ejectedReplicaIsProbedByOneReadAndRestoredOnSuccess() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.network.script("n1", .hang, .hang, .serve)
@@ -70,7 +73,7 @@ import Testing
         #expect(cluster.network.arrivals(at: "n1").count == 4)
     }
 
-    /// A node that has never had the shard says nothing of the one that has it.
+    /// NOT_FOUND from a node that does not host the shard says nothing about the unreachable replica.
     @Test func unreachableReplicaYieldsUnavailableRatherThanNotFound() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.network.script("n1", .fail(refused))
@@ -117,13 +120,13 @@ import Testing
         #expect(cluster.now <= start + 1000)
     }
 
-    /// While the client slept, the shard has moved to other nodes, and those of its view are gone.
+    /// The shard moved while the client was idle, and all replicas that the client knows are down.
     @Test func asksOtherNodesWhenNoMemberCanBeReached() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.store("v")
         for node in ["n1", "n2"] { cluster.network.script(node, .fail(refused)) }
-        let elsewhere = RPCError(.notFound, "not here", reason: .notHosted, view: View(7, "n4"))
-        cluster.network.script("n3", .fail(elsewhere))
+        let redirect = RPCError(.notFound, "not here", reason: .notHosted, view: View(7, "n4"))
+        cluster.network.script("n3", .fail(redirect))
         #expect(try cluster.get() == "v")
         #expect(cluster.network.arrivals.map(\.node) == ["n1", "n2", "n3", "n4"])
     }
@@ -173,11 +176,11 @@ import Testing
     func spreadsReadsOverTwoReplicas(balancer: any Balancer) throws {
         let cluster = try TestCluster(["n1", "n2"], balancer: balancer)
         for _ in 0..<1000 { _ = try cluster.get() }
-        let share = cluster.network.arrivals(at: "n1").count
-        #expect((350...650).contains(share))
+        let readCount = cluster.network.arrivals(at: "n1").count
+        #expect((350...650).contains(readCount))
     }
 
-    /// A dead node's reads are shared by all others, not left to its neighbour.
+    /// The reads of a dead node are spread over all other replicas, instead of all going to the next one.
     @Test func spreadsADeadNodesReads() throws {
         let cluster = try TestCluster(["n1", "n2", "n3"], balancer: RoundRobinBalancer())
         cluster.network.script("n1", .fail(refused))
@@ -214,10 +217,11 @@ import Testing
         for node in ["n1", "n2"] { cluster.network.script(node, .serveLate(200)) }
         let reads = (0..<200).map { _ in cluster.startGet(isHedged: true) }
         for read in reads { _ = try cluster.end(of: read) }
-        #expect((49...53).contains(cluster.client.retryBudget.saved(now: cluster.world.monotonicMicroseconds)))
+        let remainingBudget = cluster.client.retryBudget.saved(now: cluster.world.monotonicMicroseconds)
+        #expect((49...53).contains(remainingBudget))
     }
 
-    /// More reads are on their way to n1 than the budget has hedges. The first hedges show that n1 is silent.
+    /// More reads are in flight to n1 than the budget can hedge. The first hedges reveal that n1 is unresponsive.
     @Test func hedgesForUnresponsiveNodeBypassRetryBudget() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.network.script("n1", .hang)
@@ -235,7 +239,7 @@ import Testing
         #expect(cluster.network.arrivals.count == 102)
     }
 
-    /// A thousand reads were on their way when their node was cut off.
+    /// A thousand reads are in flight when their node becomes unreachable.
     @Test func failoverFromUnresponsiveNodeBypassesRetryBudget() throws {
         let cluster = try TestCluster(["n1", "n2"])
         cluster.network.script("n1", .hang)
@@ -251,7 +255,7 @@ import Testing
         #expect(cluster.client.retryBudget.saved(now: cluster.world.monotonicMicroseconds) < before)
     }
 
-    /// n1 hangs, or it only takes longer than the hedge: what it sends to others is a sign that it lives.
+    /// n1 either hangs, or is only slower than the hedge. Responses to other requests show that a slow node is alive.
     @Test(arguments: [false, true])
     func nodeThatAlwaysLosesToHedgesIsEjectedOnlyIfUnresponsive(isSlow: Bool) throws {
         let cluster = try TestCluster(["n1", "n2"])
@@ -264,12 +268,12 @@ import Testing
             cluster.world.pass(milliseconds: 10)
         }
         #expect(node.isEjected != isSlow)
-        if !isSlow { #expect(cluster.now >= start + 250, "an attempt's share") }
+        if !isSlow { #expect(cluster.now >= start + attemptMilliseconds, "not before the attempt timeout") }
     }
 
-    // MARK: Calls by tasks
+    // MARK: Async calls
 
-    /// The usual call waits for one answer; whatever else happens goes the same way as without tasks.
+    /// An async read first awaits a single response. If that fails, it continues like a read with a callback.
     @Test func asyncReadsFailOverLikeCallbackReads() async throws {
         let cluster = try TestCluster(["n1", "n2"], isPrompt: true)
         cluster.store("v")

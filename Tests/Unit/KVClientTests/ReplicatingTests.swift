@@ -20,9 +20,11 @@ import Testing
         cluster.network.script("n3", .serveLate(5))
         let start = cluster.now
         #expect(try cluster.write(DeleteRequest(key: [1], condition: .present)).isConditionFailed)
-        #expect(cluster.now == start + 5 && cluster.client.writesEndedOnReceipts == 1)
+        #expect(cluster.now == start + 5)
+        #expect(cluster.client.writesEndedOnReceipts == 1)
         #expect(cluster.network.arrivals.map(\.node) == ["n1", "n2", "n3"])
-        #expect(cluster.network.arrivals.allSatisfy { $0.time == start } && cluster.network.cancelled.isEmpty)
+        #expect(cluster.network.arrivals.allSatisfy { $0.time == start })
+        #expect(cluster.network.cancelled.isEmpty)
     }
 
     @Test func asyncWriteCompletesOnFollowerAcks() async throws {
@@ -39,33 +41,34 @@ import Testing
         cluster.network.script("n2", behaviour)
         let start = cluster.now
         try cluster.set("v")
-        #expect(cluster.now == start + 20 && cluster.network.sets.count == 1)
+        #expect(cluster.now == start + 20)
+        #expect(cluster.network.sets.count == 1)
     }
 
     @Test func followerAcksMustAgreeOnVersionAndMatchClientView() throws {
         let route = try #require(try cluster().client.route(of: [1]))
-        func ends(_ first: Receipt, _ second: Receipt) throws -> Bool {
+        func completesWrite(_ first: Receipt, _ second: Receipt) throws -> Bool {
             var receipts = try #require(Receipts(for: SetRequest(key: [1]), along: route))
             return (receipts.add(first) ?? receipts.add(second)) != nil
         }
-        let good = Receipt(view: 7, version: Version(view: 7, count: 2))
+        let valid = Receipt(view: 7, version: Version(view: 7, count: 2))
         let newer = Receipt(view: 8, version: Version(view: 8, count: 2))
-        #expect(try ends(good, good))
-        #expect(try !ends(good, Receipt(view: 7, version: Version(view: 7, count: 3))))
-        #expect(try !ends(newer, newer))
-        #expect(try !ends(Receipt(view: 7), Receipt(view: 7)))
+        #expect(try completesWrite(valid, valid))
+        #expect(try !completesWrite(valid, Receipt(view: 7, version: Version(view: 7, count: 3))))
+        #expect(try !completesWrite(newer, newer))
+        #expect(try !completesWrite(Receipt(view: 7), Receipt(view: 7)))
     }
 
-    /// The primary accepts a write with any view, so it would never tell the new one.
+    /// The primary accepts a write with any view, so the client has to request the new view itself.
     @Test func clientRefreshesMissingOrStaleView() throws {
         let cluster = try TestCluster(["n1", "n2", "n3"], replicatesWrites: true)
         cluster.network.script("n1", .serveLate(20))
-        for (round, number) in [(1, 7), (2, 8)] as [(Int, UInt64)] {
-            cluster.network.tell(View(number, "n1", "n2", "n3"), to: "n1", "n2", "n3")
+        for (expectedCount, viewNumber) in [(1, 7), (2, 8)] as [(Int, UInt64)] {
+            cluster.network.tell(View(viewNumber, "n1", "n2", "n3"), to: "n1", "n2", "n3")
             try cluster.set("through the primary")
             cluster.world.pass(milliseconds: 250)
             try cluster.set("replicated")
-            #expect(cluster.client.writesEndedOnReceipts == round)
+            #expect(cluster.client.writesEndedOnReceipts == expectedCount)
         }
     }
 
@@ -94,6 +97,7 @@ import Testing
         cluster.network.script("n2", .cut)
         cluster.network.script("n3", .hang)
         let failure = #expect(throws: CallFailure.self) { try cluster.set("v") }
-        #expect(failure?.isIndeterminate == false && failure?.code == .resourceExhausted)
+        #expect(failure?.isIndeterminate == false)
+        #expect(failure?.code == .resourceExhausted)
     }
 }

@@ -18,36 +18,39 @@ import Testing
     }
 
     @Test func mapChangeIsRejectedAtMaximumEpoch() throws {
-        let greatest = UInt64(Int64.max)
+        let maxEpoch = UInt64(Int64.max)
         for modified in [0, 5, .max] as [UInt64] {
-            let number = MapEpoch.number(declared: nil, modifiedAtMilliseconds: modified, current: greatest, now: .max)
-            #expect(number == greatest)
+            let number = MapEpoch.number(declared: nil, modifiedAtMilliseconds: modified, current: maxEpoch, now: .max)
+            #expect(number == maxEpoch)
         }
-        var follower = ShardMapReloader()
+        var reloader = ShardMapReloader()
         func observe(_ text: String) -> ShardMapReloader.Event {
-            follower.observe(content: .success(Array(text.utf8)), modifiedAtMilliseconds: 1000, now: 5000)
+            reloader.observe(content: .success(Array(text.utf8)), modifiedAtMilliseconds: 1000, now: 5000)
         }
-        guard case .changed(_, greatest) = observe(ShardMapFollowerTests.text("n1", epoch: greatest)),
+        guard case .changed(_, maxEpoch) = observe(ShardMapFollowerTests.text("n1", epoch: maxEpoch)),
             case .refused(let error) = observe(ShardMapFollowerTests.text("n2"))
-        else { Issue.record("taken"); return }
-        #expect(error.description == "epoch: \(greatest) is not above \(greatest), the epoch of the map in force")
+        else {
+            Issue.record("the map was accepted")
+            return
+        }
+        #expect(error.description == "epoch: \(maxEpoch) is not above \(maxEpoch), the epoch of the map in force")
     }
 }
 
 @Suite struct ShardMapFollowerTests {
     static func text(_ member: String, epoch: UInt64? = nil, numShards: Int = 1) -> String {
-        let head = epoch.map { "\"epoch\":\($0)," } ?? ""
+        let epochJSON = epoch.map { "\"epoch\":\($0)," } ?? ""
         return """
-            {\(head)"numShards":\(numShards),"nodes":{"n1":{"address":"h","port":1},"n2":{"address":"h","port":2}},
+            {\(epochJSON)"numShards":\(numShards),"nodes":{"n1":{"address":"h","port":1},"n2":{"address":"h","port":2}},
             "shards":{"1":["\(member)"]}}
             """
     }
 
-    private var follower = ShardMapReloader()
+    private var reloader = ShardMapReloader()
 
     private mutating func observe(_ text: String, modified: UInt64 = 1000, now: UInt64 = 5000) -> ShardMapReloader.Event
     {
-        follower.observe(content: .success(Array(text.utf8)), modifiedAtMilliseconds: modified, now: now)
+        reloader.observe(content: .success(Array(text.utf8)), modifiedAtMilliseconds: modified, now: now)
     }
 
     private func changed(_ text: String, epoch: UInt64) throws -> ShardMapReloader.Event {
@@ -56,61 +59,76 @@ import Testing
 
     @Test mutating func mapWithoutEpochDerivesItFromFileModificationTime() throws {
         #expect(try observe(Self.text("n1")) == changed(Self.text("n1"), epoch: 1000))
-        // Touched, or written anew with other spaces: nothing changed.
+        // Touching the file or changing whitespace does not change the map.
         #expect(observe(Self.text("n1"), modified: 2000) == .unchanged)
         #expect(observe(Self.text("n1") + "\n", modified: 3000) == .unchanged)
-        #expect(follower.epoch == 1000)
+        #expect(reloader.epoch == 1000)
         #expect(try observe(Self.text("n2"), modified: 4000) == changed(Self.text("n2"), epoch: 4000))
-        // A copy with an old time, as `cp -p` makes it, and a time far ahead.
+        // An old modification time, as after `cp -p`, still increases the epoch. A time in the far future is capped.
         #expect(try observe(Self.text("n1"), modified: 10) == changed(Self.text("n1"), epoch: 4001))
         #expect(try observe(Self.text("n2"), modified: .max) == changed(Self.text("n2"), epoch: 65_000))
     }
 
     @Test mutating func declaredEpochMustIncrease() throws {
         #expect(try observe(Self.text("n1", epoch: 7)) == changed(Self.text("n1", epoch: 7), epoch: 7))
-        guard case .refused(let error) = observe(Self.text("n2", epoch: 7)) else { Issue.record("taken"); return }
+        guard case .refused(let error) = observe(Self.text("n2", epoch: 7)) else {
+            Issue.record("the map was accepted")
+            return
+        }
         #expect(error.description == "epoch: 7 is not above 7, the epoch of the map in force")
         #expect(try observe(Self.text("n2", epoch: 8)) == changed(Self.text("n2", epoch: 8), epoch: 8))
         #expect(try observe(Self.text("n2", epoch: 9)) == changed(Self.text("n2", epoch: 9), epoch: 9))
-        guard case .refused = observe(Self.text("n2", epoch: 8)) else { Issue.record("went backward"); return }
-        #expect(follower.epoch == 9)
-        // Without a number the file's time takes over; from then on a small number is below it.
+        guard case .refused = observe(Self.text("n2", epoch: 8)) else {
+            Issue.record("a lower epoch was accepted")
+            return
+        }
+        #expect(reloader.epoch == 9)
+        // Without a declared epoch, the modification time becomes the epoch. A lower declared epoch is then refused.
         #expect(try observe(Self.text("n1"), modified: 1000) == changed(Self.text("n1"), epoch: 1000))
-        guard case .refused(let late) = observe(Self.text("n2", epoch: 10)) else { Issue.record("taken"); return }
-        #expect(late.description == "epoch: 10 is not above 1000, the epoch of the map in force")
+        guard case .refused(let staleEpochError) = observe(Self.text("n2", epoch: 10)) else {
+            Issue.record("the map was accepted")
+            return
+        }
+        #expect(staleEpochError.description == "epoch: 10 is not above 1000, the epoch of the map in force")
     }
 
     @Test mutating func omittingEpochFromUnchangedMapKeepsCurrentEpoch() throws {
         _ = observe(Self.text("n1", epoch: 7))
         #expect(observe(Self.text("n1")) == .unchanged)
-        #expect(follower.epoch == 7)
+        #expect(reloader.epoch == 7)
     }
 
     @Test mutating func invalidMapIsRejectedAndLastValidMapIsKept() throws {
         let good = Self.text("n1")
         _ = observe(good)
         for bad in ["", "{}", "null", String(good.dropLast(5)), Self.text("n9"), Self.text("n1", numShards: 2)] {
-            guard case .refused = observe(bad) else { Issue.record("taken: \(bad)"); return }
+            guard case .refused = observe(bad) else {
+                Issue.record("the map was accepted: \(bad)")
+                return
+            }
             #expect(observe(bad) == .unchanged, "reported once")
-            #expect(try follower.map == map(good))
+            #expect(try reloader.map == map(good))
         }
         #expect(observe(good) == .restored)
-        guard case .refused = observe("{}") else { Issue.record("a mistake made again is reported again"); return }
+        guard case .refused = observe("{}") else {
+            Issue.record("the repeated error was not reported")
+            return
+        }
         #expect(try observe(Self.text("n2"), modified: 2000) == changed(Self.text("n2"), epoch: 2000))
     }
 
     @Test mutating func anUnreadableFileIsReportedOnce() throws {
         let error = ShardMapError(faults: [.init(place: "m.json", message: "gone")])
-        func look(_ follower: inout ShardMapReloader) -> ShardMapReloader.Event {
-            follower.observe(content: .failure(error), modifiedAtMilliseconds: 0, now: 1)
+        func observeFailure(_ reloader: inout ShardMapReloader) -> ShardMapReloader.Event {
+            reloader.observe(content: .failure(error), modifiedAtMilliseconds: 0, now: 1)
         }
-        #expect(look(&follower) == .refused(error))
-        #expect(look(&follower) == .unchanged)
-        #expect(follower.map == nil)
+        #expect(observeFailure(&reloader) == .refused(error))
+        #expect(observeFailure(&reloader) == .unchanged)
+        #expect(reloader.map == nil)
         #expect(try observe(Self.text("n1")) == changed(Self.text("n1"), epoch: 1000))
     }
 
-    /// A refused file is over when the good content is back, though nothing has changed since.
+    /// Restoring the valid content clears the error, even though the current map does not change.
     @Test mutating func revertingInvalidFileReportsRestoredOnce() {
         _ = observe(Self.text("n1"))
         guard case .refused = observe("{") else {
@@ -122,25 +140,24 @@ import Testing
         #expect(observe(Self.text("n1")) == .unchanged)
     }
 
-    /// Any sequence of files: the number never falls, rises with every change, and the map in force is always one that
-    /// was shown.
+    /// For any sequence of files, the epoch never decreases, every change increases it, and the current map always
+    /// comes from one of the files.
     @Test mutating func epochNeverDecreases() throws {
         var random = SeededRandom(seed: 3)
         for _ in 0..<2000 {
-            let before = follower
+            let before = reloader
             let epoch = Bool.random(using: &random) ? nil : UInt64.random(in: 0...20_000, using: &random)
             let text = Self.text(Bool.random(using: &random) ? "n1" : "n2", epoch: epoch)
-            switch observe(
-                text,
-                modified: .random(in: 0...20_000, using: &random),
-                now: .random(in: 0...20_000, using: &random)
-            ) {
+            let modified = UInt64.random(in: 0...20_000, using: &random)
+            let now = UInt64.random(in: 0...20_000, using: &random)
+            switch observe(text, modified: modified, now: now) {
             case .changed(let next, let number):
                 #expect(before.map == nil || number > before.epoch)
-                #expect(try follower.epoch == number && next == map(text))
+                #expect(reloader.epoch == number)
+                #expect(try next == map(text))
             case .unchanged, .restored, .refused:
-                #expect(follower.epoch == before.epoch)
-                #expect(before.map.map { follower.map?.hasSameContent(as: $0) == true } ?? false)
+                #expect(reloader.epoch == before.epoch)
+                #expect(before.map.map { reloader.map?.hasSameContent(as: $0) == true } ?? false)
             }
         }
     }

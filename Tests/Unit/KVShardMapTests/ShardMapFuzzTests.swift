@@ -6,7 +6,7 @@ import Testing
     @Test func mutatedMapsNeverCrash() throws {
         var random = SeededRandom(seed: 1)
         let seeds = [
-            ShardMapTests.seedForm,
+            ShardMapTests.exampleJSON,
             #"{"epoch":7,"numShards":2,"nodes":{"a\u00e9":{"address":"h","port":1},"b":{"address":"i","port":2}},"shards":{"1":["b"],"2":[]}}"#,
             #"{"numShards":1,"nodes":{},"shards":{},"x":[true,false,null,-1.5e+3,"\ud83d\ude00"]}"#,
         ].map { Array($0.utf8) }

@@ -1,6 +1,7 @@
 import KVShardMap
 import Testing
 
+/// Returns the validation errors of a shard map, or an empty array if the map is valid.
 func faults(_ json: String) -> [String] {
     do throws(ShardMapError) {
         _ = try ShardMap(json: Array(json.utf8))
@@ -15,13 +16,13 @@ func map(_ json: String) throws(ShardMapError) -> ShardMap {
 }
 
 @Suite struct ShardMapTests {
-    static let seedForm = """
+    static let exampleJSON = """
         {"numShards": 5, "nodes": {"n1": {"address": "127.0.0.1", "port": 9001}, "n3": {"address": "::1", "port": 9003},
          "n10": {"address": "host.example", "port": 65535}}, "shards": {"1": ["n3","n1"], "5": ["n10"], "4": null}}
         """
 
     @Test func parsesBasicShardMapJSON() throws {
-        let map = try map(Self.seedForm)
+        let map = try map(Self.exampleJSON)
         #expect(map.epoch == nil)
         #expect(map.numShards == 5)
         #expect(map.nodeNames == ["n1", "n3", "n10"])
@@ -34,15 +35,16 @@ func map(_ json: String) throws(ShardMapError) -> ShardMap {
     }
 
     @Test func unknownJSONFieldsAreIgnored() throws {
-        let text = Self.seedForm.replacing(
+        let text = Self.exampleJSON.replacing(
             "\"numShards\"",
             with: "\"comment\": [{\"nodes\": 1}, 2], \"epoch\": 12, \"numShards\""
         )
         .replacing("9001}", with: "9001, \"rack\": \"a\"}")
         let map = try map(text)
         #expect(map.epoch == 12)
-        #expect(map.hasSameContent(as: try KVShardMapTests.map(Self.seedForm)))
-        #expect(map.fingerprint == (try KVShardMapTests.map(Self.seedForm)).fingerprint)
+        let original = try KVShardMapTests.map(Self.exampleJSON)
+        #expect(map.hasSameContent(as: original))
+        #expect(map.fingerprint == original.fingerprint)
     }
 
     @Test func bracketsAreStrippedFromIPv6Address() throws {
@@ -51,7 +53,7 @@ func map(_ json: String) throws(ShardMapError) -> ShardMap {
     }
 
     @Test func jsonEncodingIsCanonicalAndRoundTrips() throws {
-        let map = try map(Self.seedForm)
+        let map = try map(Self.exampleJSON)
         #expect(
             map.json() == """
                 {
@@ -73,16 +75,16 @@ func map(_ json: String) throws(ShardMapError) -> ShardMap {
                 """
         )
         #expect(try ShardMap(json: Array(map.json().utf8)) == map)
-        let odd = try ShardMap(
+        let mapWithEscapes = try ShardMap(
             epoch: 3,
             numShards: 1,
             nodes: ["a\"\\b é😀": NodeAddress(host: "h", port: 1)],
             members: [1: ["a\"\\b é😀"]]
         )
-        #expect(try ShardMap(json: Array(odd.json().utf8)) == odd)
-        #expect(
-            try ShardMap(json: Array(try ShardMap(numShards: 1, nodes: [:], members: [:]).json().utf8)).nodes.isEmpty
-        )
+        #expect(try ShardMap(json: Array(mapWithEscapes.json().utf8)) == mapWithEscapes)
+        let empty = try ShardMap(numShards: 1, nodes: [:], members: [:])
+        let decodedEmpty = try ShardMap(json: Array(empty.json().utf8))
+        #expect(decodedEmpty.nodes.isEmpty)
     }
 
     @Test func initializerRejectsInvalidShardCountShardOrEpoch() {

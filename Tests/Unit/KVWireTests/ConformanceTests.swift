@@ -5,7 +5,7 @@ import Testing
 
 @testable import KVWire
 
-/// The vectors that all clients are tested with, read by our own codec.
+/// Checks the Swift codec against the test vectors that all client implementations share.
 struct ConformanceTests {
     @Test func protocolConstantsMatchTestVectors() throws {
         let numbers: NumberVectors = try Vectors.load("numbers.json")
@@ -20,14 +20,10 @@ struct ConformanceTests {
         )
         let statuses = StatusCode.allCases.map { ($0.name, $0.rawValue) }
         #expect(numbers.statuses == Dictionary(uniqueKeysWithValues: statuses))
-        #expect(
-            numbers.reasons.mapValues(\.number)
-                == Dictionary(uniqueKeysWithValues: Reason.allCases.map { ("\($0)", $0.rawValue) })
-        )
-        #expect(
-            numbers.methods.mapValues(\.number)
-                == Dictionary(uniqueKeysWithValues: Method.all.map { ($0.name, $0.method.rawValue) })
-        )
+        let reasons = Reason.allCases.map { ("\($0)", $0.rawValue) }
+        #expect(numbers.reasons.mapValues(\.number) == Dictionary(uniqueKeysWithValues: reasons))
+        let methods = Method.all.map { ($0.name, $0.method.rawValue) }
+        #expect(numbers.methods.mapValues(\.number) == Dictionary(uniqueKeysWithValues: methods))
         #expect(numbers.defaultLimits.maxKeyBytes == Limits().maxKeyBytes)
         #expect(numbers.defaultLimits.maxValueBytes == Limits().maxValueBytes)
         #expect(numbers.defaultLimits.maxPayloadBytes == Limits().maxPayloadBytes)
@@ -67,7 +63,8 @@ struct ConformanceTests {
             #expect(message.encoded() == frame.payload, comment)
             type = Swift.type(of: message)
         }
-        #expect(try type.init(decoding: frame.payload).encoded() == frame.payload, comment)
+        let decoded = try type.init(decoding: frame.payload)
+        #expect(decoded.encoded() == frame.payload, comment)
         if vector.frame == "REQUEST" {
             let method = Method(rawValue: frame.header.code)
             #expect(Method.all.first { $0.method == method }?.name == vector.method, comment)
@@ -110,7 +107,8 @@ struct ConformanceTests {
             } else {
                 let fields = try #require(vector.fields, comment)
                 let message = try #require(VectorMessages.make(vector.message ?? "", fields), comment)
-                #expect(try type(of: message).init(decoding: frame.payload).encoded() == message.encoded(), comment)
+                let decoded = try type(of: message).init(decoding: frame.payload)
+                #expect(decoded.encoded() == message.encoded(), comment)
             }
         }
     }

@@ -16,6 +16,7 @@ import ShardKVServer
     public import KVMembership
 #endif
 
+/// `shardkv server`: builds a `NodeServer.Configuration` from the options, and runs the node until it shuts down.
 struct ServerCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "server",
@@ -41,6 +42,10 @@ struct ServerCommand: AsyncParsableCommand {
     )
 
     static var defaultNode: String { NodeServer.Configuration.hostName }
+
+    private static let maxThreads = 256
+    /// More event loops than this gain little throughput, because each loop then processes smaller batches.
+    private static let maxDefaultThreads = 4
 
     @Option(
         help: "The shard map's file. It is reloaded when it changes. A planned cluster needs none.",
@@ -92,8 +97,8 @@ struct ServerCommand: AsyncParsableCommand {
     )
     var threads = ServerCommand.defaultThreads(cores: ControlGroup.availableCores)
 
-    /// The other cores are left to flushes, scripts and etcd. More than four loops gain little, as they split batches.
-    static func defaultThreads(cores: Int) -> Int { min(4, max(1, cores / 2)) }
+    /// Uses half of the cores, and leaves the rest for other work, such as fsync, scripts and etcd.
+    static func defaultThreads(cores: Int) -> Int { min(maxDefaultThreads, max(1, cores / 2)) }
 
     @Option(
         parsing: .unconditional,
@@ -147,7 +152,7 @@ struct ServerCommand: AsyncParsableCommand {
             move at a quarter of that.
             """
     )
-    var copyRate = ByteSize(bytes: 64 << 20)
+    var copyRate = ByteSize(bytes: 64 * 1024 * 1024)
 
     @OptionGroup var registry: RegistryOptions
 
@@ -180,7 +185,7 @@ struct ServerCommand: AsyncParsableCommand {
         if isSingleNode, node != Self.defaultNode || zone != nil {
             throw ValidationError("Give --registry to join a planned cluster, or --shardmap FILE")
         }
-        if !(1...256).contains(threads) { throw ValidationError("--threads must be 1…256") }
+        if !(1...Self.maxThreads).contains(threads) { throw ValidationError("--threads must be 1…\(Self.maxThreads)") }
         if maxWait < .zero { throw ValidationError("--max-wait must not be negative") }
         if let maxConnections, maxConnections < 1 { throw ValidationError("--max-connections must be above 0") }
         if let maxConnectionMemory, maxMemory.bytes > 0, maxConnectionMemory.bytes >= maxMemory.bytes {
@@ -192,7 +197,9 @@ struct ServerCommand: AsyncParsableCommand {
     func run() async throws {
         let log = LogQueue.standardError
         defer { log.flush() }
-        do { try await withCluster().serve(log, asSingleNode: isSingleNode) } catch {
+        do {
+            try await withCluster().serve(log, asSingleNode: isSingleNode)
+        } catch {
             // Send the final error through the log queue too, so that a blocked standard error cannot prevent the exit.
             let failure = error as? CommandFailure ?? CommandFailure("\(error)")
             log.write(failure.line + "\n")
@@ -205,30 +212,36 @@ struct ServerCommand: AsyncParsableCommand {
         var logger = Logger(label: node) { StreamLogHandler(label: $0, stream: log) }
         logger.logLevel = logLevel
         OpenFileLimit.raise()
-        warnOfOpenFiles(logger)
+        warnAboutExposedSecrets(logger)
         var admin: AdminServer?
         if let adminListen {
             admin = try await AdminServer.start(at: adminListen, dataDirectory: dataDir, logger: logger)
         }
-        let server = try await NodeServer.start(configuration(asSingleNode: asSingleNode), logger: logger)
+        let serverConfiguration = try configuration(asSingleNode: asSingleNode)
+        let server = try await NodeServer.start(serverConfiguration, logger: logger)
         admin?.show(server)
-        do throws(ShutdownFailure) { try await server.run(signals) } catch {
+        do throws(ShutdownFailure) {
+            try await server.run(signals)
+        } catch {
             throw CommandFailure(error.description, exitCode: error.exitCode)
         }
     }
 
     /// Warns about secret files that all users can access. This is not an error, because container platforms mount
     /// secrets that way by default.
-    private func warnOfOpenFiles(_ logger: Logger) {
-        let secrets = [security.tlsKey ?? security.tlsCertificate, secret.clusterSecretFile].map {
-            ($0, S_IROTH | S_IWOTH)
-        }
-        for case (let path?, let forbidden) in secrets + [(security.tokens, S_IWOTH)] {
+    private func warnAboutExposedSecrets(_ logger: Logger) {
+        let files: [(path: String?, unsafePermissions: mode_t)] = [
+            (security.tlsKey ?? security.tlsCertificate, S_IROTH | S_IWOTH),
+            (secret.clusterSecretFile, S_IROTH | S_IWOTH),
+            (security.tokens, S_IWOTH),
+        ]
+        for file in files {
+            guard let path = file.path else { continue }
             var status = stat()
-            guard stat(path, &status) == 0, status.st_mode & forbidden != 0 else { continue }
-            logger.warning(
-                "\(path) is open to all users (mode \(String(status.st_mode & 0o777, radix: 8))): chmod 600 it"
-            )
+            guard stat(path, &status) == 0 else { continue }
+            guard status.st_mode & file.unsafePermissions != 0 else { continue }
+            let octalMode = String(status.st_mode & 0o777, radix: 8)
+            logger.warning("\(path) is open to all users (mode \(octalMode)): chmod 600 it")
         }
     }
 }
@@ -242,7 +255,11 @@ extension ServerCommand {
             security: try security.load(node: node)
         )
         let etcdSecurity: EtcdSecurity?
-        do { etcdSecurity = try registry.security() } catch { throw CommandFailure(error.message) }
+        do {
+            etcdSecurity = try registry.security()
+        } catch {
+            throw CommandFailure(error.message)
+        }
         server.etcdSecurity = etcdSecurity
         server.openRegistry = { [registry] () throws(RegistryError) in try registry.open(etcdSecurity) }
         server.address = address
@@ -267,33 +284,6 @@ extension ServerCommand {
             server.ablations = Ablations(unsafeOff)
         #endif
         return server
-    }
-
-    private func redisListener() throws -> RedisListener? {
-        let clusterListen = try redisClusterListen ?? Self.defaultRedisClusterListen()
-        if clusterListen == nil, redisClusterAddress != nil {
-            throw ValidationError("--redis-cluster-address needs --redis-cluster-listen")
-        }
-        guard let redisListen else {
-            if redisAddress != nil { throw ValidationError("--redis-address needs --redis-listen") }
-            if redisClusterListen != nil { throw ValidationError("--redis-cluster-listen needs --redis-listen") }
-            return nil
-        }
-        return RedisListener(
-            ordinary: .init(listen: redisListen, advertised: redisAddress),
-            cluster: clusterListen.map { .init(listen: $0, advertised: redisClusterAddress) }
-        )
-    }
-
-    /// Release 0.3.0 refuses to start with an unknown `SHARDKV_SERVER_` variable. It ignores this one, so a host can be
-    /// rolled back with its settings.
-    private static func defaultRedisClusterListen() throws -> NodeAddress? {
-        let name = "SHARDKV_REDIS_CLUSTER_LISTEN"
-        guard let text = getenv(name).map({ String(cString: $0) }), !text.isEmpty else { return nil }
-        guard let address = NodeAddress(parsing: text) else {
-            throw ValidationError("\(name) must be HOST:PORT, and not '\(text)'")
-        }
-        return address
     }
 }
 

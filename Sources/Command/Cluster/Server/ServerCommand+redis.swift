@@ -1,0 +1,34 @@
+import ArgumentParser
+import Glibc
+import KVShardMap
+import ShardKVServer
+
+extension ServerCommand {
+    /// Validates the Redis options, and returns the ports to open, or nil if the node does not serve Redis clients.
+    func redisListener() throws -> RedisListener? {
+        let clusterListen = try redisClusterListen ?? Self.defaultRedisClusterListen()
+        if clusterListen == nil, redisClusterAddress != nil {
+            throw ValidationError("--redis-cluster-address needs --redis-cluster-listen")
+        }
+        guard let redisListen else {
+            if redisAddress != nil { throw ValidationError("--redis-address needs --redis-listen") }
+            if redisClusterListen != nil { throw ValidationError("--redis-cluster-listen needs --redis-listen") }
+            return nil
+        }
+        return RedisListener(
+            ordinary: .init(listen: redisListen, advertised: redisAddress),
+            cluster: clusterListen.map { .init(listen: $0, advertised: redisClusterAddress) }
+        )
+    }
+
+    /// Release 0.3.0 refuses to start with an unknown `SHARDKV_SERVER_` variable. It ignores this one, so a host can be
+    /// rolled back with its settings.
+    private static func defaultRedisClusterListen() throws -> NodeAddress? {
+        let name = "SHARDKV_REDIS_CLUSTER_LISTEN"
+        guard let text = getenv(name).map({ String(cString: $0) }), !text.isEmpty else { return nil }
+        guard let address = NodeAddress(parsing: text) else {
+            throw ValidationError("\(name) must be HOST:PORT, and not '\(text)'")
+        }
+        return address
+    }
+}
