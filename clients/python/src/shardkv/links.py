@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from abc import ABC, abstractmethod
 from collections import defaultdict
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from time import monotonic
 from types import TracebackType
 
@@ -22,7 +22,7 @@ from .errors import ShardKVError
 from .frames import Method
 from .liveness import LOOK_SECONDS
 from .loops import Callback, Loop
-from .replica_errors import ReplicaError
+from .replica_errors import ReplicaError, decoded
 from .status import StatusCode
 from .view_search import ViewSearch
 
@@ -41,7 +41,7 @@ class Link(ABC):
             lambda: CallSeries(new_client_number(), lanes=lanes, latest_offset=cluster.clock_offset)
         )
         """By shard. Each has a client number of its own: the servers may route by another map."""
-        self.views = ViewSearch(self)
+        self.views = ViewSearch(loop, self._view_candidates, self._fetch_view)
         self.wakeups = 0
         """Counts the events that end all waits: a new route, a suspect node, the end of the client."""
         self._waiters: set[Waiter] = set()
@@ -143,6 +143,17 @@ class Link(ABC):
         """In a forked child: closes its copies of the sockets."""
         forks.keep(self)
         self.connections.leave_to_parent()
+
+    def _view_candidates(self, shard: int) -> Sequence[str]:
+        """Returns the nodes that this link can ask for a shard's view."""
+        return () if self.connections.is_closed else self.cluster.informants(shard)
+
+    def _fetch_view(self, node: str, shard: int, done: Callback) -> None:
+        def learn_view(payload: bytes) -> None:
+            self.learn(decoded(kv_pb2.View, payload), is_call_failing=True)
+
+        request = kv_pb2.GetViewRequest(shard=shard).SerializeToString()
+        self.ask(node, Method.GET_VIEW, request, self.cluster.options.attempt_timeout, learn_view, done)
 
     def _look(self) -> None:
         if self.cluster.is_closed:

@@ -3,22 +3,28 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
 
-from . import kv_pb2
-from .frames import Method
-from .replica_errors import decoded
+from .loops import Callback, Loop
 from .retries import retry_wait
-
-if TYPE_CHECKING:
-    from .links import Link
 
 
 class ViewSearch:
-    """Asks one node after the other, now and then, for as long as any call waits."""
+    """Decides which node to poll for a shard's view, and when. It does no I/O itself.
 
-    def __init__(self, link: Link) -> None:
-        self._link = link
+    While any call waits for a shard, the search polls the nodes of `candidates(shard)` in turn, with backoff. It stops
+    if there are none. `fetch_view(node, shard, done)` sends one request, and calls `done` on success or failure.
+    """
+
+    def __init__(
+        self,
+        loop: Loop,
+        candidates: Callable[[int], Sequence[str]],
+        fetch_view: Callable[[str, int, Callback], None],
+    ) -> None:
+        self._loop = loop
+        self._candidates = candidates
+        self._fetch_view = fetch_view
         self._waiting: Counter[int] = Counter()
         self._searched: set[int] = set()
 
@@ -33,16 +39,12 @@ class ViewSearch:
         self._waiting[shard] -= 1
 
     def _ask(self, shard: int, turn: int) -> None:
-        link = self._link
-        nodes = link.cluster.informants(shard)
-        if not self._waiting[shard] or not nodes or link.connections.is_closed:
+        nodes = self._candidates(shard)
+        if not self._waiting[shard] or not nodes:
             self._searched.discard(shard)
             return
-        link.ask(
-            nodes[turn % len(nodes)],
-            Method.GET_VIEW,
-            kv_pb2.GetViewRequest(shard=shard).SerializeToString(),
-            link.cluster.options.attempt_timeout,
-            lambda payload: link.learn(decoded(kv_pb2.View, payload), is_call_failing=True),
-            lambda: link.loop.call_later(retry_wait(None, turn), lambda: self._ask(shard, turn + 1)),
-        )
+
+        def schedule_next() -> None:
+            self._loop.call_later(retry_wait(None, turn), lambda: self._ask(shard, turn + 1))
+
+        self._fetch_view(nodes[turn % len(nodes)], shard, schedule_next)
