@@ -349,4 +349,12 @@ def test_endless_scripts_depose_no_primary(own: Cluster) -> None:
     for _ in range(40):
         batch.eval("while true do end", 0)
     assert all(TIME in str(reply) for reply in batch.execute(raise_on_error=False))
-    assert client.execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "db0") == primary
+    has_stayed = client.execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "db0") == primary
+    status = own.status()
+    events = status["events"]
+    # A deposed primary is dropped from its shards. By the time that it has rejoined them, there is an event.
+    assert all(set(shard["members"]) == set(own.nodes) for shard in status["shards"]), events
+    assert not [event for event in events if event["kind"] == "failover"]
+    # After some seconds of scripts the primary may count as slow. It then hands over by itself, and stays a member.
+    slow = [name for each in status["problems"] + events if "much more slowly" in str(each) for name in each["nodes"]]
+    assert has_stayed or int(primary[1]) in [own.nodes[name].redis_port for name in slow], events
