@@ -59,6 +59,10 @@ caller=$PWD
 [ -z "${SHARDKV_BINARY:-}" ] || SHARDKV_BINARY=$(realpath -ms "$SHARDKV_BINARY")
 cd "$repository"
 
+# The tests start Python hundreds of times, so it must cache its bytecode.
+unset PYTHONDONTWRITEBYTECODE
+export PYTHONPYCACHEPREFIX=$repository/.build/pycache
+
 if [[ $suite = *Tests ]]; then
     grep -qxF "$suite" <(test_targets) || fail "there is no test target '$suite'; choose from $(test_targets | xargs)"
     help_if_asked scripts/test.sh "$@"

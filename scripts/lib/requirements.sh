@@ -18,8 +18,10 @@ done
 # shellcheck disable=SC2034
 address_sanitizer_options=(--sanitize address -Xswiftc -DADDRESS_SANITIZER)
 
+# Tests use OpenSSL's defaults. A host's configuration may prefer a key exchange that costs many times as much CPU.
+with_default_tls=(env OPENSSL_CONF=/dev/null)
 # shellcheck disable=SC2034
-pytest=("$repository/.build/python/bin/pytest" --quiet -rsfE)
+pytest=("${with_default_tls[@]}" "$repository/.build/python/bin/pytest" --quiet -rsfE)
 # shellcheck disable=SC2034
 grpc_python_path=$repository/.build/tools/grpc-stubs:$repository/examples/grpc
 
@@ -154,7 +156,12 @@ provide_haproxy() {
     [ -x .build/tools/usr/bin/haproxy ] || ln -sf ../sbin/haproxy .build/tools/usr/bin/haproxy
 }
 
+# install_python sets base_python. It prefers the system's interpreter, which is usually better optimized than one that
+# a version manager has compiled.
 install_python() {
+    base_python=/usr/bin/python3
+    "$base_python" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && return 0
+    base_python=python3
     python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
     python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' || fail "the tests need Python 3.11 or later"
 }
@@ -166,7 +173,7 @@ provide_python() {
     local install=(.build/python/bin/pip install --quiet --disable-pip-version-check --no-compile)
     cat "${inputs[@]}" | cmp -s - ".build/python/installed-$tier" && return 0
     install_python
-    [ -x .build/python/bin/pip ] || python3 -m venv .build/python
+    [ -x .build/python/bin/pip ] || "$base_python" -m venv .build/python
     "${install[@]}" --requirement "Tests/requirements/$tier.txt"
     "${install[@]}" --no-build-isolation --editable clients/python
     cat "${inputs[@]}" >".build/python/installed-$tier"

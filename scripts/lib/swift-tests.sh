@@ -15,7 +15,9 @@ build_tests() {
 
 # swift_tests NAME [OPTION…] runs the tests of that build, one at a time. It starts their executable directly, because
 # two `swift test` commands cannot share a build folder.
-swift_tests() { NO_COLOR=1 ".build/debug/$1.xctest" --testing-library swift-testing --no-parallel "${@:2}"; }
+swift_tests() {
+    NO_COLOR=1 OPENSSL_CONF=/dev/null ".build/debug/$1.xctest" --testing-library swift-testing --no-parallel "${@:2}"
+}
 export -f build_tests swift_tests
 
 # test_target TARGET [OPTION…] builds and runs one test target.

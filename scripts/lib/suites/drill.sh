@@ -26,4 +26,5 @@ provide_python
 provide_redis_server
 provide_server
 cd "$caller"
-PYTHONPATH=$repository/Tests/Support exec "$repository/.build/python/bin/python" "$repository/Tests/Tools/Drill" "$@"
+export PYTHONPATH=$repository/Tests/Support
+exec "${with_default_tls[@]}" "$repository/.build/python/bin/python" "$repository/Tests/Tools/Drill" "$@"
