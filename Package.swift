@@ -203,11 +203,13 @@ if let selected = Context.environment["SHARDKV_TARGETS"]?.split(separator: " ").
     package.products.removeAll { ($0 as? Product.Executable)?.targets.allSatisfy(kept.contains) != true }
 }
 
-// A release build has the switches only on request. Few targets ask for them, so few are built again.
+// SHARDKV_ABLATIONS=1 enables ablations in a release build. Only the targets that use them are compiled again.
 if Context.environment["SHARDKV_ABLATIONS"] == "1" {
-    let names = ["KVDiskLog", "KVMembership", "KVNode", "ShardKVServer", "ShardKVCommand", "Simulate", "Chaos"]
+    let names = ["KVClient", "KVDiskLog", "KVMembership", "ShardKVCommand", "Simulation", "Simulate", "Chaos"]
     for target in package.targets where names.contains(target.name) || target.isTest {
-        target.swiftSettings = settings + [.define("ABLATIONS", .when(configuration: .release))]
+        target.swiftSettings?.append(.define("ABLATIONS", .when(configuration: .release)))
+        // Optimizing the tests themselves would take longer than running them.
+        if target.isTest { target.swiftSettings?.append(.unsafeFlags(["-Onone"])) }
     }
 }
 

@@ -9,17 +9,22 @@
 [ $# -eq 0 ] || refuse_arguments "$@"
 scripts/test.sh lint
 
+# SwiftPM locks a build folder, so the release build has its own. Debug information takes long to compile, and with it
+# a crashed server needs minutes for its backtrace.
+build_release=(swift build -c release --scratch-path .build/ci -debug-info-format none)
+release=$PWD/.build/ci/release
+# shellcheck disable=SC2119
+install_missing
+swift package resolve --quiet
+start_background_job "release build" when_idle env SHARDKV_ABLATIONS=0 "${build_release[@]}" --product shardkv
+
 step "core tier"
 check scripts/test.sh
 step ""
 
 export SHARDKV_TEST_TIER=all SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000}
-seed=$(seed_of_sources)
-# SwiftPM locks a build folder, so the release build has its own. Debug information takes long to compile, and with it
-# a crashed server needs minutes for its backtrace.
-build_release=(env SHARDKV_ABLATIONS=0 swift build -c release --scratch-path .build/ci -debug-info-format none)
-release=$("${build_release[@]}" --show-bin-path)
 export SHARDKV_BINARY=$release/shardkv SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster
+seed=$(seed_of_sources)
 
 # The suites would install their own tools, but only one process can use apt at a time.
 provide_tools() {
@@ -33,10 +38,21 @@ provide_tools() {
     provide_grpc_example
 }
 
+# The simulation runs many times faster when it is optimized. Its tests disable rules, so the modules with ablations
+# are compiled again. That leaves the server's executable as it is.
+build_simulation() {
+    when_idle env SHARDKV_ABLATIONS=1 SHARDKV_TARGETS="Simulate SimulationTests" "${build_release[@]}" --build-tests
+}
+
+# The quick tests also run in the debug build, which checks assertions and the bounds of unsafe buffers.
+simulation_tests() {
+    when_idle env NO_COLOR=1 "$release/shardkvPackageTests.xctest" --testing-library swift-testing --no-parallel
+    SHARDKV_TEST_TIER=core when_idle swift_tests all --filter "$simulated" | grep -av SHARDKV_TEST_TIER
+}
+
 # The seed alone decides a history, and nothing that differs between processes, as the order of dictionaries does.
 random_histories() {
     local log
-    when_idle "${build_release[@]}" --product Simulate
     when_idle "$release/Simulate" --histories 300 --skip-costly --seed "$seed"
     for log in .build/replay-{1,2}.log; do
         when_idle "$release/Simulate" --seed 1 --histories 12 --jobs 1 --verbose >"$log"
@@ -64,11 +80,10 @@ export -f swift_suites
 # In a job, sudo could not ask for a password.
 [ "$(id -u)" -eq 0 ] || provide_tools
 start_job "test tools" provide_tools
-start_job "release build" "${build_release[@]}" --product shardkv
 start_background_job "debug build" when_idle build_tests all
 require_jobs "test tools" "release build"
 
-start_background_job "random histories" random_histories
+start_background_job "simulation build" build_simulation
 # To accept a higher count, run: python3 Benchmarks/measure instructions --save
 run_job "instructions per request" python3 Benchmarks/measure instructions
 run_job "measuring tool" python3 Benchmarks/measure test
@@ -76,9 +91,11 @@ run_job recovery scripts/test.sh recovery -m "not long" --numprocesses 6
 require_jobs "debug build"
 
 start_background_job "Swift tests that compute" when_idle swift_tests all --filter "$computing"
-start_background_job "simulation tests" when_idle swift_suites "$max_jobs" "$simulated"
 run_job "Redis port" scripts/test.sh redis -m "not long" --numprocesses 2 --dist loadfile
+require_jobs "simulation build"
 
+start_background_job "random histories" random_histories
+start_background_job "simulation tests" simulation_tests
 start_job "disaster recovery" scripts/test.sh drill --small
 start_job "C client" make -C clients/c --silent all check-sanitizers
 start_job "formats of the releases" scripts/test.sh releases
