@@ -1,26 +1,24 @@
 // swift-tools-version: 6.3
 import PackageDescription
 
-let settings: [SwiftSetting] = [
+let commonSettings: [SwiftSetting] = [
     .enableUpcomingFeature("ExistentialAny"),
     .enableUpcomingFeature("InternalImportsByDefault"),
     .enableUpcomingFeature("MemberImportVisibility"),
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
     .enableUpcomingFeature("InferIsolatedConformances"),
     .enableUpcomingFeature("ImmutableWeakCaptures"),
-    // Switches that leave out a rule, so that tests can show that the rule is needed.
+    // An ablation disables one rule of the protocol, so that a test can show that the rule is necessary.
     .define("ABLATIONS", .when(configuration: .debug)),
 ]
 
-/// docs/ARCHITECTURE.md describes the modules. A target may also import the dependencies of its dependencies, so those
-/// are not repeated.
+/// Sources/README.md describes the modules. A target may import its transitive dependencies without listing them.
 let package = Package(
     name: "shardkv",
     // The client needs `Mutex`, which came with macOS 15. The server runs only on Linux.
     platforms: [.macOS(.v15)],
     products: [
         .library(name: "ShardKV", targets: ["ShardKV"]),
-        .library(name: "ShardKVLifecycle", targets: ["ShardKVLifecycle"]),
         .library(name: "ShardKVTesting", targets: ["ShardKVTesting"]),
         .executable(name: "shardkv", targets: ["ShardKVCommand"]),
         .executable(name: "shardkv-fake-cluster", targets: ["FakeCluster"]),
@@ -30,7 +28,6 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
         .package(url: "https://github.com/apple/swift-metrics", from: "2.13.0"),
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
-        .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
         .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
     ],
     targets: [
@@ -50,7 +47,7 @@ let package = Package(
         .system("CFloatText"),
         .system("CAddressSanitizer"),
 
-        // Layers 1 and 2: formats and data structures
+        // Shared by clients and servers
         .module("Shared/KVCore"),
         .target(name: "KVRevision", path: "Sources/Shared/KVRevision", plugins: ["EmbedRevision"]),
         .plugin(
@@ -62,45 +59,52 @@ let package = Package(
         .module("Shared/KVWire", ["CKeyValueProto", "KVCore"]),
         .module("Shared/KVShardMap", ["KVCore"]),
         .module("Shared/KVTLS", ["COpenSSL", "KVCore"]),
-        .module("DataPlane/KVDiskLog", ["CLinux", "KVCore"]),
-        .module("DataPlane/KVStorage", ["CAddressSanitizer", "CLinux", "KVCore"]),
+
+        // The Swift client
+        .module("Client/KVClient", ["KVShardMap", "KVWire"]),
+        .module("Client/KVConnections", ["KVShardMap", "KVTLS", "KVWire", .logging, .nioCore, .nioPosix]),
+        .module("Client/ShardKV", ["KVClient", "KVConnections", .metrics]),
+        .module("Client/ShardKVTesting", ["ShardKV"]),
+
+        // The control plane
         .module("ControlPlane/KVRegistry"),
         .module("ControlPlane/KVMetadata", ["CClusterProto", "COpenSSL", "KVShardMap", "KVWire"]),
         .module("ControlPlane/KVPlanner", ["KVMetadata"]),
-        .module("DataPlane/KVServerProtocol", ["KVMetadata"]),
-
-        // Layer 3: the node, the client, and their I/O
         .module("ControlPlane/KVRegistryBackends", ["CLinux", "KVMetadata", "KVConnections", "KVRegistry", .nioHTTP1]),
-        .module("Redis/KVRedisKeys", ["KVWire"]),
-        .module("Redis/KVRedisCommands", ["CFloatText", "COpenSSL", "KVRedisKeys", "KVShardMap"]),
         .module("ControlPlane/KVMembership", ["KVPlanner", "KVRegistry"]),
         .module("ControlPlane/KVStatus", ["KVMembership"]),
         .module("ControlPlane/KVAdmin", ["KVStatus"]),
+
+        // The data plane
+        .module("DataPlane/KVDiskLog", ["CLinux", "KVCore"]),
+        .module("DataPlane/KVStorage", ["CAddressSanitizer", "CLinux", "KVCore"]),
+        .module("DataPlane/KVServerProtocol", ["KVMetadata"]),
         .module("DataPlane/KVReplica", ["KVDiskLog", "KVRedisCommands", "KVServerProtocol", "KVStatus", "KVStorage"]),
         .module("DataPlane/KVNode", ["KVAdmin", "KVReplica"]),
-        .module("Client/KVClient", ["KVShardMap", "KVWire"]),
-        .module("Server/KVEventLoop", ["CLinux", "KVServerProtocol", "KVTLS", .logging]),
-        .module("Client/KVConnections", ["KVShardMap", "KVTLS", "KVWire", .logging, .nioCore, .nioPosix]),
 
-        // Layer 4: the libraries, the ports, and the program
-        .module("Client/ShardKV", ["KVClient", "KVConnections", .metrics]),
+        // The server process
+        .module("Server/KVEventLoop", ["CLinux", "KVServerProtocol", "KVTLS", .logging]),
         .module(
             "Server/KVGRPC",
             ["CGRPCProto", "CNghttp2", "CZlib", "KVEventLoop"],
             resources: [.embedInCode("Resources/services.protoset")]
         ),
-        .module("Redis/KVRedisPort", ["KVEventLoop", "KVRedisCommands"]),
-        .module("Redis/KVRedisLua", ["CLuaJIT", "CSandbox", "KVRedisCommands"]),
-        .module("Client/ShardKVTesting", ["ShardKV"]),
-        .module("Client/ShardKVLifecycle", ["ShardKV", .serviceLifecycle]),
         .module(
             "Server/ShardKVServer",
             ["KVConnections", "KVGRPC", "KVNode", "KVRedisPort", "KVRegistryBackends", "KVRedisLua"],
             resources: [.embedInCode("Admin/page.html")]
         ),
+
+        // Redis compatibility
+        .module("Redis/KVRedisKeys", ["KVWire"]),
+        .module("Redis/KVRedisCommands", ["CFloatText", "COpenSSL", "KVRedisKeys", "KVShardMap"]),
+        .module("Redis/KVRedisPort", ["KVEventLoop", "KVRedisCommands"]),
+        .module("Redis/KVRedisLua", ["CLuaJIT", "CSandbox", "KVRedisCommands"]),
+        .module("Redis/KVRedisImport", ["COpenSSL", "KVBackup"]),
+
+        // Operational tools, and the command line
         .module("Operations/KVOperations", ["CLinux", "KVAdmin", "KVRedisCommands", "ShardKV"]),
         .module("Operations/KVBackup", ["KVOperations", "KVReplica"]),
-        .module("Redis/KVRedisImport", ["COpenSSL", "KVBackup"]),
         .module("Operations/KVSetup", ["KVOperations", "KVRegistryBackends"]),
         .module("Operations/KVStress", ["KVOperations", .histogram]),
         .program(
@@ -162,24 +166,26 @@ let package = Package(
         .unitTests("FakeClusterTests", ["FakeCluster"]),
         .processTests("SpecificationTests", ["ClusterFixtures"]),
         .processTests("IntegrationTests", ["ClusterFixtures", "KVMetadata", "ShardKVTesting"]),
-        .unitTests("ShardKVTests", ["ShardKVLifecycle", .metricsTestKit]),
+        .unitTests("ShardKVTests", ["ShardKV", .metricsTestKit]),
         .unitTests("ShardKVTestingTests", ["ShardKVTesting"]),
     ]
 )
 
-// SwiftPM rebuilds a target only when a direct dependency changes, so the indirect ones are made direct.
-let declared = Dictionary(uniqueKeysWithValues: package.targets.map { ($0.name, $0.dependencies) })
+// SwiftPM rebuilds a target only when a direct dependency changes, so make all transitive dependencies direct.
+let declaredDependencies = Dictionary(uniqueKeysWithValues: package.targets.map { ($0.name, $0.dependencies) })
 for target in package.targets {
-    var (pending, seen) = (target.dependencies, Set<String>())
+    var pending = target.dependencies
+    var visited: Set<String> = []
     target.dependencies = []
-    while let next = pending.popLast() {
-        guard seen.insert("\(next)").inserted else { continue }
-        target.dependencies.append(next)
-        if case .byNameItem(let name, _) = next { pending += declared[name] ?? [] }
+    while let dependency = pending.popLast() {
+        let isNew = visited.insert("\(dependency)").inserted
+        guard isNew else { continue }
+        target.dependencies.append(dependency)
+        if case .byNameItem(let name, _) = dependency { pending += declaredDependencies[name] ?? [] }
     }
 }
 
-// SwiftPM builds all tests and tools as one unit. With SHARDKV_TARGETS, the scripts keep only some test targets.
+// SwiftPM builds all tests and tools as one unit. SHARDKV_TARGETS keeps only the named targets and what they need.
 if let selected = Context.environment["SHARDKV_TARGETS"]?.split(separator: " ").map(String.init) {
     // The programs that tests start. They are not dependencies, because each new link would recompile those tests.
     let programs = [
@@ -200,7 +206,8 @@ if let selected = Context.environment["SHARDKV_TARGETS"]?.split(separator: " ").
         for case .byNameItem(let dependency, _) in target.dependencies { kept.insert(dependency) }
     }
     package.targets.removeAll { !kept.contains($0.name) }
-    package.products.removeAll { ($0 as? Product.Executable)?.targets.allSatisfy(kept.contains) != true }
+    let executables = package.products.compactMap { $0 as? Product.Executable }
+    package.products = executables.filter { $0.targets.allSatisfy(kept.contains) }
 }
 
 // SHARDKV_ABLATIONS=1 enables ablations in a release build. Only the targets that use them are compiled again.
@@ -213,7 +220,8 @@ if Context.environment["SHARDKV_ABLATIONS"] == "1" {
     }
 }
 
-// `scripts/test.sh simulate --coverage` counts the lines of these modules. Its histories run in several threads.
+// SHARDKV_COVERAGE names the modules whose line coverage `scripts/test.sh simulate --coverage` measures. The counters
+// are atomic, because histories run on several threads.
 if let names = Context.environment["SHARDKV_COVERAGE"]?.split(separator: " ").map(String.init) {
     let flags = ["-profile-generate", "-profile-coverage-mapping", "-Xllvm", "-instrprof-atomic-counter-update-all"]
     for target in package.targets {
@@ -222,49 +230,54 @@ if let names = Context.environment["SHARDKV_COVERAGE"]?.split(separator: " ").ma
     }
 }
 
-/// Each kind of target, with its folder. `uses` lists its dependencies.
+/// Shorthands that give each kind of target its folder and its compiler settings.
 extension Target {
     static func system(_ name: String, pkgConfig: String? = nil, apt: [String]? = nil) -> Target {
         .systemLibrary(name: name, path: "Sources/C/\(name)", pkgConfig: pkgConfig, providers: apt.map { [.apt($0)] })
     }
 
-    static func c(_ name: String, _ uses: [Dependency] = []) -> Target {
-        .target(name: name, dependencies: uses, path: "Sources/C/\(name)")
+    static func c(_ name: String, _ dependencies: [Dependency] = []) -> Target {
+        .target(name: name, dependencies: dependencies, path: "Sources/C/\(name)")
     }
 
-    static func module(_ path: String, _ uses: [Dependency] = [], resources: [Resource]? = nil) -> Target {
+    static func module(_ path: String, _ dependencies: [Dependency] = [], resources: [Resource]? = nil) -> Target {
         let name = String(path.split(separator: "/")[1])
         return .target(
             name: name,
-            dependencies: uses,
+            dependencies: dependencies,
             path: "Sources/\(path)",
             resources: resources,
-            swiftSettings: settings
+            swiftSettings: commonSettings
         )
     }
 
-    static func program(_ name: String, _ uses: [Dependency], path: String) -> Target {
-        .executableTarget(name: name, dependencies: uses, path: path, swiftSettings: settings)
+    static func program(_ name: String, _ dependencies: [Dependency], path: String) -> Target {
+        .executableTarget(name: name, dependencies: dependencies, path: path, swiftSettings: commonSettings)
     }
 
-    static func tool(_ name: String, _ uses: [Dependency]) -> Target {
-        .program(name, uses, path: "Tests/Tools/\(name)")
+    static func tool(_ name: String, _ dependencies: [Dependency]) -> Target {
+        .program(name, dependencies, path: "Tests/Tools/\(name)")
     }
 
-    static func support(_ name: String, _ uses: [Dependency] = []) -> Target {
-        .target(name: name, dependencies: uses, path: "Tests/Support/\(name)", swiftSettings: settings)
+    static func support(_ name: String, _ dependencies: [Dependency] = []) -> Target {
+        .target(name: name, dependencies: dependencies, path: "Tests/Support/\(name)", swiftSettings: commonSettings)
     }
 
-    static func unitTests(_ name: String, _ uses: [Dependency] = []) -> Target {
-        .testTarget(name: name, dependencies: uses + ["TestTiers"], path: "Tests/Unit/\(name)", swiftSettings: settings)
-    }
-
-    static func processTests(_ name: String, _ uses: [Dependency]) -> Target {
+    static func unitTests(_ name: String, _ dependencies: [Dependency] = []) -> Target {
         .testTarget(
             name: name,
-            dependencies: uses + ["TestTiers"],
+            dependencies: dependencies + ["TestTiers"],
+            path: "Tests/Unit/\(name)",
+            swiftSettings: commonSettings
+        )
+    }
+
+    static func processTests(_ name: String, _ dependencies: [Dependency]) -> Target {
+        .testTarget(
+            name: name,
+            dependencies: dependencies + ["TestTiers"],
             path: "Tests/Process/\(name)",
-            swiftSettings: settings
+            swiftSettings: commonSettings
         )
     }
 }
@@ -278,5 +291,4 @@ extension Target.Dependency {
     static var nioCore: Self { .product(name: "NIOCore", package: "swift-nio") }
     static var nioHTTP1: Self { .product(name: "NIOHTTP1", package: "swift-nio") }
     static var nioPosix: Self { .product(name: "NIOPosix", package: "swift-nio") }
-    static var serviceLifecycle: Self { .product(name: "ServiceLifecycle", package: "swift-service-lifecycle") }
 }
