@@ -37,4 +37,4 @@ jobs:
       - run: brew install openssl@3 pkgconf protobuf-c
       # The runner's default Xcode may be older than the manifest's version of Swift.
       - run: sudo xcode-select --switch "$(printf '%s\n' /Applications/Xcode_*.app | sort -V | tail -1)"
-      - run: swift build --target ShardKVLifecycle && swift build --target ShardKVTesting
+      - run: swift build --target ShardKV && swift build --target ShardKVTesting

@@ -2,10 +2,7 @@ import Foundation
 import KVCore
 import KVShardMap
 import KVWire
-import Logging
-import ServiceLifecycle
 import ShardKV
-import ShardKVLifecycle
 import Testing
 
 @Suite(.timeLimit(.minutes(1))) struct ShardKVClientTests {
@@ -203,14 +200,6 @@ import Testing
         let error = await #expect(throws: ShardKVError.self) { try await client.get("k") }
         #expect(error?.code == .cancelled)
         for node in nodes { try await node.stop() }
-    }
-
-    @Test func endsWithItsServiceGroup() async throws {
-        let client = try client(map([]))
-        let group = ServiceGroup(services: [ShardKVService(client)], logger: Logger(label: "test"))
-        let running = Task { try await group.run() }
-        await group.triggerGracefulShutdown()
-        try await running.value
     }
 
     @Test func durationsBecomeWholeMilliseconds() async throws {

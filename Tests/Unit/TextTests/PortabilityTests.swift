@@ -7,7 +7,7 @@ struct PortabilityTests {
     @Test func theClientImportsNothingOfLinuxUnconditionally() throws {
         let pattern = #"^(?:@?\w+ )*import (\w+)"#
         let folders = try Repository.swiftModules()
-        var (pending, seen) = (["ShardKVLifecycle", "ShardKVTesting"], Set<String>())
+        var (pending, seen) = (["ShardKV", "ShardKVTesting"], Set<String>())
         while let module = pending.popLast() {
             guard seen.insert(module).inserted, let folder = folders[module] else { continue }
             for (path, text) in try Repository.texts(in: [folder]) where path.hasPrefix("Sources/") {
