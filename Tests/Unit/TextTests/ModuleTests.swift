@@ -29,16 +29,33 @@ struct ModuleTests {
     }
 
     @Test func onlyTheServerCommandImportsTheServer() throws {
-        let server = Set(try Repository.swiftModules().filter { $0.value.hasPrefix("Sources/Server/") }.keys)
-        try #require(server.contains("KVEventLoop"))
-        let allowed = ["Sources/Server/", "Sources/Command/Cluster/Server/Server"]
+        let folders = ["Sources/Server/", "Sources/Redis/KVRedisPort", "Sources/Redis/KVRedisLua"]
+        let server = Set(try Repository.swiftModules().filter { folders.contains(where: $0.value.hasPrefix) }.keys)
+        try #require(server.isSuperset(of: ["KVEventLoop", "KVRedisPort", "KVRedisLua"]))
+        let allowed = folders + ["Sources/Command/Cluster/Server/Server"]
         for (path, text) in try Self.sources(in: "Sources") where !allowed.contains(where: path.hasPrefix) {
             #expect(server.intersection(try Self.imports(of: text)) == [], "\(path)")
         }
     }
 
+    @Test func coreImportsRedisCommandsOnlyInItsRedisFolders() throws {
+        let redisFolders = ["Sources/DataPlane/KVReplica/Redis/", "Sources/DataPlane/KVNode/Requests/Redis/"]
+        for (path, text) in try Self.sources(in: "Sources/DataPlane") + Self.sources(in: "Sources/ControlPlane") {
+            var forbidden = Set(try Self.imports(of: text).filter { $0.hasPrefix("KVRedis") })
+            if path.hasPrefix("Sources/DataPlane/") { forbidden.remove("KVRedisKeys") }
+            if redisFolders.contains(where: path.hasPrefix) { forbidden.remove("KVRedisCommands") }
+            #expect(forbidden == [], "\(path): move the code that needs this module to a Redis folder")
+        }
+    }
+
+    @Test func sourcesReadmeDescribesEveryModule() throws {
+        let readme = try String(contentsOf: Repository.root.appending(path: "Sources/README.md"), encoding: .utf8)
+        let missing = try Repository.swiftModules().keys.filter { !readme.contains("| \($0) |") }
+        #expect(missing == [])
+    }
+
     @Test func theOperationsNeitherParseArgumentsNorPrint() throws {
-        let sources = try Self.sources(in: "Sources/Operations")
+        let sources = try Self.sources(in: "Sources/Operations") + Self.sources(in: "Sources/Redis/KVRedisImport")
         try #require(sources.contains { $0.path.hasSuffix("/Rollout.swift") })
         let calls = #"\b(?:print|debugPrint|dump|f?puts|perror|readLine|_?exit)\(|\bwrite\([12],"#
         let names = #"\b(?:ArgumentParser|CommandLine|std(?:in|out|err)(?:_FILENO)?|standard(?:Input|Output|Error))\b"#
@@ -93,7 +110,7 @@ struct ModuleTests {
     /// Pages and watches scan a table themselves, and so must count its records in their dependency. Any other reply
     /// gets its dependency from the replica.
     @Test func noServiceReadsRecordsBehindItsReplica() throws {
-        let scanners = ["/Pages/", "/Waiting/", "/Maintenance/", "/Status/", "/Node"]
+        let scanners = ["/Pages/", "/Waiting/", "/Maintenance/", "/Redis/TreeSweeper", "/Status/", "/Node"]
         let access = #"(?<!log)(?<!log\?)\.records\b|dependencyOfEmptyPage"#
         let folder = "Sources/DataPlane/KVNode/Requests"
         for (path, text) in try Self.sources(in: folder) {

@@ -32,7 +32,7 @@ if [ "${1:-}" != --coverage ]; then
 fi
 
 shift
-export SHARDKV_COVERAGE="KVRedisCommands KVRedisPort KVAdmin"
+export SHARDKV_COVERAGE="KVRedisCommands KVRedisKeys KVRedisPort KVAdmin"
 folder=$repository/.build/coverage
 simulate=$(release_build Simulate)
 cd "$caller"
