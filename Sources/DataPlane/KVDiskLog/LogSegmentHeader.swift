@@ -34,8 +34,8 @@ struct LogSegmentHeader: Hashable {
     var identity: LogIdentity
 
     static let size = 4096
-    /// Where the header's last sector begins. It is rewritten while the file grows, and holds a `LogFrameHeader` that says
-    /// how much is flushed. Damage to the file's end cannot erase that.
+    /// Where the header's last sector begins. It is rewritten while the file grows, and holds a `LogFrameHeader` that
+    /// says how much is flushed. Damage to the file's end cannot erase that.
     static let flushMarkOffset = size - 512
     private static let checksumOffset = flushMarkOffset - 4
     /// The `DataFormat` that introduced this layout of a file.

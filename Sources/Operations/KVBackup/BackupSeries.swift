@@ -14,7 +14,7 @@ import KVOperations
 /// with a date is a whole backup. A *doubtful* backup may lack acknowledged writes. Its name says so, and it never
 /// displaces another kind, so a schedule that goes on after a loss cannot rotate out the backups from before.
 ///
-/// With `--follow`, the folder also has the files of a `IncrementalBackupFolder`.
+/// With `--follow`, the folder also has the files of an `IncrementalBackupFolder`.
 struct BackupSeries: Sendable {
     /// The raw value ends the backup's name.
     enum Kind: String {

@@ -3,6 +3,7 @@ import KVHistory
 import KVMembership
 import KVMetadata
 import KVRedisCommands
+import KVRedisKeys
 import KVStatus
 import KVStorage
 import KVWire

@@ -48,7 +48,8 @@ def server_files(calls, types):
         "ColdRequest": [imports("KVMetadata", "KVWire"), *cold_requests(calls, types)],
         "Mutation": [imports("KVServerProtocol", "KVWire", access="package"), mutation(calls, types)],
         "BorrowedMessages": [
-            imports("CClusterProto", "CKeyValueProto", "KVMetadata", "KVCore", "KVServerProtocol", "KVWire", access="package"),
+            imports("CClusterProto", "CKeyValueProto", "KVCore", "KVMetadata", access="package")
+            + imports("KVServerProtocol", "KVWire", access="package"),
             imports("CProtobufC"),
             *(borrowed(statement, hot, types) for statement in parts),
             response_builder(types),

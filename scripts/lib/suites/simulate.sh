@@ -19,8 +19,9 @@
 # seed, and the exit code is 1. The first one is then shrunk for at most T seconds, to a trace of its necessary faults
 # and calls, which --replay runs. --result adds a row to a Markdown file.
 #
-# --coverage comes first. It prints the share of the executable lines of KVRedisCommands, KVRedisPort and KVAdmin that the
-# histories have run. In .build/coverage, files.txt has the share of each file, and lines.txt the count of each line.
+# --coverage comes first. It prints the share of the executable lines of KVRedisCommands, KVRedisKeys, KVRedisPort and
+# KVAdmin that the histories have run. In .build/coverage, files.txt has the share of each file, and lines.txt the count
+# of each line.
 
 revision=$(revision)
 install_missing

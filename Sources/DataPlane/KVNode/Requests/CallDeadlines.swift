@@ -8,7 +8,8 @@ import KVWire
 /// has given up (rule S11 of docs/replication.md).
 ///
 /// A call's timeout counts from the arrival of its bytes. That misses the time for which they could not arrive, or lay
-/// deep in a pipeline while the process stood still. So around `OutageHistory`, a write counts as being as old as it may be.
+/// deep in a pipeline while the process stood still. So around `OutageHistory`, a write counts as being as old as it
+/// may be.
 final class CallDeadlines {
     /// Tells from the arrivals on one connection which bytes cannot be old. TCP keeps their order, so once any have got
     /// through, all that were waiting follow within some round trips.

@@ -13,8 +13,8 @@ import KVWire
 /// It also lists the shards that the loop must visit before its pass (iteration) ends, to replicate new writes or to
 /// send the answers that were held until a commit.
 final class LoopContext {
-    /// The limit on the estimated time of one step of a `IncrementalResponse`, in nanoseconds. Other requests wait during a
-    /// step.
+    /// The limit on the estimated time of one step of an `IncrementalResponse`, in nanoseconds. Other requests wait
+    /// during a step.
     static let stepBudget = 4000
 
     let node: Node

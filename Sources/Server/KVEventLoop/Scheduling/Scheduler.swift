@@ -97,7 +97,8 @@ private struct CallerQueue: FairQueueElement, Equatable {
 /// The loop alternates between other nodes' heartbeats and replication, which never wait here, and *rounds* of about
 /// 2 ms for everything else. In a round, callers take *turns*: the one that has used the least time goes next. A caller
 /// is a name of the access list, and all connections that have not authenticated count as one. Within a caller's turn
-/// its connections are served by the same rule. A round is longer if the callers have waited for long (`MinimumClientTime`).
+/// its connections are served by the same rule. A round is longer if the callers have waited for long
+/// (`MinimumClientTime`).
 ///
 /// A request is never interrupted, so a turn may overrun. Its caller then waits that much longer for the next.
 ///

@@ -8,7 +8,7 @@ package import KVWire
 /// The steps by which a new process becomes a node of its cluster: it finds the cluster, seeks admission, waits for a
 /// rebuild if the registry has lost writes, and registers. A server opens its files and ports between these steps.
 ///
-/// The steps throw a `RegistryError`, or an `RegistrationCheck.Objection` that ends the start.
+/// The steps throw a `RegistryError`, or a `RegistrationCheck.Objection` that ends the start.
 package struct Enrollment: Sendable {
     /// Connects to the servers at these addresses, and returns the HELLO of each one that answers.
     package typealias Greeting = @Sendable ([String: NodeAddress]) async -> [Hello]

@@ -1,6 +1,6 @@
-import KVReplica
 import KVCore
 import KVMetadata
+import KVReplica
 import KVServerProtocol
 import KVShardMap
 import KVStatus
