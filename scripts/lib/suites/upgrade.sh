@@ -11,6 +11,8 @@
 
 # The commit of 0.4.0.
 last_release=413b309a010722916eb4263f8215616f33458075
+# The commit of 0.3.0, next to which the present program refuses to start.
+unsupported_release=45a7e6abc0f08c40c527c66e06d0b20a21c1c834
 
 revision=$last_release
 if [[ ${1:--} != -* ]]; then
@@ -35,10 +37,15 @@ if ! commit=$(git rev-parse --verify --quiet "$revision^{commit}"); then
     fail "git has no revision $revision"
 fi
 
+# check_out COMMIT FOLDER
+check_out() {
+    git init --quiet "$2"
+    git -C "$2" fetch --quiet --depth 1 "$repository" "$1"
+    git -C "$2" checkout --quiet --force --detach "$1"
+}
+
 tree=$repository/.build/upgrade
-git init --quiet "$tree"
-git -C "$tree" fetch --quiet --depth 1 "$repository" "$commit"
-git -C "$tree" checkout --quiet --force --detach "$commit"
+check_out "$commit" "$tree"
 
 if [ -z "$old" ]; then
     step "build of ${commit:0:8}"
@@ -53,7 +60,12 @@ version=$("$old" --version)
 [ "$("$new" --version)" != "$version" ] || fail "both programs are $version, so there is nothing to upgrade"
 
 if [ "$commit" = $last_release ]; then
-    step "Redis tests with both releases"
+    step "debug build of 0.3.0"
+    check_out $unsupported_release .build/unsupported
+    swift build --package-path .build/unsupported --product shardkv "${compiler_options[@]}"
+    export SHARDKV_UNSUPPORTED_BINARY=$PWD/.build/unsupported/.build/debug/shardkv
+
+    step "Redis tests with earlier releases"
     SHARDKV_BINARY=$new SHARDKV_OLDER_BINARY=$old check scripts/test.sh redis -m upgrade
 fi
 
