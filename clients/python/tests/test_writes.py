@@ -332,6 +332,18 @@ async def test_a_write_cut_off_by_a_timeout_is_in_doubt(cluster: FakeCluster) ->
         assert IndeterminateWriteError.behind(caught.value)
 
 
+async def test_doubt_is_found_if_a_timeout_has_only_a_context(cluster: FakeCluster) -> None:
+    """asyncio.timeout raises such an error in Python 3.11.2, which Debian 12 ships."""
+    async with cluster, cluster.client() as client:
+        await client.set("key", "value")
+        cluster["n1"].script = always(None)
+        with pytest.raises(TimeoutError) as caught:
+            async with asyncio.timeout(0):
+                await client.set("key", "value", timeout=60)
+        caught.value.__cause__ = None
+        assert IndeterminateWriteError.behind(caught.value)
+
+
 async def test_many_writes_that_are_cancelled_are_in_doubt(cluster: FakeCluster) -> None:
     async with cluster, cluster.client() as client:
         cluster["n1"].script = always(None)

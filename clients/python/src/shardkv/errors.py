@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable, Sequence
 from typing import Any
 
@@ -100,7 +101,9 @@ class IndeterminateWriteError(ShardKVError):
         while error is not None:
             if isinstance(error, IndeterminateWriteError):
                 return error
-            error = error.__cause__
+            # Before Python 3.11.3, asyncio.timeout records the cancellation only as the context of its TimeoutError.
+            is_timeout = isinstance(error, TimeoutError) and isinstance(error.__context__, asyncio.CancelledError)
+            error = error.__cause__ or (error.__context__ if is_timeout else None)
         return None
 
 
