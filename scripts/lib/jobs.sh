@@ -6,7 +6,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/failures.sh"
 
 # More jobs than cores would starve the servers that the tests start.
 max_jobs=$(nproc)
-progress_seconds=15
+poll_seconds=0.2 progress_seconds=15
 # By the job's name: the process of each running job, and of those that count towards max_jobs.
 declare -A running_jobs=() counted_jobs=() job_starts=() job_seconds=()
 ended_jobs=()
@@ -57,7 +57,7 @@ require_jobs() {
 # poll_jobs reports the jobs that have ended, and from time to time the progress of the others.
 poll_jobs() {
     local name status
-    sleep 0.2
+    sleep "$poll_seconds"
     for name in "${!running_jobs[@]}"; do
         if kill -0 "${running_jobs[$name]}" 2>/dev/null; then continue; fi
         status=0

@@ -25,6 +25,8 @@ step ""
 export SHARDKV_TEST_TIER=all SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000}
 export SHARDKV_BINARY=$release/shardkv SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster
 seed=$(seed_of_sources)
+# shellcheck disable=SC2034
+poll_seconds=1
 
 # The suites would install their own tools, but only one process can use apt at a time.
 provide_tools() {
@@ -47,18 +49,18 @@ build_simulation() {
 # The quick tests also run in the debug build, which checks assertions and the bounds of unsafe buffers.
 simulation_tests() {
     when_idle env NO_COLOR=1 "$release/shardkvPackageTests.xctest" --testing-library swift-testing --no-parallel
-    SHARDKV_TEST_TIER=core when_idle swift_tests all --filter "$simulated" | grep -av SHARDKV_TEST_TIER
+    SHARDKV_TEST_TIER=core when_idle swift_tests all --filter "$simulated" 2>&1 | grep -av SHARDKV_TEST_TIER
 }
 
 # The seed alone decides a history, and nothing that differs between processes, as the order of dictionaries does.
 random_histories() {
     local log
-    when_idle "$release/Simulate" --histories 300 --skip-costly --seed "$seed"
     for log in .build/replay-{1,2}.log; do
         when_idle "$release/Simulate" --seed 1 --histories 12 --jobs 1 --verbose >"$log"
     done
     grep -q ': shard 1: view ' "$log"
     cmp .build/replay-{1,2}.log
+    when_idle "$release/Simulate" --histories 300 --skip-costly --seed "$seed"
 }
 
 # The first two groups of Swift tests have no deadlines, so they can run at the lowest priority.
@@ -81,22 +83,23 @@ export -f swift_suites
 [ "$(id -u)" -eq 0 ] || provide_tools
 start_job "test tools" provide_tools
 start_background_job "debug build" when_idle build_tests all
-require_jobs "test tools" "release build"
+require_jobs "test tools" "debug build"
+
+# These use the core that the last modules of the release build leave idle.
+start_background_job "Swift tests that compute" when_idle swift_tests all --filter "$computing"
+require_jobs "release build"
 
 start_background_job "simulation build" build_simulation
 # To accept a higher count, run: python3 Benchmarks/measure instructions --save
 run_job "instructions per request" python3 Benchmarks/measure instructions
 run_job "measuring tool" python3 Benchmarks/measure test
 run_job recovery scripts/test.sh recovery -m "not long" --numprocesses 6
-require_jobs "debug build"
-
-start_background_job "Swift tests that compute" when_idle swift_tests all --filter "$computing"
 run_job "Redis port" scripts/test.sh redis -m "not long" --numprocesses 2 --dist loadfile
+start_job "disaster recovery" scripts/test.sh drill --small
 require_jobs "simulation build"
 
 start_background_job "random histories" random_histories
 start_background_job "simulation tests" simulation_tests
-start_job "disaster recovery" scripts/test.sh drill --small
 start_job "C client" make -C clients/c --silent all check-sanitizers
 start_job "formats of the releases" scripts/test.sh releases
 start_job "Go client" scripts/test.sh go -m "not long"
