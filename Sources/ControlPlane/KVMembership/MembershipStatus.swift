@@ -55,11 +55,6 @@ package struct MembershipStatus: Sendable {
 
     package func hasDisk(_ node: String) -> Bool { roster.hasDisk(node) }
 
-    /// Whether the node's latest registration was written by release 0.3.0 or older.
-    package func hasUnsupportedRelease(_ node: String) -> Bool {
-        roster.registrations[node]?.node.hasRecentRedisCommands == false
-    }
-
     package var hasAnyDisk: Bool { roster.registrations.keys.contains(where: roster.hasDisk) }
 
     /// The addresses of all known nodes, including registered nodes that are no longer in the shard map.

@@ -356,7 +356,7 @@ final class Forwarder: Sendable {
         }
         // A node of release 0.3.0 may have started after this one. It would fail the Redis commands that it lacks, but
         // execute the rest of their transaction.
-        if Request.method == .run, membership.read({ $0.hasUnsupportedRelease(primary.node) }) {
+        if Request.method == .run, membership.withCoordinator({ $0.hasUnsupportedRelease(primary.node) }) {
             let message = "the primary, \(primary.node), runs release 0.3.0: upgrade it to use Redis commands"
             return completion(.failure(RPCError(.failedPrecondition, message)), next)
         }
