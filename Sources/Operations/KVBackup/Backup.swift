@@ -62,20 +62,31 @@ package struct Backup {
         let earlier = earlierPositions()
         let backup = try BackupWriter(path, label: label, routing: map.routing, time: time, open: open)
         backup.reservedBytes = reservedBytes
-        let copies = try await copyWithStableLayouts(map, to: backup)
+        let before = await session.status(of: map)
+        let copies = try await copyWithStableLayouts(map, status: before, to: backup)
         label.positions = copies.map(\.position)
         for (index, position) in zip(copies.indices, earlier) where !copies[index].position.isNone {
             label.positions[index] = max(position, copies[index].position)
         }
         label.endedAt = CalendarTime(milliseconds: time.milliseconds)
+        let doubt = try await doubt(about: label, map, statusBefore: before)
+        label.isDoubtful = doubt != nil
         try backup.finish(label)
         let count = copies.reduce(0) { $0 + $1.recordCount }
-        return FinishedBackup(path: path, label: label, recordCount: count, doubt: await doubt(map))
+        return FinishedBackup(path: path, label: label, recordCount: count, doubt: doubt)
     }
 
-    private func doubt(_ map: ShardMap) async -> FinishedBackup.Doubt? {
+    /// A loss also counts if it was acknowledged during the backup, because some shards were read before the repair.
+    /// - Throws: if the cluster was replaced during the backup.
+    private func doubt(about label: BackupLabel, _ map: ShardMap, statusBefore: ClusterStatus)
+        async throws(CommandFailure) -> FinishedBackup.Doubt?
+    {
         if stale { return .staleReads }
-        return await session.status(of: map).reportsLoss ? .reportedLoss : nil
+        let status = await session.status(of: map)
+        if !status.statuses.isEmpty, !status.statuses.contains(where: { $0.cluster == label.cluster }) {
+            throw CommandFailure("cluster \(label.cluster) was replaced during the backup: run it again")
+        }
+        return statusBefore.reportsLoss || status.reportsLoss ? .reportedLoss : nil
     }
 
     private struct CopiedShard {
@@ -87,10 +98,11 @@ package struct Backup {
 
     /// Copies all shards, and does so again if a database has become sharded meanwhile. The shards that were read first
     /// could lack its keys (rule M5 of docs/changes.md).
-    private func copyWithStableLayouts(_ map: ShardMap, to backup: BackupWriter) async throws(CommandFailure)
+    private func copyWithStableLayouts(_ map: ShardMap, status: ClusterStatus, to backup: BackupWriter)
+        async throws(CommandFailure)
         -> [CopiedShard]
     {
-        let reports = await session.status(of: map).statuses.flatMap(\.shards)
+        let reports = status.statuses.flatMap(\.shards)
         let newest = Dictionary(reports.map { ($0.shard, $0.lastVersion) }, uniquingKeysWith: max)
         var known = map.shards.map { newest[$0] ?? .none }
         while true {

@@ -9,6 +9,8 @@ package struct BackupLabel: Sendable, CustomStringConvertible {
     static let timeNote = "taken at"
     /// The name of the entry with `endedAt`, followed by the `positions`.
     static let endNote = "ended at"
+    /// The name of the entry that only a doubtful backup has.
+    static let doubtNote = "doubtful"
 
     package let cluster: String
     /// When the backup began, by the cluster's clocks. It has every write that returned before then.
@@ -17,6 +19,9 @@ package struct BackupLabel: Sendable, CustomStringConvertible {
     package internal(set) var endedAt: CalendarTime?
     /// The version at which the backup has each shard, from shard 1 on. It is `.none` where that is unknown.
     package internal(set) var positions: [Version] = []
+    /// Whether the backup may lack acknowledged writes, because it was taken after a loss that no operator had
+    /// acknowledged, or with `--stale`. Release 0.4.0 recorded this only in the name of a `BackupSeries.Entry`.
+    package internal(set) var isDoubtful = false
 
     package var description: String { "backup of cluster \(cluster), taken \(takenAt.withAge())" }
 }
@@ -34,5 +39,6 @@ extension BackupLabel {
         let numbers = NodeLogMetadata.numbers(notes[Self.endNote] ?? [])
         endedAt = numbers.first.map(CalendarTime.init(milliseconds:))
         positions = numbers.dropFirst().map(Version.init(rawValue:))
+        isDoubtful = notes[Self.doubtNote] != nil
     }
 }

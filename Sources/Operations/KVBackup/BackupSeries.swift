@@ -32,6 +32,9 @@ struct BackupSeries: Sendable {
         /// The time in the name, in milliseconds since 1970. It may be a few seconds after the backup's beginning.
         let time: UInt64
 
+        /// Whether the backup may lack acknowledged writes. Its label tells that even if it was renamed.
+        var isDoubtful: Bool { kind == .doubtful || label?.isDoubtful == true }
+
         /// Nil for an unreadable directory.
         var cluster: String? { FileDisk.owner(of: path)?.cluster }
 

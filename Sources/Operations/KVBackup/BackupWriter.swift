@@ -73,6 +73,7 @@ final class BackupWriter {
     func finish(_ label: BackupLabel) throws(CommandFailure) {
         let end = [label.endedAt?.milliseconds ?? 0] + label.positions.map(\.rawValue)
         log.setNote(BackupLabel.endNote, to: NodeLogMetadata.bytes(end))
+        if label.isDoubtful { log.setNote(BackupLabel.doubtNote, to: [1]) }
         log.setNote(RecordArchive.distinctKeysNote, to: [1])
         try flush()
         do { try log.close() } catch { throw CommandFailure("the backup is not complete: \(error)") }
