@@ -43,7 +43,7 @@ extension RPCError {
     }
 
     /// The encoded `google.rpc.Status`, with an `ErrorInfo` if there is a reason, a `RetryInfo` if there is a retry
-    /// delay, and the `RefusedStep` of a transaction.
+    /// delay, the `RefusedStep` of a transaction, and a `kv.Error` with the times for replacing an expired call id.
     private var details: [UInt8] {
         let builder = MessageBuilder()
         var details: [(type: String, message: [UInt8])] = []
@@ -62,6 +62,13 @@ extension RPCError {
             details.append(("google.rpc.RetryInfo", builder.pack(info)))
         }
         if let refusedStep { details.append(("kv.RefusedStep", refusedStep.encoded())) }
+        if reason == .tooOld, code == .failedPrecondition {
+            let times = ErrorDetails(
+                serverTimeMilliseconds: serverTimeMilliseconds,
+                callCutoffMilliseconds: callCutoffMilliseconds
+            )
+            details.append(("kv.Error", times.encoded()))
+        }
         let status = builder.make(standard__status__init)
         status.pointee.code = Int32(code.rawValue)
         status.pointee.message = builder.text(shortMessage)

@@ -136,6 +136,16 @@ import Testing
         #expect(write.error?.code == .unknown)
     }
 
+    /// A primary refuses a call id with FAILED_PRECONDITION, and a request id with UNKNOWN.
+    @Test(arguments: [StatusCode.failedPrecondition, .unknown], [false, true])
+    func tooOldIsRelayedOnlyIfNoAttemptIsInDoubt(code: StatusCode, isInDoubt: Bool) throws {
+        let write = n2.submit(SetRequest(key: [1], value: [1], call: replicas.call()))
+        try nextAttempt().sent.complete(.failure(isInDoubt ? .connectionLost : .refused))
+        try nextAttempt().sent.complete(.failure(RPCError(code, "too old", reason: .tooOld)))
+        #expect(write.error?.code == (isInDoubt ? .unknown : code))
+        #expect(write.error?.reason == (isInDoubt ? .indeterminate : .tooOld))
+    }
+
     /// Only a caller that has assigned an id to its call can repeat it.
     @Test(arguments: [false, true], [false, true])
     func atItsDeadlineTheCallerLearnsWhetherItIsInDoubt(hasID: Bool, isInDoubt: Bool) throws {

@@ -276,11 +276,13 @@ final class Forwarder: Sendable {
     /// may have run.
     private func fail<Request>(_ write: ForwardedWrite<Request>, _ origin: Origin, _ error: RPCError) {
         endCall(write, of: origin.shard)
-        // Two reasons prove that no attempt has written anything, and UNKNOWN already says that one may have.
-        let isCertain = error.reason == .idReused || error.reason == .stepRefused
-        guard write.isInDoubt, !isCertain, error.code != .unknown else { return end(origin, error) }
+        // These reasons hold for all attempts. `tooOld` does not, even with UNKNOWN: a caller that has no doubt of its
+        // own could conclude that nothing was written, and repeat the write with a new id.
+        let coversAllAttempts = [.idReused, .stepRefused, .indeterminate].contains(error.reason)
+        guard write.isInDoubt, !coversAllAttempts else { return end(origin, error) }
         let mayRepeat = !write.hasAssignedID && (error.code == .unavailable || error.reason == .overloaded)
-        end(origin, .inDoubt(error.message, mayRepeat: mayRepeat, view: directory.view(of: origin.shard)))
+        let cause = error.reason == .tooOld ? "the shard no longer remembers its id" : error.message
+        end(origin, .inDoubt(cause, mayRepeat: mayRepeat, view: directory.view(of: origin.shard)))
     }
 
     private func beginCall(of shard: Int, after refusal: RPCError? = nil) -> CallID {
