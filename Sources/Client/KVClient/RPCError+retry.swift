@@ -41,14 +41,20 @@ extension RPCError {
 
 /// The backoff before a retry.
 enum RetryWait {
-    /// Returns the delay that the server asked for, plus up to 25 % of jitter. Otherwise it is an exponential backoff
-    /// with full jitter, whose limit doubles from 10 ms to 160 ms.
+    /// The longest backoff after a server's hint, and so the most that the backoff adds to the pause of a failover.
+    private static let maxHintedMilliseconds = 100.0
+
+    /// Returns an exponential backoff, whose limit doubles from 10 ms.
+    ///
+    /// Without a hint from the server, it has full jitter and a limit of 160 ms. With a hint, it is in the upper half
+    /// of a limit of 100 ms, and no shorter than the hint plus up to 25 % of jitter.
     static func milliseconds(after error: RPCError? = nil, attempt: Int, _ random: RandomSource) -> UInt64 {
         let fraction = random.fraction
-        if let error, error.retryAfterMilliseconds > 0 {
-            let wish = Double(error.retryAfterMilliseconds)
-            return UInt64(wish + wish * (1 - fraction) / 4)
-        }
-        return max(1, UInt64(Double(10 << min(attempt, 4)) * fraction))
+        let limit = Double(10 << min(attempt, 4))
+        guard let error, error.retryAfterMilliseconds > 0 else { return max(1, UInt64(limit * fraction)) }
+        let hint = Double(error.retryAfterMilliseconds)
+        let jitter = 1 - fraction
+        let backoff = min(limit, maxHintedMilliseconds) * (1 + jitter) / 2
+        return UInt64(max(hint + hint * jitter / 4, backoff))
     }
 }

@@ -78,7 +78,12 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
             renewCallID(after: error, context)
         }
         if let outcome { return .end(outcome) }
-        if context.now >= deadline { return .end(.failure(failure(.noAnswer))) }
+        if context.now >= deadline {
+            // The attempts in flight are timing out too, and only their errors tell whether they were ever sent.
+            let latestEnd = deadline + attemptMilliseconds
+            if mayHaveExecuted, !isInDoubt, context.now < latestEnd { return .wait(until: latestEnd) }
+            return .end(.failure(failure(.noAnswer)))
+        }
         if expiredCallIDError != nil { return .wait(until: deadline) }
         if request.call.isNone { request.call = calls.begin(shard) }
         if let node = receipts?.nextFollower(), let receipts { return .replicate(node: node, receipts.copy) }
@@ -99,9 +104,10 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
             return wait(until: context.now + attemptMilliseconds, takesDetour: isSilent, context)
         }
         if context.now >= retryAt {
+            guard let error = lastAttempt.error else { return startAttempt(node, path, context) }
+            if error.isTransient, !mayHaveExecuted, context.now > lastRetryAt { return .wait(until: deadline) }
             // Charge the retry budget only for a retry that adds load. A retry is free after a redirect, an unsent
             // request, or a call id that was too old.
-            guard let error = lastAttempt.error else { return startAttempt(node, path, context) }
             let isFreeRetry = error.isRedirect || error.isUnsent || error.reason == .tooOld
             if isFreeRetry || context.mayRetry() { return startAttempt(node, path, context) }
             isOutOfBudget = true
@@ -145,6 +151,9 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
 
     /// Whether any attempt may have taken effect, including the attempts that are still in flight.
     private var mayHaveExecuted: Bool { isInDoubt || attempts.contains { $0.isInFlight } }
+
+    /// A later retry might get no answer in time, which would turn a clear refusal into an unknown outcome.
+    private var lastRetryAt: UInt64 { deadline - min(100, (deadline - attempts[0].sentAt) / 10) }
 
     /// A shorter timeout, for cases in which falling back to another path is cheap.
     private var shortWaitMilliseconds: UInt64 { max(1, attemptMilliseconds / 10) }
@@ -222,7 +231,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
             expiredCallIDError = error
             return
         }
-        let isRetryable = error.isTransient || error.mayHaveExecuted || error.code == .unavailable
+        let isRetryable = error.isTransient || error.mayHaveExecuted || error.isSilence
         guard isRetryable, error.code != .unknown, !error.endsCall else {
             outcome = .failure(failure(error))
             return

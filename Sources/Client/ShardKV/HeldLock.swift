@@ -190,11 +190,13 @@ private struct LockHolder: Sendable {
                     ticket = place
                     guard let end, .now >= end else { continue }
                     let name = String(decoding: other.prefix(64), as: UTF8.self)
-                    throw ShardKVError(
+                    var busy = ShardKVError(
                         .deadlineExceeded,
                         name.isEmpty
                             ? "an earlier waiter has the turn for the lock" : "the lock has another owner: \(name)"
                     )
+                    busy.isLockBusy = true
+                    throw busy
                 }
             }
         } catch {

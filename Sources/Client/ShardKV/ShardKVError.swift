@@ -29,7 +29,7 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
         /// An empty key, a TTL that is not above zero, a key or value beyond the cluster's limits, or an invalid shard
         /// map. A request that is too large for the server to read is `resourceExhausted`.
         public static let invalidArgument = Code(status: .invalidArgument)
-        /// No answer within the timeout, or another owner kept a lock for the whole wait.
+        /// No answer within the timeout, or another owner kept a lock for the whole wait (`isLockBusy`).
         public static let deadlineExceeded = Code(status: .deadlineExceeded)
         /// The node does not host the key's shard. A missing key is no error.
         public static let notFound = Code(status: .notFound)
@@ -105,6 +105,8 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
     public let replicaFailures: [ReplicaFailure]
     /// The operation that has stopped a transaction, if that is why the call failed. Nothing was written.
     public private(set) var refusedStep: Transaction.RefusedStep?
+    /// Whether another owner kept a lock for the whole wait. The code is DEADLINE_EXCEEDED, but this is not an outage.
+    public internal(set) var isLockBusy = false
 
     /// Creates an error, for use in tests or in a custom ``KeyValueStore``.
     public init(

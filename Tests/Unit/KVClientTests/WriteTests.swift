@@ -339,6 +339,20 @@ import Testing
         #expect(cluster.now == start + 20)
     }
 
+    @Test func hintedRetriesBackOffAndStopBeforeTheDeadline() throws {
+        let cluster = try cluster()
+        cluster.network.script("n1", .fail(notReady))
+        let failure = #expect(throws: CallFailure.self) { try cluster.set("v", timeout: 3000) }
+        #expect(failure?.isIndeterminate == false && failure?.isOutOfBudget == false)
+        // The shortest backoffs are 20, 20, 20, 40 and then 50 ms, and the last retry leaves after 2,900 ms.
+        #expect(cluster.network.sets.dropFirst().count == 61)
+    }
+
+    @Test func hintedBackoffNeverExceeds100Milliseconds() {
+        let waits = (4..<200).map { RetryWait.milliseconds(after: notReady, attempt: $0, .system) }
+        #expect(waits.allSatisfy { (50...100).contains($0) })
+    }
+
     @Test func aFullServerIsAFinalAnswer() throws {
         let cluster = try cluster()
         cluster.network.refuseToForward()

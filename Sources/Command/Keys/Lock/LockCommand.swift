@@ -88,7 +88,7 @@ struct LockCommand: AsyncParsableCommand {
                 }
             } catch let error as ShardKVError where error.replicaFailures.isEmpty {
                 if error.code == .aborted { throw CommandFailure(error.message, exitCode: 76) }
-                guard error.code == .deadlineExceeded, wait != nil else { throw error }
+                guard error.isLockBusy else { throw error }
                 throw CommandFailure(error.message, exitCode: 75)
             }
         }
