@@ -4134,7 +4134,7 @@ const ProtobufCMessageDescriptor kv__database_limit__descriptor =
   (ProtobufCMessageInit) kv__database_limit__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__change_settings_request__field_descriptors[10] =
+static const ProtobufCFieldDescriptor kv__change_settings_request__field_descriptors[11] =
 {
   {
     "durability",
@@ -4256,8 +4256,21 @@ static const ProtobufCFieldDescriptor kv__change_settings_request__field_descrip
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "backup_path",
+    20,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ChangeSettingsRequest, backup_path),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__change_settings_request__field_indices_by_name[] = {
+  10,   /* field[10] = backup_path */
   8,   /* field[8] = continuous_backups */
   9,   /* field[9] = continuous_backups_ended */
   5,   /* field[5] = database_limits */
@@ -4269,10 +4282,11 @@ static const unsigned kv__change_settings_request__field_indices_by_name[] = {
   6,   /* field[6] = protect */
   7,   /* field[7] = unprotect */
 };
-static const ProtobufCIntRange kv__change_settings_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__change_settings_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 10 }
+  { 20, 10 },
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
 {
@@ -4282,10 +4296,10 @@ const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
   "Kv__ChangeSettingsRequest",
   "kv",
   sizeof(Kv__ChangeSettingsRequest),
-  10,
+  11,
   kv__change_settings_request__field_descriptors,
   kv__change_settings_request__field_indices_by_name,
-  1,  kv__change_settings_request__number_ranges,
+  2,  kv__change_settings_request__number_ranges,
   (ProtobufCMessageInit) kv__change_settings_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -68,6 +68,9 @@ extension ChangeSettingsRequest {
         )
         change.lastBackupMilliseconds = lastBackupMilliseconds == 0 ? nil : lastBackupMilliseconds
         for limit in databaseLimits { change.databaseLimits[limit.database] = limit.bytes }
+        // The path is shown to administrators, so it must not look like an option or contain terminal escapes.
+        let isPrintable = backupPath.unicodeScalars.allSatisfy { $0.properties.generalCategory != .control }
+        if backupPath.hasPrefix("/"), backupPath.utf8.count <= 1024, isPrintable { change.backupPath = backupPath }
         change.protect = protect
         change.unprotect = unprotect
         if continuousBackups || continuousBackupsEnded { change.hasContinuousBackups = continuousBackups }

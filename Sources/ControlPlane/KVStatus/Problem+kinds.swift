@@ -72,14 +72,24 @@ extension Problem {
 extension Problem {
     /// - Parameter isFresh: whether the loss happened in the last few minutes.
     /// - Parameter isAvoidable: whether none of the nodes had a disk.
-    package static func recordsLost(_ loss: RecordLoss, shards: [Int], isFresh: Bool, isAvoidable: Bool) -> Problem {
+    /// - Parameter backupPath: the path of the last recorded backup or series, if there is one.
+    package static func recordsLost(
+        _ loss: RecordLoss,
+        shards: [Int],
+        isFresh: Bool,
+        isAvoidable: Bool,
+        backupPath: String?
+    ) -> Problem {
+        let restore = backupPath.map {
+            "run shardkv restore \(shellWord($0)) --if-older --list-newer on the host that has the backups"
+        }
         let isMild = loss.kind == .recentWrites
         let repair =
             switch loss.kind {
             case .recentWrites: "write them again if you need them (the level durable keeps them)"
             case .savedWrites: "bring them back with shardkv restore, as the notice about the saved writes says"
             case .olderCopy, .inconsistentCopy, .everything:
-                "restore a backup if you need them"
+                (restore ?? "restore a backup if you need them")
                     + (isAvoidable ? " (servers with --data-dir keep them on disks)" : "")
             }
         return Problem(
@@ -91,6 +101,12 @@ extension Problem {
             loss.text,
             remedy: "\(repair), then run shardkv recover --acknowledge"
         )
+    }
+
+    /// Quotes a path if a shell would otherwise split or expand it.
+    private static func shellWord(_ path: String) -> String {
+        if path.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "/._-".contains($0)) }) { return path }
+        return "'" + path.unicodeScalars.map { $0 == "'" ? #"'\''"# : String($0) }.joined() + "'"
     }
 
     package static func requestIDsRefused(_ shards: [Int], seconds: UInt64) -> Problem {

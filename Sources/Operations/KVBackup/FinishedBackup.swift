@@ -1,3 +1,4 @@
+import Glibc
 import KVAdmin
 package import KVMetadata
 package import KVOperations
@@ -31,9 +32,19 @@ package struct FinishedBackup: Sendable {
 
     /// Tells the cluster about a good backup, so that its status shows the backup's age.
     package func recordIfGood(through connector: ClusterConnector) async throws(CommandFailure) {
-        guard let request = recording else { return }
+        guard var request = recording else { return }
+        request.backupPath = path.absolutePath
         var connector = connector
         connector.timeouts.chosen = connector.timeouts.plain
         _ = try await connector.withAdmin(note: { _ in }) { try await $0.call(request) }
+    }
+}
+
+extension String {
+    /// This path, resolved against the working directory if it is relative.
+    var absolutePath: String {
+        guard !hasPrefix("/"), let resolved = realpath(self, nil) else { return self }
+        defer { free(resolved) }
+        return String(cString: resolved)
     }
 }

@@ -899,10 +899,14 @@ struct  Kv__ChangeSettingsRequest
    */
   protobuf_c_boolean continuous_backups;
   protobuf_c_boolean continuous_backups_ended;
+  /*
+   * With last_backup_ms: the absolute path of the backup or series on its host. It is used in the advice after a loss.
+   */
+  char *backup_path;
 };
 #define KV__CHANGE_SETTINGS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__change_settings_request__descriptor) \
-    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0 }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0, (char *)protobuf_c_empty_string }
 
 
 /*

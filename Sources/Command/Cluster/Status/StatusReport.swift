@@ -85,7 +85,9 @@ struct StatusReport {
             var short = problem
             short.subject = .none
             short.summary = screen.shortened(problem.statement, toRows: 3)
-            short.remedy = screen.shortened(problem.remedy)
+            // A restore command must be complete, however long its path is.
+            let hasRestoreCommand = problem.kind == .recordsLost || problem.kind == .copyQuarantined
+            short.remedy = hasRestoreCommand ? problem.remedy.onOneLine : screen.shortened(problem.remedy)
             return short.line
         }
         let repetitions = problems.map(\.kind).repetitions

@@ -1744,6 +1744,8 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
     /// other backups are ignored, until a request has continuous_backups_ended.
     package var continuousBackups: Bool
     package var continuousBackupsEnded: Bool
+    /// With last_backup_ms: the absolute path of the backup or series on its host. It is used in the advice after a loss.
+    package var backupPath: String
 
     package init(
         durability: DurabilityLevel = .sameLevel,
@@ -1755,7 +1757,8 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         protect: [Int] = [],
         unprotect: [Int] = [],
         continuousBackups: Bool = false,
-        continuousBackupsEnded: Bool = false
+        continuousBackupsEnded: Bool = false,
+        backupPath: String = ""
     ) {
         self.durability = durability
         self.maxKeyBytes = maxKeyBytes
@@ -1767,6 +1770,7 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         self.unprotect = unprotect
         self.continuousBackups = continuousBackups
         self.continuousBackupsEnded = continuousBackupsEnded
+        self.backupPath = backupPath
     }
 
     package init(_ message: Kv__ChangeSettingsRequest) {
@@ -1780,14 +1784,16 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         self.unprotect = UnsafeBufferPointer(start: message.unprotect, count: message.n_unprotect).map { Int(clamping: $0) }
         self.continuousBackups = message.continuous_backups != 0
         self.continuousBackupsEnded = message.continuous_backups_ended != 0
+        self.backupPath = String(cString: message.backup_path!)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 62
+        var count = 69
         count += 7 * self.databaseLimits.count
         for element in self.databaseLimits { count += element.maxEncodedBytes }
         count += 7 * self.protect.count
         count += 7 * self.unprotect.count
+        count += self.backupPath.utf8.count
         return count
     }
 
@@ -1816,6 +1822,7 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         message.unprotect = arena.list(self.unprotect) { element, arena in UInt32(clamping: element) }
         message.continuous_backups = self.continuousBackups ? 1 : 0
         message.continuous_backups_ended = self.continuousBackupsEnded ? 1 : 0
+        message.backup_path = arena.text(self.backupPath)
         return message
     }
 }

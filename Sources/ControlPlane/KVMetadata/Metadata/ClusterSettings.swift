@@ -35,6 +35,8 @@ package struct ClusterSettings: Sendable, Hashable {
     package private(set) var lastBackupMilliseconds: UInt64?
     /// Whether `shardkv backup --follow` keeps that time up to date.
     package private(set) var hasContinuousBackups = false
+    /// The path of the last recorded backup or series, on the host that took it.
+    package private(set) var backupPath: String?
     /// The Redis databases that refuse flushes, in ascending order.
     package private(set) var protectedDatabases: [Int] = []
     /// The most bytes that a Redis database may take at each node, for the databases that have a limit.
@@ -62,6 +64,9 @@ package struct ClusterSettings: Sendable, Hashable {
             next.lastBackupMilliseconds = change.lastBackupMilliseconds
         } else if !next.hasContinuousBackups {
             next.lastBackupMilliseconds = change.lastBackupMilliseconds ?? lastBackupMilliseconds
+        }
+        if change.lastBackupMilliseconds != nil, change.hasContinuousBackups == true || !next.hasContinuousBackups {
+            next.backupPath = change.backupPath
         }
         next.protectedDatabases = Set(protectedDatabases).subtracting(change.unprotect).union(change.protect).sorted()
         for (database, bytes) in change.databaseLimits { next.databaseLimits[database] = bytes == 0 ? nil : bytes }
@@ -148,6 +153,7 @@ package struct SettingsChange: Sendable, Hashable {
     /// Set only by `shardkv backup`, which has no other change.
     package var lastBackupMilliseconds: UInt64?
     package var hasContinuousBackups: Bool?
+    package var backupPath: String?
     /// The Redis databases that are to refuse flushes, and those that are to allow them again.
     package var protect: [Int] = []
     package var unprotect: [Int] = []
@@ -228,6 +234,7 @@ extension ClusterSettings: RegistryValue {
         databaseLimits = try fields.takeIfPresent("databaseLimits") ?? [:]
         hasContinuousBackups = try fields.takeIfPresent("continuousBackups") ?? false
         protectedDatabases = try fields.takeIfPresent("protectedDatabases") ?? []
+        backupPath = try fields.takeIfPresent("backupPath")
         if let fault { throw RegistryValueError(fault) }
         guard max(storedLimits.maxKeyBytes, storedLimits.maxValueBytes) <= Limits.largestPayloadBytes else {
             throw RegistryValueError("a stored size exceeds the largest request")
@@ -246,6 +253,7 @@ extension ClusterSettings: RegistryValue {
         fields.put("databaseLimits", databaseLimits.isEmpty ? nil : databaseLimits)
         fields.put("continuousBackups", hasContinuousBackups ? true : nil)
         fields.put("protectedDatabases", protectedDatabases.isEmpty ? nil : protectedDatabases)
+        fields.put("backupPath", backupPath)
     }
 }
 

@@ -239,6 +239,7 @@ package final class ContinuousBackups: Sendable {
         if time == nil, isStarting, copiedEntries.isEmpty { return }
         var request = ChangeSettingsRequest(lastBackupMilliseconds: time ?? 0)
         request.continuousBackups = true
+        request.backupPath = series.path.absolutePath
         var failure = "the shard map has no node"
         for node in try await session.shardMap().nodeNames {
             do throws(ShardKVError) {

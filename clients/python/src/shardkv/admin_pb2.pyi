@@ -53,7 +53,8 @@ class ChangePolicyRequest(_message.Message):
     def __init__(self, mode: _Optional[_Union[PlacementMode, str]] = ..., replicas: _Optional[int] = ..., min_members: _Optional[int] = ..., replace_after_ms: _Optional[int] = ..., pause_ms: _Optional[int] = ..., remove: _Optional[_Iterable[str]] = ..., add: _Optional[_Iterable[str]] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., shard_map: _Optional[str] = ..., dry_run: bool = ...) -> None: ...
 
 class ChangeSettingsRequest(_message.Message):
-    __slots__ = ["continuous_backups", "continuous_backups_ended", "database_limits", "durability", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "protect", "unprotect"]
+    __slots__ = ["backup_path", "continuous_backups", "continuous_backups_ended", "database_limits", "durability", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "protect", "unprotect"]
+    BACKUP_PATH_FIELD_NUMBER: _ClassVar[int]
     CONTINUOUS_BACKUPS_ENDED_FIELD_NUMBER: _ClassVar[int]
     CONTINUOUS_BACKUPS_FIELD_NUMBER: _ClassVar[int]
     DATABASE_LIMITS_FIELD_NUMBER: _ClassVar[int]
@@ -64,6 +65,7 @@ class ChangeSettingsRequest(_message.Message):
     MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
     PROTECT_FIELD_NUMBER: _ClassVar[int]
     UNPROTECT_FIELD_NUMBER: _ClassVar[int]
+    backup_path: str
     continuous_backups: bool
     continuous_backups_ended: bool
     database_limits: _containers.RepeatedCompositeFieldContainer[DatabaseLimit]
@@ -74,7 +76,7 @@ class ChangeSettingsRequest(_message.Message):
     max_value_bytes: int
     protect: _containers.RepeatedScalarFieldContainer[int]
     unprotect: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protect: _Optional[_Iterable[int]] = ..., unprotect: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ..., continuous_backups_ended: bool = ...) -> None: ...
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protect: _Optional[_Iterable[int]] = ..., unprotect: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ..., continuous_backups_ended: bool = ..., backup_path: _Optional[str] = ...) -> None: ...
 
 class ConnectionUsage(_message.Message):
     __slots__ = ["bytes", "count", "ended_for_memory", "limit", "limit_bytes", "reserved", "turned_away"]

@@ -237,6 +237,7 @@ final class AccessControl: Authenticator {
     private func isWithinLimits(_ request: ColdRequest, _ frame: NodeRequest) -> Bool {
         if case .changeSettings(let change) = request {
             var recording = ChangeSettingsRequest(lastBackupMilliseconds: change.lastBackupMilliseconds)
+            recording.backupPath = change.backupPath
             recording.continuousBackups = change.continuousBackups
             recording.continuousBackupsEnded = change.continuousBackupsEnded
             return change == recording

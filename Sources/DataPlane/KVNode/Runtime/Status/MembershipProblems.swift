@@ -17,9 +17,10 @@ struct MembershipProblems {
     /// - Parameter plannerOutcome: counts only if this node is the one that plans.
     func find(in membership: MembershipDriver, plannerOutcome: PlannerOutcome?) -> [Problem] {
         let wall = node.clock.wall
+        let backupPath = node.settings.value.backupPath
         return membership.withCoordinator { coordinator in
             let status = coordinator.status
-            var problems = lossProblems(status, wall: wall) + waitProblems(status)
+            var problems = lossProblems(status, wall: wall, backupPath: backupPath) + waitProblems(status)
             problems += Self.grouped(status.belowMinimum.map { ($0.shard, [$0.reason] + $0.missing) }).map {
                 .tooFewMembers($0[0], shards: $1, missing: Array($0.dropFirst()), isPlanned: status.policy != nil)
             }
@@ -35,13 +36,19 @@ struct MembershipProblems {
         }
     }
 
-    private func lossProblems(_ status: MembershipStatus, wall: WallTime) -> [Problem] {
+    private func lossProblems(_ status: MembershipStatus, wall: WallTime, backupPath: String?) -> [Problem] {
         let losses = status.losses
         let freshSince = wall.earlier(by: Self.freshLossMilliseconds).milliseconds
         let fresh = Set(losses.filter { $0.loss.wallMilliseconds >= freshSince }.map { RecordLoss($0.loss) })
         return Self.grouped(losses.map { ($0.shard, RecordLoss($0.loss)) }).map { loss, shards in
             let isAvoidable = loss.kind == .everything && !loss.nodes.contains(where: status.hasDisk)
-            return .recordsLost(loss, shards: shards, isFresh: fresh.contains(loss), isAvoidable: isAvoidable)
+            return .recordsLost(
+                loss,
+                shards: shards,
+                isFresh: fresh.contains(loss),
+                isAvoidable: isAvoidable,
+                backupPath: backupPath
+            )
         }
     }
 
