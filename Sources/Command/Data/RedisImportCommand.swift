@@ -63,7 +63,7 @@ struct RedisImportCommand: AsyncParsableCommand {
     )
     var databases: [String] = []
 
-    @Flag(help: "Compare while the writers still run, so that their pause does not grow with the number of keys.")
+    @Flag(help: "Compare all keys while the writers still run, and only the changed ones during their pause.")
     var compareFirst = false
 
     @Option(help: ArgumentHelp("The authority of the source's certificate. (default: the system's)", valueName: "file"))

@@ -120,7 +120,7 @@ final class Assessment {
             warn("the dumps have no key in the slots \(ranges)", "for a Cluster, give the dumps of all its primaries")
         }
         if obstacleCount == 0 { return nil }
-        return "the cluster cannot store \(obstacleCount) keys; remove them at the source, or choose others with "
+        return "the cluster cannot store \(obstacleCount) keys; leave them out by selecting the others with "
             + "--prefix or --database"
     }
 

@@ -60,6 +60,7 @@ package struct RedisImport: Sendable {
                 count += 1
                 bytes += ClusterCapacity.bytesOfRecord(key: key.record.count, value: value.usualStoredBytes)
             }
+            if count == 0, refusal == nil { assessment.warn("the source is empty, or none of its keys is selected") }
             // Records get three quarters of a small budget, and should fill at most four fifths of that.
             let budget = max(256, (bytes * 5 / 3) >> 20 + 1)
             monitor.report(

@@ -8,6 +8,9 @@ struct Switchover {
     private static let pause = Duration.milliseconds(50)
     /// How often the import asks whether its servers are still the primaries.
     private static let confirmationInterval = Duration.seconds(2)
+    private static let emptySource =
+        "the source is empty, or none of its keys is selected: check that it is the right source and has not lost its "
+        + "data, and check --database and --prefix"
 
     let keys: ChosenKeys
     let targets: Targets
@@ -19,7 +22,14 @@ struct Switchover {
     func copyOnce() async throws {
         try await mirror.copy(Changes())
         if let blockage { throw CommandFailure(blockage) }
-        let count = try await compare().judge(monitor) { _ in false }
+        let comparison = Comparison(of: keys, with: targets, monitor)
+        // The second pass finds what other clients have changed in the cluster during the first.
+        for _ in 1...2 {
+            try await comparison.run(expecting: mirror.ledger)
+            try comparison.judge { _ in false }
+        }
+        let count = comparison.keyCount
+        if count == 0 { throw CommandFailure(Self.emptySource) }
         try await finish(
             "the \(count) keys of \(keys.source.names.joined(separator: ", ")) were compared, and are equal; start the "
                 + "writers at the cluster if these dumps have all of the source, and its last writes"
@@ -28,12 +38,12 @@ struct Switchover {
 
     /// - Parameter readLimits: returns the cluster's present limits, which the operator may have raised.
     func follow(_ source: RunningSource, comparesFirst: Bool, readLimits: () async throws -> Limits?) async throws {
-        var comparedCount = Int?.none
+        var comparison = Comparison?.none
         try await source.persist(monitor) {
             try await targets.addSourceNames(source.names)
             try source.checkMovedSlots(against: mirror.ledger, keys)
             try await catchUp(with: source)
-            if comparesFirst, comparedCount == nil { comparedCount = try await compare(with: source) }
+            if comparesFirst, comparison == nil { comparison = try await compare(with: source, since: nil) }
             var isAnnounced = false
             while true {
                 try await followUntilRequest(source, isAnnounced: &isAnnounced)
@@ -41,7 +51,7 @@ struct Switchover {
                     assessment.limits = try await readLimits() ?? assessment.limits
                     try await mirror.retryObstacles()
                 }
-                guard let refusal = try await trySwitch(from: source, comparedCount: comparedCount) else { return }
+                guard let refusal = try await trySwitch(from: source, after: comparison) else { return }
                 monitor.refuseSwitch(refusal)
             }
         }
@@ -80,9 +90,9 @@ struct Switchover {
         }
     }
 
-    /// - Parameter comparedCount: the number of keys, if they have been compared already.
+    /// - Parameter earlier: the comparison of all keys, if it was made while the writers were running.
     /// - Returns: why the writers must not switch, or nil if they may.
-    private func trySwitch(from source: RunningSource, comparedCount: Int?) async throws -> String? {
+    private func trySwitch(from source: RunningSource, after earlier: Comparison?) async throws -> String? {
         // All writes before the request are counted after the first round. The second takes the reports of the expired
         // keys that the first has made the source remove.
         for _ in 1...2 { try await catchUp(with: source) }
@@ -97,12 +107,15 @@ struct Switchover {
         }
         try await Task.sleep(for: Self.quietTime)
         if let refusal = try await refusal() { return refusal }
-        var keyCount = comparedCount ?? 0
-        if comparedCount == nil {
+        var earlier = earlier
+        if earlier == nil {
             monitor.report(.copied, "the cluster has all writes; keep the writers stopped during the comparison")
-            keyCount = try await compare(with: source)
-            if let refusal = try await refusal() { return refusal }
+            earlier = try await compare(with: source, since: nil)
         }
+        // Another client may have changed or flushed the cluster's keys since they were compared.
+        let keyCount = try await compare(with: source, since: earlier).keyCount
+        if let refusal = try await refusal() { return refusal }
+        if keyCount == 0 { return Self.emptySource }
         try await finish("\(keyCount) keys were compared, and are equal; start the writers at the cluster")
         return nil
     }
@@ -118,24 +131,20 @@ struct Switchover {
     private func catchUp(with source: RunningSource) async throws { try await mirror.copy(source.takeChanges()) }
 
     /// Throws if a key differs, unless it has changed at the source since it was copied.
-    /// - Returns: the number of keys.
-    private func compare(with source: RunningSource) async throws -> Int {
+    /// - Parameter earlier: the comparison to bring up to date, or nil to compare all keys.
+    private func compare(with source: RunningSource, since earlier: Comparison?) async throws -> Comparison {
         while true {
-            let comparison = try await compare()
+            let comparison = earlier ?? Comparison(of: keys, with: targets, monitor)
+            try await mirror.setWithheldDeadlines()
+            try await comparison.run(expecting: mirror.ledger)
             try source.verify()
             guard source.changes.affectAll else {
-                return try comparison.judge(monitor) {
+                try comparison.judge {
                     source.changes.names.contains(Name(bytes: $0.name)) || mirror.obstacles[$0] != nil
                 }
+                return comparison
             }
             try await catchUp(with: source)
         }
-    }
-
-    private func compare() async throws -> Comparison {
-        try await mirror.setWithheldDeadlines()
-        var comparison = Comparison()
-        try await comparison.compare(keys, with: targets, monitor)
-        return comparison
     }
 }

@@ -54,27 +54,20 @@ struct TargetDatabase: Sendable {
         expiry == -1 || expiry >= clusterTime(Int(CalendarTime.now.milliseconds)) + Self.tolerance
     }
 
-    /// Calls `body` with the names of the keys, some at a time, until it returns false. A name may come twice.
-    func scan(_ body: ([[UInt8]]) async throws -> Bool) async throws {
-        // The retries would turn an interruption of the source into a failure.
-        let interruption: Interruption? = try await transfer.retry {
-            do { try await scanOnce(body) } catch let interruption as Interruption { return interruption }
-            return nil
-        }
-        if let interruption { throw interruption }
-    }
-
-    private func scanOnce(_ body: ([[UInt8]]) async throws -> Bool) async throws {
+    /// Lists up to `limit` keys with their versions. Every write, including a change of the TTL, changes the version.
+    func versions(limit: Int = .max) async throws -> [Name: Entry.Version] {
         let prefix = RedisDatabase(number, in: session).keyPrefix(isSharded: isSharded)
-        var names: [[UInt8]] = []
-        for try await item in try KeyValueAccess(session).keys(withPrefix: prefix) {
-            guard item.key.withUnsafeBytes(RecordGroup.init(ofRecord:))?.kind == .key else { continue }
-            names.append(Array(item.key.drop { $0 != UInt8(ascii: "}") }.dropFirst(2)))
-            guard names.count == 4096 else { continue }
-            transfer.advance()
-            guard try await body(exchange(&names, with: [])) else { return }
+        return try await transfer.retry {
+            var versions: [Name: Entry.Version] = [:]
+            for try await item in try KeyValueAccess(session).keys(withPrefix: prefix) {
+                guard item.key.withUnsafeBytes(RecordGroup.init(ofRecord:))?.kind == .key else { continue }
+                let name = Array(item.key.drop { $0 != UInt8(ascii: "}") }.dropFirst(2))
+                versions[Name(bytes: name)] = item.entry.version
+                if versions.count == limit { break }
+                if versions.count.isMultiple(of: 4096) { transfer.advance() }
+            }
+            return versions
         }
-        if !names.isEmpty { _ = try await body(names) }
     }
 
     // MARK: Writing

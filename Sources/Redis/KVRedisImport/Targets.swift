@@ -68,12 +68,7 @@ final class Targets {
             clockOffset: clockOffset
         )
         let state = try await state(of: database)
-        var hasKeys = false
-        try await target.scan { _ in
-            hasKeys = true
-            return false
-        }
-        guard hasKeys else { return (target, state) }
+        if try await target.versions(limit: 1).isEmpty { return (target, state) }
         throw CommandFailure(
             "database \(number) of the cluster has keys, and an import needs an empty database: choose one with "
                 + "--database \(database):OTHER, or see \(RedisImport.restartGuide)"

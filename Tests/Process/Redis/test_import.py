@@ -228,6 +228,7 @@ def test_the_copy_outlives_a_source_that_restarts_empty(target: Cluster, port: i
 
 def test_a_writer_that_leaves_no_trace_blocks_the_switch(target: Cluster, port: int) -> None:
     old = redis.Redis(port=port)
+    old.set("session", 1)
     running = Import(target, port)
     running.wait_for("ready")
     running.ask_to_switch()
@@ -316,18 +317,54 @@ def test_collections_are_read_in_pages(target: Cluster, port: int) -> None:
     assert contents(connect(target)) == contents(old)
 
 
-def test_the_comparison_finds_differences(target: Cluster, port: int) -> None:
+both_modes = pytest.mark.parametrize("options", [[], ["--compare-first"]], ids=["default", "compare-first"])
+
+
+@both_modes
+def test_a_flushed_target_fails_the_cutover(target: Cluster, port: int, options: list[str]) -> None:
+    redis.Redis(port=port).set("session", 1, ex=HOUR)
+    running = Import(target, port, *options)
+    running.wait_for("ready")
+    connect(target).flushdb()
+    running.ask_to_switch()
+    assert "1 keys differ" in running.failure()
+
+
+@both_modes
+def test_the_cutover_refuses_an_empty_source(target: Cluster, port: int, options: list[str]) -> None:
+    old = redis.Redis(port=port)
+    old.set("session", 1)
+    running = Import(target, port, *options)
+    running.wait_for("ready")
+    old.flushall()
+    running.ask_to_switch()
+    assert "the source is empty" in running.wait_for("switch_refused")
+    old.mset({"first": 1, "second": 2})
+    running.switch()
+    assert "2 keys were compared" in running.wait_for("switched")
+
+
+def test_an_empty_dump_is_refused(target: Cluster, port: int, tmp_path: Path) -> None:
+    redis.Redis(port=port).save()
+    assert "nothing was changed: the source is empty" in Import(target, tmp_path / "dump.rdb").failure()
+    assert "the source is empty" in dry_run(tmp_path / "dump.rdb", exit_code=1)
+
+
+@both_modes
+def test_the_comparison_finds_differences(target: Cluster, port: int, options: list[str]) -> None:
     old, new = redis.Redis(port=port, db=1), connect(target, db=1)
     fill(old)
-    first = Import(target, port)
+    old.hset("paged", mapping={str(number): "a" * 100 for number in range(1000)})
+    first = Import(target, port, *options)
     first.wait_for("ready")
     new.set("plain", "other")
     new.persist("session")
     new.srem("large:set", 7)
     new.delete("small:list")
     new.set("extra", 1)
+    new.hset("paged", "500", "b" * 100)
     first.ask_to_switch()
-    assert "5 keys differ" in first.failure()
+    assert "6 keys differ" in first.failure()
     assert 'key "session" of database 1: the TTLs differ' in first.messages("differs")
 
 

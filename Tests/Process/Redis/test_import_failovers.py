@@ -209,6 +209,7 @@ def test_the_copy_outlives_a_slot_that_moves_without_its_keys(target: Cluster, i
     with RedisCluster() as old:
         giver, taker, _ = old.primaries
         giver.ask("MSET", "{b}first", 1, "{b}second", 2)
+        taker.ask("SET", "c", 3)
         running = ready(target, old.port)
         slot = giver.ask("CLUSTER", "KEYSLOT", "b")
         taker.ask("CLUSTER", "SETSLOT", slot, "IMPORTING", giver.ask("CLUSTER", "MYID"))
@@ -218,9 +219,9 @@ def test_the_copy_outlives_a_slot_that_moves_without_its_keys(target: Cluster, i
         eventually("the old owner drops its keys", lambda: giver.ask("DBSIZE") == "0")
         running.ask_to_switch()
         assert f"without {2 - is_half_moved} of their keys" in running.failure()
-        assert connect(target).dbsize() == 2
+        assert connect(target).dbsize() == 3
         restart_import(target, old.port)
-        assert connect(target).dbsize() == is_half_moved
+        assert connect(target).dbsize() == 1 + is_half_moved
 
 
 def test_a_key_that_an_abandoned_move_has_stranded_stops_the_import(target: Cluster) -> None:

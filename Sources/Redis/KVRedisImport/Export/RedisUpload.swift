@@ -7,6 +7,9 @@ import KVRedisCommands
 /// An export has no deletes, so an old key of the target would bring an ended session back. The target must therefore
 /// have no key among those that the export stands for, also in a database of which the export has nothing.
 package struct RedisUpload {
+    /// Explains how to clear a target without deleting keys that exist nowhere else.
+    private static let guide = "docs/redis-migration.md#go-back-to-redis"
+
     private let address: SourceAddress
     private let databases: [Int]
     private let prefixes: [[UInt8]]
@@ -41,7 +44,9 @@ package struct RedisUpload {
             try target.confirm()
             return counts
         } catch {
-            throw CommandFailure("the target has only a part of the keys, so delete them, and export again: \(error)")
+            throw CommandFailure(
+                "the target has only a part of the keys: \(error); keep the backup, and see \(Self.guide)"
+            )
         }
     }
 
@@ -60,10 +65,9 @@ package struct RedisUpload {
         for database in used where databases.isEmpty || databases.contains(database) {
             for prefix in prefixes {
                 guard let key = try server.anyKey(in: database, withPrefix: prefix) else { continue }
-                let remedy = prefix.isEmpty ? "empty that database" : "delete the keys with this prefix"
                 throw CommandFailure(
                     "\(server.address) has old keys in database \(database), such as \(Quoting.excerpt(key)), which "
-                        + "would bring deleted data back: \(remedy) at each primary, or use a new Redis"
+                        + "would bring deleted data back: export to a new Redis, or see \(Self.guide)"
                 )
             }
         }

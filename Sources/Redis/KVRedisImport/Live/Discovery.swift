@@ -130,8 +130,8 @@ final class Discovery {
                 other.formerStream?.id == info.stream || other.stream == info.formerStream?.id
             else { continue }
             throw Interruption(
-                "both \(primary.address) and \(endpoint) are primaries: make one a replica of the other, or run the "
-                    + "command again with the one that the writers use",
+                "both \(primary.address) and \(endpoint) are primaries: each may have writes that the other lacks, "
+                    + "so save a dump of both before you stop or demote the one that the writers do not use",
                 refusesSwitch: true
             )
         }

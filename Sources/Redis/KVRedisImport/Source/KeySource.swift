@@ -27,7 +27,7 @@ struct Interruption: Error, CustomStringConvertible {
 
 /// The servers that together have all keys of an import.
 protocol KeySource: AnyObject {
-    /// A later run continues this one if their sources share a name. The first is the one that the operator gave.
+    /// A later run recognizes the source by any of these names. The first is the one that the operator gave.
     var names: [String] { get }
     var servers: [SourceServer] { get }
 
