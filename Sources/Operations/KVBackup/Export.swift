@@ -117,7 +117,7 @@ private struct JSONExport: ExportWriter {
     }
 }
 
-/// Writes commands in the Redis protocol that replace each key. They need Redis 6.2 or later, or Valkey.
+/// Writes commands in the Redis protocol that replace each key. They avoid SET PXAT, which Redis 6.0 lacks.
 private struct RedisExport: ExportWriter {
     private let nativeDatabase: Int
     /// The names so far in `nativeDatabase`. It is nil unless both native keys and Redis keys go there.
@@ -138,15 +138,14 @@ private struct RedisExport: ExportWriter {
         let database = key.database ?? nativeDatabase
         if database == nativeDatabase { try requireUnique(key.name) }
         if exchange(&selectedDatabase, with: database) != database { command("SELECT", [Array("\(database)".utf8)]) }
-        let time = expiry.map { Array("\($0.at)".utf8) }
         switch value {
         case .string(let bytes):
-            command("SET", [key.name, Array(bytes)] + (time.map { [Array("PXAT".utf8), $0] } ?? []))
+            command("SET", [key.name, Array(bytes)])
         case .collection(let collection):
             command("DEL", [key.name])
             RedisKey.insertions(of: collection, at: key.name) { RedisKey.encode($0, to: output) }
-            if let time { command("PEXPIREAT", [key.name, time]) }
         }
+        if let expiry { command("PEXPIREAT", [key.name, Array("\(expiry.at)".utf8)]) }
     }
 
     private mutating func requireUnique(_ name: [UInt8]) throws(CommandFailure) {

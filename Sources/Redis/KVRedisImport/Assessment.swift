@@ -43,7 +43,7 @@ final class Assessment {
             let remedy = "the Redis port refuses writes when it is full, so give the keys TTLs, and provide the memory"
             if info.number("evicted_keys") > 0 {
                 warn("the source relies on eviction", "it has evicted \(info["evicted_keys"]) keys; \(remedy)")
-            } else if info.number("maxmemory") > 0, policy != "noeviction" {
+            } else if info.mayEvict {
                 warn(
                     "the source may rely on eviction",
                     "its policy is \(policy), but it has evicted nothing; \(remedy)"

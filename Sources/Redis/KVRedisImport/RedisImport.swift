@@ -52,7 +52,7 @@ package struct RedisImport: Sendable {
             do {
                 // This only tries whether the source allows it, so the prefix is one that no key is likely to have.
                 try (keys.source as? RunningSource)?.followChanges(prefixes: [Array("\0dry run".utf8)])
-            } catch let failure as CommandFailure { assessment.warn(failure.message) }
+            } catch { assessment.warn(CommandFailure(wrapping: error).message) }
             try assessment.checkUse()
             var count = 0
             var bytes = 0

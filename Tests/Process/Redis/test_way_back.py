@@ -87,7 +87,6 @@ def test_a_primary_that_sentinel_has_deposed_is_refused(site: Cluster) -> None:
     ("options", "error"),
     [
         ("--maxmemory 3mb", "only a part of the keys.* OOM"),
-        ("--maxmemory 5mb --maxmemory-policy allkeys-lru", "only a part of the keys.* has evicted keys"),
         ("--replicaof 127.0.0.1 1 --replica-read-only no", "nothing was written.* not the primary"),
         ("--requirepass secret", "nothing was written.* REDISCLI_AUTH"),
     ],
@@ -95,6 +94,28 @@ def test_a_primary_that_sentinel_has_deposed_is_refused(site: Cluster) -> None:
 def test_a_target_that_would_lack_keys_fails(site: Cluster, tmp_path: Path, options: str, error: str) -> None:
     with real_redis(tmp_path, *options.split()) as port, pytest.raises(HarnessError, match=error):
         export(site, port)
+
+
+@pytest.mark.parametrize(("mebibytes", "error"), [(1, "nothing was written"), (5, "only a part of the keys")])
+def test_the_export_stops_before_the_target_evicts(site: Cluster, tmp_path: Path, mebibytes: int, error: str) -> None:
+    with real_redis(tmp_path, "--maxmemory-policy", "allkeys-lru") as port:
+        theirs = redis.Redis(port=port)
+        used = theirs.info()["used_memory"]
+        theirs.config_set("maxmemory", used + (mebibytes << 20))
+        with pytest.raises(HarnessError, match=f"{error}.* raise its maxmemory"):
+            export(site, port)
+        theirs.flushall()
+        theirs.config_set("maxmemory", used + (12 << 20))
+        export(site, port)
+        assert theirs.info()["evicted_keys"] == 0
+
+
+def test_the_export_uses_no_set_option_that_redis_6_0_lacks(site: Cluster, tmp_path: Path) -> None:
+    with real_redis(tmp_path, "--slowlog-log-slower-than", 0, "--slowlog-max-len", 1000) as port:
+        export(site, port, "--database", 0, "--prefix", "session[")
+        commands = [entry["command"] for entry in redis.Redis(port=port).slowlog_get(1000)]
+        assert sum(command.startswith(b"PEXPIREAT ") for command in commands) == 30
+        assert not any(b"PXAT" in command for command in commands)
 
 
 @pytest.mark.core

@@ -2,9 +2,20 @@ import KVOperations
 
 /// A primary of the Redis that an export writes to. Its connection is never renewed, so a restart fails the export.
 final class ExportServer {
+    /// The estimated memory use, in bytes, at which a pipeline is sent.
+    private static let pipelineBytes = 1 << 20
+    /// A hash table that doubles allocates this many bytes for each entry at once.
+    private static let rehashBytes = 16
+
     let address: SourceAddress
     private let connection: RedisConnection
     private var queued: [Command] = []
+    /// An upper estimate of the memory that the queued commands need in the server.
+    private var queuedBytes = 0
+    /// The key that is being written, and the number of its items that are in a hash table so far.
+    private var current: (key: [UInt8], itemCount: Int) = ([], 0)
+    /// The number of items in the largest hash table that a queued command extends.
+    private var maxItemCount = 0
     private var before = ServerInfo()
 
     init(_ address: SourceAddress) throws {
@@ -28,8 +39,11 @@ final class ExportServer {
 
     func info() throws -> ServerInfo { ServerInfo(try ask(command("INFO"))) }
 
-    /// Throws unless the server is a primary, and notes what `confirm` compares.
-    func prepare() throws { before = try requirePrimary() }
+    /// Throws unless the server is a primary with free memory, and notes what `confirm` compares.
+    func prepare() throws {
+        before = try requirePrimary()
+        try requireMemory(bytes: Self.pipelineBytes)
+    }
 
     func anyKey(in database: Int, withPrefix prefix: [UInt8]) throws -> [UInt8]? {
         try ask(command("SELECT", "\(database)"))
@@ -44,10 +58,24 @@ final class ExportServer {
         return nil
     }
 
-    func enqueue(_ command: Command) { queued.append(command) }
+    /// Queues a command with at least one argument, and calls `flush` if the pipeline is full.
+    func enqueue(_ command: Command) throws {
+        queued.append(command)
+        // An argument is stored in the query buffer, the database and the replication backlog, with some overhead.
+        queuedBytes += command.reduce(0) { $0 + 4 * $1.count + 64 }
+        if current.key != command[1] { current = (command[1], 0) }
+        if !command[0].elementsEqual("RPUSH".utf8) {
+            current.itemCount += (command.count - 2) / (command[0].elementsEqual("SADD".utf8) ? 1 : 2)
+        }
+        maxItemCount = max(maxItemCount, current.itemCount)
+        if queuedBytes >= Self.pipelineBytes { try flush() }
+    }
 
-    /// Sends the queued commands as a pipeline, and throws if one fails.
+    /// Sends the queued commands as a pipeline. Throws if they could make the server evict keys, or if one fails.
     func flush() throws {
+        if queued.isEmpty { return }
+        try requireMemory(bytes: queuedBytes + maxItemCount * Self.rehashBytes)
+        (queuedBytes, maxItemCount) = (0, 0)
         let commands = exchange(&queued, with: [])
         try Self.naming(address) {
             for case (let command, .error(let error)) in zip(commands, try connection.ask(commands)) {
@@ -66,6 +94,15 @@ final class ExportServer {
         }
         guard try requirePrimary()["evicted_keys"] == before["evicted_keys"] else {
             throw CommandFailure("\(address) has evicted keys, so it needs more memory")
+        }
+    }
+
+    /// Throws if the server could evict keys to allocate `bytes`, and to grow its tables of keys and expiry times.
+    private func requireMemory(bytes: Int) throws {
+        let info = try info()
+        let tableBytes = info.keyCounts.values.reduce(0) { $0 + $1.all + $1.expiring } * Self.rehashBytes
+        if let risk = info.evictionRisk(ofUsing: bytes + tableBytes, to: "store the next batch of keys") {
+            throw CommandFailure("\(address) \(risk)")
         }
     }
 

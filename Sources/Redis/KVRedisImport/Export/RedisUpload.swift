@@ -85,9 +85,9 @@ package struct RedisUpload {
             rest = rest.part(length..<rest.count)
             if arguments[0].spells("select") {
                 let database = targetDatabase.map { "\($0)" } ?? arguments[1].text
-                for server in target.servers { server.enqueue(command("SELECT", database)) }
+                for server in target.servers { try server.enqueue(command("SELECT", database)) }
             } else {
-                target.server(of: arguments[1]).enqueue(arguments.map { Array($0) })
+                try target.server(of: arguments[1]).enqueue(arguments.map { Array($0) })
             }
         }
         for server in target.servers { try server.flush() }

@@ -2,21 +2,15 @@ import KVOperations
 import KVRedisCommands
 import KVRedisKeys
 
-/// The changes that a source has reported.
-struct Changes {
-    /// Client tracking does not say in which database a key has changed.
-    var names: Set<Name> = []
-    /// Whether any key may have changed: by a flush, by SWAPDB, or while nobody listened.
-    var affectAll = false
-}
-
 /// One primary of a running source, until the next interruption.
 final class Primary {
     let address: SourceAddress
     let server: SourceServer
     /// Empty without Cluster mode.
     let slots: [ClosedRange<Int>]
-    private var tracking: SourceServer?
+    private var tracker: ChangeTracker?
+    /// How many bytes the server buffers for a subscriber before it disconnects it, or 0 for no limit.
+    private lazy var subscriberLimit = readSubscriberLimit()
     private let initial: ServerInfo
     /// The last `info` of the server as a primary.
     private var seen: ServerInfo
@@ -36,30 +30,16 @@ final class Primary {
 
     /// From now on, `poll` reports each change of a key with one of the prefixes, or of any key if there are none.
     func track(prefixes: [[UInt8]]) throws {
+        try requireMemoryForTracking()
         let listener = try SourceServer(address)
         guard listener.info.runID == seen.runID else { throw Interruption("\(address) leads to several servers") }
-        // The server refuses prefixes that overlap.
-        let shortest = Set(prefixes).filter { prefix in !prefixes.contains { $0 != prefix && prefix.starts(with: $0) } }
-        do {
-            let id = try listener.require(command("CLIENT", "ID")).integer ?? 0
-            try listener.require(
-                command("CLIENT", "TRACKING", "ON", "REDIRECT", "\(id)", "BCAST")
-                    + shortest.flatMap { command("PREFIX") + [$0] }
-            )
-            try listener.require(command("SUBSCRIBE", "__redis__:invalidate"))
-        } catch let failure as CommandFailure {
-            throw CommandFailure(
-                "\(failure) (a live import needs the client tracking of Redis 6 or later: allow it, or stop the "
-                    + "writers and import a dump file)"
-            )
-        }
-        tracking = listener
+        tracker = try ChangeTracker(listener, prefixes: prefixes)
         writtenOffset = try server.refresh().offset
     }
 
     /// Adds all changes that the server has acknowledged before the call. Throws if its role or its slots have changed.
     func poll(into changes: inout Changes) throws {
-        let reported = try takeInvalidations()
+        let reported = try tracker?.take() ?? Changes()
         let info = try server.refresh()
         guard info.runID == seen.runID, isContinued(by: info) else {
             throw Interruption("\(server.name) is no longer the primary")
@@ -81,6 +61,7 @@ final class Primary {
             throw Interruption("the slots of \(server.name) have changed")
         }
         changes.names.formUnion(reported.names)
+        if tracker != nil { try requireMemoryForTracking() }
         try view?.requireSettled()
     }
 
@@ -125,22 +106,25 @@ final class Primary {
         return former.id == seen.stream && former.offset >= writtenOffset
     }
 
-    private func takeInvalidations() throws -> Changes {
-        var changes = Changes()
-        guard let tracking else { return changes }
-        // The reply follows all earlier messages.
-        var message = try tracking.require(command("PING"))
-        while message.elements.count == 3 {
-            if case .array(let names) = message.elements[2] {
-                for name in names { changes.names.insert(Name(bytes: name.bytes)) }
-            } else {
-                changes.affectAll = true
-            }
-            message = try tracking.receive()
-        }
-        guard message.elements.first?.text == "pong" else {
-            throw Interruption("\(server.name): PING: \(message.error ?? "the subscription has ended")")
-        }
-        return changes
+    /// Stops tracking and throws, unless the server can fill the tracker's output buffer without evicting keys.
+    ///
+    /// If this process is suspended or cut off, only the server's own limit bounds that buffer.
+    private func requireMemoryForTracking() throws {
+        guard server.info.mayEvict else { return }
+        let problem: String? =
+            subscriberLimit == 0
+            ? "could evict keys, because it does not limit a subscriber's buffer: run CONFIG SET "
+                + "client-output-buffer-limit \"pubsub 32mb 8mb 60\" there"
+            : server.info.evictionRisk(ofUsing: subscriberLimit + KeyReader.bufferBytes, to: "buffer changes")
+        guard let problem else { return }
+        tracker = nil
+        throw Interruption("\(server.name) \(problem)", refusesSwitch: true)
+    }
+
+    /// Assumes the default of Redis if the server refuses CONFIG, as hosted services do.
+    private func readSubscriberLimit() -> Int {
+        let reply = try? server.ask(command("CONFIG", "GET", "client-output-buffer-limit"))
+        let words = (reply?.elements.last?.text ?? "").split(separator: " ").drop { $0 != "pubsub" }
+        return words.dropFirst().first.flatMap { Int($0) }.map { min($0, Int.max / 4) } ?? (32 << 20)
     }
 }

@@ -54,7 +54,7 @@ final class RunningSource: KeySource {
         primaries.count == 1 ? nil : names.first { owners[$0.withUnsafeBytes(HashSlot.of(key:))] != server }
     }
 
-    /// Also collects the changes, which would otherwise pile up in the servers.
+    /// Also collects the changes.
     func verify() throws {
         for primary in primaries {
             try primary.poll(into: &changes)

@@ -13,7 +13,7 @@ struct KeyReader {
     private struct Plan {
         let name: [UInt8]
         let type: ValueType
-        /// An estimate of the value's size.
+        /// An estimate of the size of one page, or of the whole string.
         var bytes = 0
         var pageSize = KeyReader.pageSize
     }
@@ -23,6 +23,8 @@ struct KeyReader {
     /// How much one pipeline asks for. Replies that wait in the server count for its `maxmemory`, so a large amount
     /// would make it evict keys, or refuse writes.
     private static let replyBytes = 512 << 10
+    /// The memory that the server needs for the commands and replies of one pipeline, apart from its largest value.
+    static let bufferBytes = 2 * replyBytes
 
     private let server: SourceServer
     private let database: Int
@@ -34,6 +36,7 @@ struct KeyReader {
 
     /// The first cursor is "0", and so is the one after the last page.
     func names(at cursor: String) throws -> (names: [[UInt8]], next: String) {
+        try requireMemory(in: server.info)
         let page = try ask([command("SCAN", cursor, "COUNT", "\(Self.pageSize)")])[0].elements
         guard page.count == 2 else { throw CommandFailure("\(server.name): its reply to SCAN is malformed") }
         return (page[1].elements.map(\.bytes), page[0].text)
@@ -46,10 +49,13 @@ struct KeyReader {
     }
 
     func read(_ names: [[UInt8]]) throws -> [Found] {
-        var kinds = try ask(names.map { RedisKey.command("TYPE", $0) } + [command("INFO", "keyspace")])
-        let hasFieldTTLs = ServerInfo(kinds.removeLast()).hasFieldTTLs(in: database)
-        let types = kinds.map { Value.types[$0.bytes] }
+        let sections = [command("INFO", "keyspace"), command("INFO", "memory")]
+        let kinds = try ask(names.map { RedisKey.command("TYPE", $0) } + sections)
+        let info = ServerInfo(Array(kinds[names.count...]))
+        let hasFieldTTLs = info.hasFieldTTLs(in: database)
+        let types = kinds[..<names.count].map { Value.types[$0.bytes] }
         var plans = try plan(names, types: types)[...]
+        try requireMemory(in: info, forValueBytes: plans.map(\.bytes).max() ?? 0)
         var replies = try firstPages(of: plans)[...]
         return try names.indices.map { index in
             guard let type = types[index] else {
@@ -64,6 +70,15 @@ struct KeyReader {
             }
             return .value(value)
         }
+    }
+
+    /// Throws if a pipeline's replies could make the server evict keys.
+    private func requireMemory(in info: ServerInfo, forValueBytes bytes: Int = 0) throws {
+        // The allocator rounds a size up by at most a quarter.
+        guard let risk = info.evictionRisk(ofUsing: Self.bufferBytes + bytes * 5 / 4, to: "buffer replies") else {
+            return
+        }
+        throw CommandFailure("\(server.name) \(risk)")
     }
 
     private func plan(_ names: [[UInt8]], types: [ValueType?]) throws -> [Plan] {
@@ -83,6 +98,7 @@ struct KeyReader {
                 }
             let count = try ask([RedisKey.command(counter, plan.name)])[0].integer ?? 0
             plans[index].pageSize = max(1, min(Self.pageSize, count / (plan.bytes / Self.replyBytes + 1)))
+            plans[index].bytes = max(Self.replyBytes, plan.bytes / max(1, count))
         }
         return plans
     }

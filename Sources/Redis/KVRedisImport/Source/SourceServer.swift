@@ -45,7 +45,7 @@ final class SourceServer {
     func refresh() throws -> ServerInfo {
         // Redis 6 takes only one section at a time.
         info = ServerInfo(
-            try require(["server", "replication", "commandstats", "keyspace"].map { command("INFO", $0) })
+            try require(["server", "replication", "commandstats", "keyspace", "memory"].map { command("INFO", $0) })
         )
         return info
     }
