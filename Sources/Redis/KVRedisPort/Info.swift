@@ -148,16 +148,12 @@ struct Info {
         }
     }
 
-    /// The other members of the selected database's shard. They have every acknowledged write, so their lag is 0.
+    /// Redisson needs the number of replicas for WAIT. Their addresses are omitted, because clients such as Lettuce
+    /// would send reads there, which could overtake the writes before them.
     private var replication: [String] {
-        let topology = client.port.discovery.topology(of: client.database)
-        let master = topology.members.contains(topology.node) ? topology.node : topology.members.first
-        let replicas = topology.members.filter { $0 != master }
-        let lines = replicas.compactMap { topology.addresses[$0] }.enumerated().map { index, address in
-            "slave\(index):ip=\(address.host),port=\(address.port),state=online,offset=0,lag=0"
-        }
-        return ["role:master", "connected_slaves:\(replicas.count)"] + lines + [
-            "master_replid:\(runID)", "master_repl_offset:0",
+        [
+            "role:master", "connected_slaves:\(Introspection(client).replicaCount)", "master_replid:\(runID)",
+            "master_repl_offset:0",
         ]
     }
 

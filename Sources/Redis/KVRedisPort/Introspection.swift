@@ -16,7 +16,7 @@ struct Introspection {
 
     init(_ client: Client) { self.client = client }
 
-    private var replicaCount: Int { max(0, client.port.discovery.topology(of: client.database).members.count - 1) }
+    var replicaCount: Int { max(0, client.port.discovery.topology(of: client.database).members.count - 1) }
 
     func role() { Reply.array(["master", 0, []]).write(to: client.reply) }
 

@@ -58,8 +58,7 @@ def test_clients_commands_memory_and_replicas(cluster: Cluster, client: redis.Re
     assert during["total_commands_processed"] == before["total_commands_processed"] + 103
     assert during["used_memory_rss"] > 0 and during["used_memory"] > 4_000_000
     eventually("the client has left", lambda: client.info()["connected_clients"] < during["connected_clients"])
-    others = {cluster.nodes[name].redis_port for name in ("n2", "n3")}
-    assert (during["connected_slaves"], {during[f"slave{index}"]["port"] for index in (0, 1)}) == (2, others)
+    assert during["connected_slaves"] == 2
     assert client.pipeline().info("server").info().get("a").execute()[1]["role"] == "master"
 
 
