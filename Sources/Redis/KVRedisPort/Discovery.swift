@@ -10,8 +10,8 @@ package struct RedisTopology: Sendable {
     let members: [String]
     let addresses: [String: NodeAddress]
     let lost: Set<String>
-    /// Whether this node has lost most others, and cannot serve.
-    var isCutOff = false
+    /// Whether this node cannot serve, because it has lost contact with most others or is about to exit.
+    var isOutOfService = false
 
     /// - Parameters:
     ///   - node: the name of this node.
@@ -31,7 +31,7 @@ package struct RedisTopology: Sendable {
 }
 
 /// Answers SENTINEL, by which clients find their server. An outdated answer is harmless, because any node forwards
-/// commands. Only a node that is cut off cannot, so it names another one.
+/// commands. Only a node that is out of service cannot, so it names another one.
 final class Discovery: Sendable {
     struct Server {
         let name: String
@@ -60,7 +60,7 @@ final class Discovery: Sendable {
     /// Whether the node at this address still executes commands, as far as this one can tell.
     func isWorking(_ address: NodeAddress) -> Bool {
         let topology = topology(of: 0)
-        let failed = topology.isCutOff ? [topology.node] : topology.lost
+        let failed = topology.isOutOfService ? [topology.node] : topology.lost
         return topology.addresses.contains { $0.value == address && !failed.contains($0.key) }
     }
 
@@ -73,7 +73,7 @@ final class Discovery: Sendable {
     /// The shard's nodes that have a Redis port, the master first. If there are none, it returns this node instead.
     func servers(in topology: RedisTopology) throws(ErrorReply) -> [Server] {
         var members = topology.members
-        if topology.isCutOff, members.first == topology.node { members.append(members.removeFirst()) }
+        if topology.isOutOfService, members.first == topology.node { members.append(members.removeFirst()) }
         for names in [members, [topology.node]] {
             let servers = names.compactMap(topology.server)
             if !servers.isEmpty { return servers }

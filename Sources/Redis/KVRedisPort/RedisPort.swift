@@ -35,6 +35,7 @@ package struct RedisPort: Port {
     package let isHTTP2 = false
     let host: any RedisHost
     let discovery: Discovery
+    let fence: SentinelFence
     let layouts = DatabaseLayouts()
     let scripts = ScriptCache()
     let clients = ClientList()
@@ -47,9 +48,11 @@ package struct RedisPort: Port {
     package init(host: any RedisHost) {
         self.host = host
         statistics = PortStatistics(startedAt: host.now)
+        let fence = SentinelFence()
+        self.fence = fence
         discovery = Discovery { key in
             var topology = host.topology(of: key)
-            topology.isCutOff = host.masters.isCutOff
+            topology.isOutOfService = host.masters.isCutOff || fence.isQuiesced
             return topology
         }
     }

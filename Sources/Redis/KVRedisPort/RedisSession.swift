@@ -35,6 +35,10 @@ final class RedisSession: PortSession {
     /// The progress required of an incomplete command: the connection is closed at the deadline unless it has received
     /// this many bytes in total.
     @exclusivity(unchecked) private var stall: (deadline: MonotonicTime, receivedBytes: Int)?
+    /// Delays the announcement of a new master while this connection may still execute a command.
+    private var fenceRegistration: SentinelFence.Registration?
+    /// Whether a stopping node keeps this connection open only to send `+switch-master`.
+    @exclusivity(unchecked) private var awaitsAnnouncement = false
 
     init(_ client: Client, _ configuration: ServerConfiguration) {
         self.client = client
@@ -43,6 +47,9 @@ final class RedisSession: PortSession {
         dispatcher = Dispatcher(client)
         client.port.statistics.connections.add(1, ordering: .relaxed)
         client.port.clients.add(client.listing)
+        guard !client.port.isForCluster else { return }
+        fenceRegistration = client.port.fence.addWriter()
+        hasInputEnded = fenceRegistration == nil
     }
 
     deinit {
@@ -210,11 +217,13 @@ final class RedisSession: PortSession {
         client.close(with: ErrorReply("ERR this port requires TLS: connect with rediss://, or redis-cli --tls"))
     }
 
-    var needsTimer: Bool { client.calls.hasDelayed || !isPlain && dispatcher.subscriptions.followsPrimaries }
+    var needsTimer: Bool {
+        client.calls.hasDelayed || awaitsAnnouncement || !isPlain && dispatcher.subscriptions.followsPrimaries
+    }
 
     func endStalledCalls(now: MonotonicTime) -> MonotonicTime {
         client.calls.retryDelayed()
-        dispatcher.subscriptions.announceNewPrimaries()
+        awaitsAnnouncement ? announceIfQuiesced() : dispatcher.subscriptions.announceNewPrimaries()
         let period = max(1, configuration.frameTimeoutMilliseconds)
         if let stall, now >= stall.deadline, receivedBytes < stall.receivedBytes {
             client.close(with: ErrorReply("ERR the rest of the command did not arrive in time"))
@@ -229,7 +238,7 @@ final class RedisSession: PortSession {
 
     var hasOpenCalls: Bool { isBusy || canBeginCommand }
     var isOver: Bool {
-        client.isClosing || hasInputEnded && !hasOpenCalls
+        client.isClosing || hasInputEnded && !hasOpenCalls && !awaitsAnnouncement
             || (hasInputEnded || client.isDraining) && client.calls.isCommandWaiting
     }
 
@@ -237,10 +246,22 @@ final class RedisSession: PortSession {
 
     /// The protocol has no GOAWAY, and closing an idle connection can cross the client's next command, whose outcome
     /// is then unknown. So such a connection is closed together with its next reply, or when the server exits.
+    /// Sentinel subscribers cannot wait that long, so if the node has any, the standalone port stops immediately.
     func beginDraining() {
         client.isDraining = true
         if hasOpenCalls { endInputOutsideTransaction() }
         if !dispatcher.subscriptions.isEmpty { hasInputEnded = true }
+        guard !client.port.isForCluster, client.port.fence.closeIfSubscribed() else { return }
+        hasInputEnded = true
+        awaitsAnnouncement = dispatcher.subscriptions.followsPrimaries
+        announceIfQuiesced()
+    }
+
+    private func announceIfQuiesced() {
+        if !hasOpenCalls { fenceRegistration = nil }
+        guard client.port.fence.isQuiesced else { return }
+        dispatcher.subscriptions.announceNewPrimaries()
+        awaitsAnnouncement = false
     }
 
     private func endInputOutsideTransaction() { if !dispatcher.isInTransaction { hasInputEnded = true } }

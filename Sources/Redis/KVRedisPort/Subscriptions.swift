@@ -31,6 +31,8 @@ final class Subscriptions {
     @exclusivity(unchecked) private var subscriptions: [Topic.Name: Subscription] = [:]
     /// The subscribed topics that cover `MessageScope.switchMaster`.
     @exclusivity(unchecked) private var sentinelTopics: [Topic.Name: Topic] = [:]
+    /// Exists while a connection of the standalone port has `sentinelTopics`.
+    private var fenceRegistration: SentinelFence.Registration?
     /// The masters that each database has had since its last announcement. The client may be using any of them.
     private var masters: [[NodeAddress]] = []
     /// Whether the other nodes may not know of a subscription that was added or removed.
@@ -127,7 +129,10 @@ final class Subscriptions {
                 guard let subscription = subscriptions[name] else { continue }
                 for reader in subscription.readers { reader.start() }
                 guard subscription.topic.hearsSwitches else { continue }
-                if sentinelTopics.isEmpty { masters = client.port.discovery.masters.map { $0.map { [$0] } ?? [] } }
+                if sentinelTopics.isEmpty {
+                    masters = client.port.discovery.masters.map { $0.map { [$0] } ?? [] }
+                    if !client.port.isForCluster { fenceRegistration = client.port.fence.addSubscriber() }
+                }
                 sentinelTopics[name] = subscription.topic
             }
             next()
@@ -165,6 +170,7 @@ final class Subscriptions {
         readerCount -= max(1, subscription.readers.count)
         for reader in subscription.readers { reader.cancel() }
         sentinelTopics[name] = nil
+        if sentinelTopics.isEmpty { fenceRegistration = nil }
         guard let subscriber = subscription.subscriber else { return }
         client.port.host.subscribers.remove(subscriber)
         isUnreported = true
@@ -172,8 +178,9 @@ final class Subscriptions {
 
     // MARK: Replies
 
-    /// Announces a new master only once a former one has failed. A client such as go-redis then closes its connections,
-    /// and sends their commands again. A working node would still forward the first copies, perhaps after newer writes.
+    /// Announces a new master only once a former one has failed, or has finished its last command (`SentinelFence`).
+    /// A client such as go-redis then closes its connections and resends their commands. A working node would still
+    /// forward the first copies, perhaps after newer writes.
     func announceNewPrimaries() {
         guard followsPrimaries, client.isKnown else { return }
         let discovery = client.port.discovery

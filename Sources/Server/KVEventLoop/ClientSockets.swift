@@ -24,8 +24,6 @@ struct ClientSockets: ~Copyable {
     static let bufferBytes = 256 << 10
     /// The size of one read from a client that has not authenticated yet.
     private static let anonymousBytes = 4096
-    /// The shortest interval between two deadline checks, each of which scans all connections.
-    private static let deadlineCheckMilliseconds: UInt64 = 100
     /// How often the loop looks into a socket that no poll watches.
     private static let unwatchedMilliseconds: UInt64 = 250
 
@@ -39,6 +37,8 @@ struct ClientSockets: ~Copyable {
     /// Requests at the start of the read buffer that have not been answered yet. It is empty between two turns.
     private(set) var batch = CrossConnectionBatch()
     private(set) var nextDeadlineCheck = LoopTime.max
+    /// The shortest interval between two deadline checks, each of which scans all connections.
+    var deadlineCheckMilliseconds: UInt64 = 100
 
     private let configuration: ServerConfiguration
     private let logger: Logger
@@ -534,7 +534,7 @@ struct ClientSockets: ~Copyable {
 
     mutating func scheduleDeadlineCheck(at deadline: LoopTime) {
         if deadline >= nextDeadlineCheck { return }
-        nextDeadlineCheck = max(deadline, clock.passStart + Self.deadlineCheckMilliseconds)
+        nextDeadlineCheck = max(deadline, clock.passStart + deadlineCheckMilliseconds)
     }
 
     /// Replaces the time of the next check, regardless of the deadlines that were scheduled so far.

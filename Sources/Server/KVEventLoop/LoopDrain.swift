@@ -4,11 +4,16 @@ internal import KVWire
 
 /// An event loop's part in a graceful shutdown: it sends GOAWAY to each client, and keeps answering earlier requests.
 struct LoopDrain {
+    /// Session timers run at this interval during the shutdown, because a session may be waiting for the connections
+    /// of other loops before it can redirect its client.
+    private static let timerMilliseconds: UInt64 = 2
+
     private(set) var isActive = false
     /// Whether some connections have not been sent GOAWAY yet.
     private var owesGoAway = false
 
-    mutating func begin() {
+    mutating func begin(_ sockets: inout ClientSockets) {
+        sockets.deadlineCheckMilliseconds = Self.timerMilliseconds
         isActive = true
         owesGoAway = true
     }

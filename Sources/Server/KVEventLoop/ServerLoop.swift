@@ -234,7 +234,7 @@ struct ServerLoop: ~Copyable {
 
     private mutating func beginDraining(_ handler: some RequestHandler) {
         handler.beginDraining()
-        drain.begin()
+        drain.begin(&dispatcher.sockets)
         acceptor?.close()
         acceptor = nil
     }
