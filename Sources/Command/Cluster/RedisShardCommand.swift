@@ -39,8 +39,7 @@ struct RedisShardCommand: AsyncParsableCommand {
     @Flag(help: "Stop a sharding that has not switched yet, and free the memory of its copy.")
     var cancel = false
 
-    @Flag(help: "Do not ask.")
-    var yes = false
+    @OptionGroup var confirmation: Confirmation
 
     @OptionGroup var json: JSONOption
 
@@ -83,7 +82,7 @@ struct RedisShardCommand: AsyncParsableCommand {
         let outlook = try await sharding.inspect()
         if let outlook, outlook.keyCount > 0 {
             StandardStream.note(description(of: outlook))
-            if !yes { try Confirmation.require(isJSON: json.isOn) }
+            try confirmation.require(isJSON: json.isOn)
         }
         if outlook?.keyCount != 0 { sharding.onProgress = Self.makeProgressPrinter() }
         let outcome = try await sharding.run()

@@ -41,9 +41,7 @@ struct RegistryCommand: ParsableCommand {
         @Option(help: ArgumentHelp("A node whose disk is lost for good. May be repeated.", valueName: "node"))
         var without: [String] = []
 
-        @Flag(help: "Do not ask for confirmation.")
-        var yes = false
-
+        @OptionGroup var confirmation: Confirmation
         @OptionGroup var json: JSONOption
         @OptionGroup var options: ClientOptions
 
@@ -56,11 +54,12 @@ struct RegistryCommand: ParsableCommand {
         func run() async throws {
             try await options.connector().withAddresses { access in
                 let rebuild = try await RegistryRebuild(without: without, access)
-                if !yes { try confirm(await rebuild.preview()) }
+                if !confirmation.isGiven { try confirm(await rebuild.preview()) }
                 let outcome = try await rebuild.run()
                 try json.print(
                     Document(registry: outcome.registry, nodes: outcome.nodes, doubtfulShards: outcome.doubtfulShards),
-                    or: (yes ? warnings(outcome) : "") + "rebuilt \(outcome.registry) from \(outcome.nodes.listed)\n"
+                    or: (confirmation.isGiven ? warnings(outcome) : "")
+                        + "rebuilt \(outcome.registry) from \(outcome.nodes.listed)\n"
                 )
             }
         }
@@ -88,7 +87,7 @@ struct RegistryCommand: ParsableCommand {
         private func confirm(_ preview: RebuildRegistryResponse) throws(CommandFailure) {
             let plan = "\(preview.registry) will be rebuilt from \(preview.nodes.listed).\n"
             if !json.isOn { try StandardStream.output.write(plan + warnings(preview)) }
-            try Confirmation.require(isJSON: json.isOn)
+            try confirmation.require(isJSON: json.isOn)
         }
     }
 }

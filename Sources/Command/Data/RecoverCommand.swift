@@ -47,8 +47,7 @@ struct RecoverCommand: AsyncParsableCommand {
     @Flag(help: "Stop reporting the losses that shardkv status shows. No record changes.")
     var acknowledge = false
 
-    @Flag(help: "Do not ask for confirmation.")
-    var yes = false
+    @OptionGroup var confirmation: Confirmation
 
     @Flag(help: "Print everything, even if the text is longer than a screen.")
     var all = false
@@ -62,7 +61,7 @@ struct RecoverCommand: AsyncParsableCommand {
     private var choiceCount: Int { [without != nil, withoutDisks, acknowledge].count { $0 } }
 
     func validate() throws {
-        guard without?.isEmpty != true, choiceCount == 1 || choiceCount == 0 && !yes && !json else {
+        guard without?.isEmpty != true, choiceCount == 1 || choiceCount == 0 && !confirmation.isGiven && !json else {
             throw ValidationError(
                 "name what is lost: either --without NODE or --without-disks; or use --acknowledge alone"
             )
@@ -118,7 +117,7 @@ struct RecoverCommand: AsyncParsableCommand {
 
     private func confirm(_ report: RecoverOutput) throws(CommandFailure) {
         try say(report.preview(on: Screen(isLimited: !all)))
-        if !yes { try Confirmation.require(isJSON: json) }
+        try confirmation.require(isJSON: json)
     }
 
     private func say(_ text: String) throws(CommandFailure) { if !json { try StandardStream.output.write(text) } }

@@ -44,8 +44,7 @@ struct DeleteCommand: AsyncParsableCommand {
     @Flag(help: "Remove all keys of the cluster, or of --database.")
     var all = false
 
-    @Flag(help: "Do not ask for confirmation.")
-    var yes = false
+    @OptionGroup var confirmation: Confirmation
 
     @OptionGroup var replicate: ReplicateOption
 
@@ -87,7 +86,7 @@ struct DeleteCommand: AsyncParsableCommand {
         let scan = try access.keys(withPrefix: wanted).map { access.scope.record(of: $0.key) }.filter {
             $0.withUnsafeBytes(DatabaseLayout.database(controlledBy:)) == nil
         }
-        if !yes { try confirm(count: try await scan.reduce(0) { count, _ in count + 1 }) }
+        if !confirmation.isGiven { try confirm(count: try await scan.reduce(0) { count, _ in count + 1 }) }
         var announcement = ScanRequest(prefix: access.scope.recordPrefix(of: wanted), keysOnly: true, maxPageBytes: 1)
         announcement.beginsDeletion = true
         _ = try await access.session.scan(announcement, shard: 1)
@@ -125,10 +124,6 @@ struct DeleteCommand: AsyncParsableCommand {
         }
         var keys = (count == 1 ? "1 key" : "\(count) keys") + (prefix.map { " with the prefix '\($0)'" } ?? "")
         if let number = database.number { keys += " in database \(number)" }
-        guard StandardStream.input.isTerminal else {
-            throw CommandFailure("nothing was changed: this would delete \(keys); add --yes to confirm")
-        }
-        try StandardStream.error.write("Delete \(keys)? Type yes: ")
-        guard readLine()?.split(separator: " ") == ["yes"] else { throw CommandFailure("nothing was changed") }
+        try confirmation.require(toAccept: ["delete \(keys)"], isJSON: json.isOn)
     }
 }
