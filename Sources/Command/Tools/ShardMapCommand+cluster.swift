@@ -31,6 +31,9 @@ extension ShardMapCommand {
                 Checks the map, puts it in force, and writes it to the file of --shardmap. It needs the permission \
                 administer, or --registry. shardkv node adds, removes and replaces nodes without a new file.
 
+                A shard that is left without nodes is erased. The command asks for confirmation before it erases a \
+                shard or reduces its redundancy.
+
                 EXAMPLES
                   shardkv shardmap publish next.json --shardmap /etc/shardkv/map.json
                 """
@@ -45,7 +48,9 @@ extension ShardMapCommand {
                 guard let change = try await MapChange(request, admin) else {
                     throw CommandFailure(MapPublisher.plannedRefusal)
                 }
-                if let result = try await options.apply(change, admin) { try StandardStream.output.write(result.text) }
+                if let result = try await options.apply(change, admin, isJSON: false) {
+                    try StandardStream.output.write(result.text)
+                }
             }
         }
     }

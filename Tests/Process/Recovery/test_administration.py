@@ -51,7 +51,7 @@ def test_a_token_and_one_address_are_enough() -> None:
         assert run("node add n4")["removed"] == []
 
         cluster.kill()
-        stopped = json.loads(cluster.run("policy", "--replicas", 2, "--json", "--registry", cluster.etcd.url))
+        stopped = json.loads(cluster.run("policy", "--replicas", 2, "--yes", "--json", "--registry", cluster.etcd.url))
         assert (stopped["replicas"], stopped["replace_after_ms"]) == (2, 60_000)
         cluster.run("node", "remove", "n3", "--wait", 0, "--registry", cluster.etcd.url)
         assert json.loads(cluster.run("policy", "--json", "--registry", cluster.etcd.url))["removed"] == ["n3"]

@@ -91,7 +91,7 @@ def test_a_map_that_erases_a_shard_is_logged_without_tokens_too() -> None:
     with Cluster(1, shard_map=[["n1"]] * 3, etcd_members=0, secure=False) as cluster:
         cluster.write_map([["n1"], [], ["n1"]])
         logged(cluster, "(map file)", "published a shard map that erases shard 2")
-        cluster.run("shardmap", "publish", cluster.write_map([["n1"], [], []], name="next"))
+        cluster.run("shardmap", "publish", cluster.write_map([["n1"], [], []], name="next"), "--yes")
         logged(cluster, "(none)", "published a shard map that erases shard 3")
 
 

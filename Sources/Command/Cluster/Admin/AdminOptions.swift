@@ -24,8 +24,25 @@ struct AdminOptions: ParsableArguments {
         }
     }
 
-    func call<Request: AdminRequest>(_ request: Request) async throws(CommandFailure) -> Request.Response {
-        try await withAdmin { try await $0.call(request) }
+    /// Returns a shell command that runs `shardkv` with `arguments`, and reaches the cluster as this command does.
+    func commandLine(_ arguments: [String]) -> String {
+        let security = client.security
+        let options: KeyValuePairs<String, String?> = [
+            "--url": client.url, "--shardmap": client.shardmap, "--nodes": client.nodes,
+            "--tls-ca": security.tlsCa, "--tls-certificate": security.tlsCertificate, "--tls-key": security.tlsKey,
+            "--tls-server-name": security.tlsServerName, "--token-file": security.tokenFile,
+            "--registry": registry.location, "--etcd-ca": registry.etcdCa,
+            "--etcd-certificate": registry.etcdCertificate, "--etcd-key": registry.etcdKey,
+        ]
+        var words = ["shardkv"] + arguments
+        for case (let name, let value?) in options { words += [name, value] }
+        if security.tls { words.append("--tls") }
+        return words.map(Self.quotedIfNeeded).joined(separator: " ")
+    }
+
+    private static func quotedIfNeeded(_ word: String) -> String {
+        let isPlain = word.allSatisfy { $0.isLetter || $0.isNumber || "-_./:,=@".contains($0) }
+        return isPlain ? word : word.quotedForShell
     }
 
     /// Writes the shard map in force to the file of `--shardmap`, if there is one. Servers never write their files.

@@ -11,9 +11,10 @@ struct ChangeOptions: ParsableArguments {
     @Option(parsing: .unconditional, help: "Give up waiting after this long without progress; 0 does not wait.")
     var wait: Duration = .seconds(600)
 
-    @Flag(help: "With a map file: print the next shard map, and on standard error what it moves; change nothing.")
+    @Flag(help: "With a map file: print the next shard map, and what it would move or lose; change nothing.")
     var dryRun = false
 
+    @OptionGroup var confirmation: Confirmation
     @OptionGroup var cluster: AdminOptions
 
     /// The minimum interval between progress lines.
@@ -26,22 +27,22 @@ struct ChangeOptions: ParsableArguments {
         throw CommandFailure("the cluster is planned, and --dry-run needs a map file: see shardkv plan --without NODE")
     }
 
-    /// Makes a change and prints its progress, or with `--dry-run` prints its result.
+    /// Makes a change and prints its progress, or with `--dry-run` prints its result. A change that erases a shard or
+    /// reduces redundancy needs confirmation.
     /// - Returns: the map in force and the text that reports it, or nil after a dry run.
-    func apply(_ change: MapChange, _ admin: Admin) async throws -> (map: ShardMap, text: String)? {
-        let transfer = MapTransfer(from: change.current, to: change.next, try await admin.nodes.status(of: nil))
+    func apply(_ change: MapChange, _ admin: Admin, isJSON: Bool) async throws -> (map: ShardMap, text: String)? {
+        let status = try await admin.nodes.status(of: nil)
+        let transfer = MapTransfer(from: change.current, to: change.next, status)
+        let losses = PlacementLosses.ofReplacing(change.current, with: change.next, status)
         StandardStream.note(transfer.summary)
         if dryRun {
+            Confirmation.warn(of: losses)
             try StandardStream.output.write(change.next.json())
             return nil
         }
-        let path = cluster.client.shardMapPath
-        let before = "\(path.isEmpty ? "shardmap.json" : path).before"
-        var advice: [String] = []
-        if let undoing = change.undoing {
-            try FollowedFile.replace(before, with: undoing.json(), mode: 0o644)
-            advice = ["to undo: shardkv shardmap publish \(before)"]
-        }
+        try confirmation.require(toAccept: losses, isJSON: isJSON)
+        if !losses.isEmpty { try await change.requireCurrent() }
+        let advice = try saveEarlierMap(of: change)
         var progress = (text: transfer.progress(ClusterStatus(map: change.next, nodes: [])), at: ContinuousClock.now)
         do {
             let map = try await change.apply(wait: wait) {
@@ -54,5 +55,20 @@ struct ChangeOptions: ParsableArguments {
             }
             return (map, (["in force: \(ShardMapReport(map).summary)"] + advice).joined(separator: "\n") + "\n")
         } catch { throw CommandFailure((["\(error)"] + advice).joined(separator: "; ")) }
+    }
+
+    /// Writes the map that reverts a change to a file, and returns the lines that explain how to use it.
+    private func saveEarlierMap(of change: MapChange) throws -> [String] {
+        guard let earlier = change.undoing else { return [] }
+        let path = cluster.client.shardMapPath
+        let file = "\(path.isEmpty ? "shardmap.json" : path).before"
+        try FollowedFile.replace(file, with: earlier.json(), mode: 0o644)
+        let command = cluster.commandLine(["shardmap", "publish", file])
+        let erased = change.next.erasedShards(after: change.current)
+        if erased.isEmpty { return ["to undo: \(command)"] }
+        return [
+            "only a backup can bring back the keys of \(erased.listedShards)",
+            "to assign nodes again, without those keys: \(command)",
+        ]
     }
 }

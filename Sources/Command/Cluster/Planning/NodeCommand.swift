@@ -67,7 +67,7 @@ struct NodeCommand: ParsableCommand {
             discussion: """
                 A dead node is replaced at once. A removed node gets no shards when it starts again, until shardkv node \
                 add. Interrupting the command does not stop the removal. It refuses, and says why, if the other nodes \
-                cannot take the shards.
+                cannot take the shards. It asks for confirmation if the removal reduces redundancy.
 
                 With a map file, a shard that is already on all other nodes loses one replica. After an interruption, \
                 run the command again, to take the emptied nodes out of the map.
@@ -114,7 +114,7 @@ struct NodeCommand: ParsableCommand {
                     let policy = PolicyDocument(try await admin.call(request))
                     return try json.print(policy, or: "once it runs, a node gets its share: \(names.listed)\n")
                 }
-                guard let result = try await options.apply(change, admin) else { return }
+                guard let result = try await options.apply(change, admin, isJSON: json.isOn) else { return }
                 try json.print(PolicyDocument(PolicyReport()), or: result.text)
             }
         }
@@ -171,11 +171,15 @@ struct NodeCommand: ParsableCommand {
         let names = request.remove
         let (isDone, text): (Bool, String)
         if let change = try await options.mapChange(request, admin) {
-            guard let result = try await options.apply(change, admin) else { return }
+            guard let result = try await options.apply(change, admin, isJSON: json.isOn) else { return }
             isDone = names.allSatisfy { result.map.nodes[$0] == nil }
             text = result.text + (isDone ? "" : "to finish: shardkv node remove \(names.joined(separator: " "))\n")
         } else {
-            try await NodeRemoval(request, wait: options.wait, admin).run()
+            let removal = NodeRemoval(request, wait: options.wait, admin)
+            try await removal.addSuccessors()
+            let losses = try await PlacementLosses.ofRemoving(names, admin)
+            try options.confirmation.require(toAccept: losses, isJSON: json.isOn)
+            try await removal.remove()
             isDone = options.wait > .zero
             text = isDone ? "" : "the planner empties \(names.listed)\n"
         }

@@ -60,7 +60,11 @@ struct PlanCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let plan = try await options.withAdmin { try await $0.plan(without: without) }
+        let plan = try await options.withAdmin { admin in
+            let plan = try await admin.plan(without: without)
+            if plan.isPlanned { Confirmation.warn(of: try await PlacementLosses.ofRemoving(without, admin)) }
+            return plan
+        }
         let document = Document(plan)
         guard plan.awaitedNodes == 0 else {
             let wait = "the first shard map waits until \(plan.awaitedNodes) nodes run and reach each other"

@@ -78,7 +78,10 @@ struct InitCommand: AsyncParsableCommand {
         )
         let outcome: Bootstrap.Outcome
         let service = try registry.service()
-        do throws(RPCError) { outcome = try await bootstrap.run(on: service) } catch {
+        do {
+            try await requireNoLoss(service)
+            outcome = try await bootstrap.run(on: service)
+        } catch let error as RPCError {
             throw CommandFailure(error.message)
         }
         if !outcome.ignored.isEmpty {
@@ -86,6 +89,19 @@ struct InitCommand: AsyncParsableCommand {
             StandardStream.note("note: the cluster has its settings already; to change them, run: \(command)")
         }
         try StandardStream.output.write("\(outcome.headline)\n\(outcome.policy.text)")
+    }
+
+    /// Refuses to reduce the redundancy of a cluster that follows a map file. `init` runs unattended, so it cannot ask.
+    private func requireNoLoss(_ service: AdminService) async throws {
+        let record = try await service.record()
+        guard record.map != nil, record.policy == nil else { return }
+        var change = values.change
+        change.mode = .planned
+        let losses = try await PlacementLosses.ofPolicyChange(change) { try await service.call($0) }
+        guard let loss = losses.first else { return }
+        throw CommandFailure(
+            "nothing was changed: the cluster exists, and this would \(loss); leave out --replicas and --min-members"
+        )
     }
 }
 
@@ -95,7 +111,7 @@ struct PolicyCommand: AsyncParsableCommand {
         abstract: "Show or change the placement policy, pause the planner, or change the cluster's mode.",
         discussion: """
             It needs the permission administer. With --registry it asks no node, so it also works while the cluster is \
-            stopped.
+            stopped. It asks for confirmation before it lowers --replicas or --min-members.
 
             EXAMPLES
               shardkv policy
@@ -121,6 +137,7 @@ struct PolicyCommand: AsyncParsableCommand {
     @Flag(help: "End a pause.")
     var resume = false
 
+    @OptionGroup var confirmation: Confirmation
     @OptionGroup var json: JSONOption
     @OptionGroup var options: AdminOptions
 
@@ -138,7 +155,11 @@ struct PolicyCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let policy = try await options.call(change)
+        let policy = try await options.withAdmin { admin in
+            let losses = try await PlacementLosses.ofPolicyChange(change) { try await admin.call($0) }
+            try confirmation.require(toAccept: losses, isJSON: json.isOn)
+            return try await admin.call(change)
+        }
         try json.print(PolicyDocument(policy), or: policy.text)
         guard mode == .file, !policy.shardMap.isEmpty else { return }
         let path = options.client.shardMapPath

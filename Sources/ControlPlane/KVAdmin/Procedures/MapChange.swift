@@ -37,6 +37,13 @@ package struct MapChange {
         return isRepeated ? nil : current.renumbered(after: next)
     }
 
+    /// Throws if another shard map has come into force since the preview.
+    package func requireCurrent() async throws(AdminFailure) {
+        guard try Self.map(in: await admin.call(GetPolicyRequest())) == current else {
+            throw AdminFailure("nothing was changed: the shard map has changed meanwhile; run the command again")
+        }
+    }
+
     /// Makes the change, and waits until the cluster is ready with it and the removed nodes have left the map.
     /// - Parameters:
     ///   - wait: how long to wait without progress. With 0, it returns once the registry has the first map.
@@ -113,6 +120,13 @@ package struct MapChange {
         guard status.map.hasSameContent(as: map) else { return ["the new shard map is not in force yet"] }
         let late = status.statuses.filter { $0.mapEpoch < epoch }
         return late.isEmpty ? status.obstacles : late.map { "\($0.node) has not seen the new shard map yet" }
+    }
+}
+
+extension ShardMap {
+    /// Returns the shards that have nodes in `old` and none in this map. Servers erase the keys of such shards.
+    package func erasedShards(after old: ShardMap) -> [Int] {
+        shards.filter { members(of: $0).isEmpty && !old.members(of: $0).isEmpty }
     }
 }
 

@@ -23,8 +23,12 @@ package struct NodeRemoval {
 
     /// Removes the nodes, and waits until they can be stopped. It changes nothing if others cannot take the shards.
     package func run() async throws(AdminFailure) {
-        if let fault = request.fault { throw AdminFailure(fault) }
-        if !request.add.isEmpty { try await addSuccessors() }
+        try await addSuccessors()
+        try await remove()
+    }
+
+    /// The second step of `run`: removes the nodes, and waits until they can be stopped.
+    package func remove() async throws(AdminFailure) {
         let (plan, removal) = try await look()
         guard plan.isPlanned else { throw AdminFailure("the cluster follows a map file: run shardkv node remove") }
         guard removal.refusal.isEmpty else { throw AdminFailure(removal.refusal) }
@@ -35,8 +39,10 @@ package struct NodeRemoval {
         if wait > .zero { try await waitUntilGone() }
     }
 
-    /// Lets the nodes that take over have shards, and waits until the shard map has them.
-    private func addSuccessors() async throws(AdminFailure) {
+    /// The first step of `run`: lets the nodes that take over have shards, and waits until the shard map has them.
+    package func addSuccessors() async throws(AdminFailure) {
+        if let fault = request.fault { throw AdminFailure(fault) }
+        if request.add.isEmpty { return }
         var addition = request
         addition.remove = []
         try await admin.call(addition)

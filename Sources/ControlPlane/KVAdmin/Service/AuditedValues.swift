@@ -66,7 +66,7 @@ extension ShardMap {
     /// What the audit log says when this map replaces another.
     func publication(after old: ShardMap) -> String {
         let changed = shards.filter { Set(members(of: $0)) != Set(old.members(of: $0)) }
-        let erased = changed.filter { members(of: $0).isEmpty }
+        let erased = erasedShards(after: old)
         let moved = changed.filter { !members(of: $0).isEmpty }
         let added = nodeNames.filter { old.nodes[$0] == nil }
         let dropped = old.nodeNames.filter { nodes[$0] == nil }
