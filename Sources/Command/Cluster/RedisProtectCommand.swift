@@ -8,10 +8,11 @@ import KVWire
 struct RedisProtectCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "protect",
-        abstract: "Make a Redis database refuse FLUSHDB and FLUSHALL, or show the protected ones.",
+        abstract: "Protect a Redis database against bulk deletions, or show the protected ones.",
         discussion: """
-            FLUSHALL then deletes nothing in any database. DEL still works. A change needs the permission administer, \
-            and no restart.
+            A protected database refuses FLUSHDB, and shardkv delete with --all or --prefix, even with --yes. While \
+            any database is protected, FLUSHALL and publishing a shard map that erases a shard are refused too. DEL \
+            still works. A change needs the permission administer, and no restart.
 
             EXAMPLES
               shardkv redis protect
@@ -27,7 +28,7 @@ struct RedisProtectCommand: AsyncParsableCommand {
     @Argument(help: "The database, from 0 to 15.")
     var database: Int?
 
-    @Flag(help: "Allow flushes again.")
+    @Flag(help: "Allow bulk deletions again.")
     var off = false
 
     @OptionGroup var json: JSONOption

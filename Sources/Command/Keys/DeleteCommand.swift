@@ -17,7 +17,7 @@ struct DeleteCommand: AsyncParsableCommand {
             --if-present or --get, only one succeeds.
 
             --prefix and --all count the keys and ask for confirmation first. They are not atomic: keys that are \
-            written meanwhile may stay. Redis databases keep their layouts. Like a flush, --all refuses to empty a \
+            written meanwhile may stay. Redis databases keep their layouts. Both are refused if they could affect a \
             protected database.
 
             EXAMPLES
@@ -81,13 +81,14 @@ struct DeleteCommand: AsyncParsableCommand {
     }
 
     private func deleteAll(_ access: KeyValueAccess) async throws {
-        if all { try await requireUnprotected(access.session) }
         let wanted = RawArgument.bytes(of: prefix ?? "")
+        let recordPrefix = access.scope.recordPrefix(of: wanted)
+        try await requireUnprotected(recordPrefix, access.session)
         let scan = try access.keys(withPrefix: wanted).map { access.scope.record(of: $0.key) }.filter {
             $0.withUnsafeBytes(DatabaseLayout.database(controlledBy:)) == nil
         }
         if !confirmation.isGiven { try confirm(count: try await scan.reduce(0) { count, _ in count + 1 }) }
-        var announcement = ScanRequest(prefix: access.scope.recordPrefix(of: wanted), keysOnly: true, maxPageBytes: 1)
+        var announcement = ScanRequest(prefix: recordPrefix, keysOnly: true, maxPageBytes: 1)
         announcement.beginsDeletion = true
         _ = try await access.session.scan(announcement, shard: 1)
         var batch = [[UInt8]]()
@@ -107,13 +108,15 @@ struct DeleteCommand: AsyncParsableCommand {
         try json.print(["deleted": count])
     }
 
-    private func requireUnprotected(_ session: ClusterSession) async throws(CommandFailure) {
-        let protected = await session.status(of: try await session.shardMap()).settings?.protectedDatabases ?? []
-        guard let number = protected.first(where: { database.number == nil || $0 == database.number }) else { return }
-        throw CommandFailure(
-            "nothing was changed: database \(number) is protected against flushes; "
-                + "an operator can allow them with shardkv redis protect \(number) --off"
-        )
+    /// Refuses to delete protected keys before the user is asked. Nodes check this too, except those of release 0.4.0.
+    private func requireUnprotected(_ recordPrefix: [UInt8], _ session: ClusterSession) async throws(CommandFailure) {
+        let status = await session.status(of: try await session.shardMap())
+        guard let settings = status.settings else {
+            throw CommandFailure("nothing was changed: \(status.faults.first ?? "no node answers")")
+        }
+        if let objection = DatabaseProtection(of: settings.protectedDatabases).objection(toDeleting: recordPrefix) {
+            throw CommandFailure("nothing was changed: \(objection)")
+        }
     }
 
     private func confirm(count: Int) throws(CommandFailure) {

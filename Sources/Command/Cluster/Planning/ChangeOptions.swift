@@ -35,8 +35,9 @@ struct ChangeOptions: ParsableArguments {
         let transfer = MapTransfer(from: change.current, to: change.next, status)
         let losses = PlacementLosses.ofReplacing(change.current, with: change.next, status)
         StandardStream.note(transfer.summary)
+        if dryRun { Confirmation.warn(of: losses) }
+        try await requireUnprotected(change, admin)
         if dryRun {
-            Confirmation.warn(of: losses)
             try StandardStream.output.write(change.next.json())
             return nil
         }
@@ -55,6 +56,15 @@ struct ChangeOptions: ParsableArguments {
             }
             return (map, (["in force: \(ShardMapReport(map).summary)"] + advice).joined(separator: "\n") + "\n")
         } catch { throw CommandFailure((["\(error)"] + advice).joined(separator: "; ")) }
+    }
+
+    /// Refuses to erase protected keys before the user is asked. Nodes check this too, except those of release 0.4.0.
+    private func requireUnprotected(_ change: MapChange, _ admin: Admin) async throws {
+        let erased = change.next.erasedShards(after: change.current)
+        if erased.isEmpty { return }
+        let protection = DatabaseProtection(of: try await admin.change(SettingsChange()).protectedDatabases)
+        guard let objection = protection.objection(toErasing: erased) else { return }
+        throw CommandFailure("nothing was changed: \(objection)")
     }
 
     /// Writes the map that reverts a change to a file, and returns the lines that explain how to use it.

@@ -35,6 +35,10 @@ struct MapEdit {
     }
 
     private func publish(_ next: ShardMap, with publisher: MapPublisher) async throws(RPCError) {
+        let protection = DatabaseProtection(of: record.settings?.value.protectedDatabases ?? [])
+        if let objection = protection.objection(toErasing: next.erasedShards(after: current)) {
+            throw RPCError(.failedPrecondition, objection)
+        }
         let outcome: MapPublisher.Outcome
         do throws(RegistryError) {
             outcome = try await publisher.publish(next, isChange: true, routing: current.routing, after: current)

@@ -29,7 +29,10 @@ struct ScanService {
         else {
             throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page, with its prefix")
         }
-        if exchange(&request.beginsDeletion, with: false) { auditDeletion(of: request.prefix, frame) }
+        if exchange(&request.beginsDeletion, with: false) {
+            try requireUnprotected(request.prefix, frame)
+            auditDeletion(of: request.prefix, frame)
+        }
         guard let shard = (token.shard...shards.upperBound).first(where: { !node.directory.isUnassigned($0) }) else {
             loop.responder.deferReply(to: frame).sendEndOfScan()
             return nil
@@ -53,6 +56,15 @@ struct ScanService {
         )
         node.forwarder.read(request, for: origin)
         return nil
+    }
+
+    /// Throws PERMISSION_DENIED if deleting the keys with this prefix could affect a protected database.
+    private func requireUnprotected(_ prefix: [UInt8], _ frame: NodeRequest) throws(RPCError) {
+        guard let objection = DatabaseProtection(of: node.protectedDatabases).objection(toDeleting: prefix) else {
+            return
+        }
+        loop.access.audit(.denied, frame, "a bulk deletion in a protected database")
+        throw RPCError(.permissionDenied, objection)
     }
 
     /// Logs where a caller deletes keys, if it may. The prefix stays out of the log, because it can be a whole key.
