@@ -65,7 +65,7 @@ extension ProcessTests {
                 try await secure.run("get", "color", token: second).exitCode == 0
             }
             #expect(try await secure.run("get", "color", token: writer).exitCode == 0)
-            _ = try await secure.makeToken("web")
+            _ = try await secure.makeToken("web", "--yes")
             try await eventually("the first token has ended") {
                 try await secure.run("get", "color", token: writer).errors.contains("does not know the token")
             }
@@ -123,15 +123,6 @@ extension ProcessTests {
                 ]
             ).finish()
             #expect(status.exitCode == 0, "\(status.text)\(status.errors)")
-        }
-
-        @Test(.slow) func aThirdTokenSaysThatItRevokesTheFirst() async throws {
-            let file = FileManager.default.temporaryDirectory.appending(path: "shardkv-\(UUID())")
-            defer { try? FileManager.default.removeItem(at: file) }
-            for count in 1...3 {
-                let command = try RunningProcess(["token", "web", "--allow", "read", "--file", file.path])
-                #expect(try await command.finish().errors.contains("is revoked") == (count == 3))
-            }
         }
 
         /// As any other program sees the port.

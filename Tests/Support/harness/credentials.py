@@ -35,6 +35,8 @@ class Credentials:
 
     def add_token(self, name: str, permissions: str, *prefixes: str) -> str:
         options = ["--allow", permissions, *(f"--prefix={prefix}" for prefix in prefixes)]
+        if name in self.tokens:
+            options.append("--yes")
         self.tokens[name] = call(self._program, "token", name, *options, "--file", self._file).strip()
         return self.tokens[name]
 

@@ -12,8 +12,8 @@ struct TokenCreateCommand: ParsableCommand {
             Prints a new token, and adds its SHA-256 to the end of the file. Servers reload their --tokens FILE \
             within a second.
 
-            A name has at most two tokens: a third one revokes the oldest. So clients can switch without an outage. \
-            The word create can be left out.
+            A name has at most two tokens, so that clients can switch without an outage. A third token revokes the \
+            oldest, so the command asks for confirmation first. The word create can be left out.
 
             EXAMPLES
               shardkv token web --allow read,write --file tokens > web.token
@@ -43,6 +43,8 @@ struct TokenCreateCommand: ParsableCommand {
     @Flag(help: "Allow all keys, although the name's newest token is limited to prefixes.")
     var allKeys = false
 
+    @OptionGroup var confirmation: Confirmation
+
     @OptionGroup var json: JSONOption
 
     @Option(help: "The servers' tokens file. It is created if it does not exist.", completion: .file())
@@ -61,8 +63,11 @@ struct TokenCreateCommand: ParsableCommand {
             var list = try TokenFile(path: file)
             let prefixes = prefix.isEmpty && !allKeys ? nil : prefix
             let hasRevoked = try list.add(token.digest, for: name, allow: allow, prefixes: prefixes)
+            if hasRevoked {
+                let loss = "revoke the older of the two tokens of \(name), and lock out the clients that still use it"
+                try confirmation.require(toAccept: [loss], isJSON: json.isOn)
+            }
             try list.write()
-            if hasRevoked { StandardStream.note("warning: the oldest token of \(name) is revoked; a name has two") }
         }
         try json.print(["name": name, "token": token.text], or: "\(token.text)\n")
     }
