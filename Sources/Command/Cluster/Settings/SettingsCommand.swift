@@ -14,6 +14,9 @@ struct SettingsCommand: AsyncParsableCommand {
             it. A lowered limit applies only to new writes. With --registry the command asks no node, so it also works \
             while the cluster is stopped.
 
+            The command asks for confirmation before it lowers --max-value-bytes below 1KiB, or --max-key-bytes to 64 \
+            bytes or less. Such a number usually lacks its unit.
+
             EXAMPLES
               shardkv settings
               shardkv settings --max-value-bytes 1MiB --json
@@ -32,6 +35,8 @@ struct SettingsCommand: AsyncParsableCommand {
     @Flag(help: "Print one JSON object instead of the table.")
     var json = false
 
+    @OptionGroup var confirmation: Confirmation
+
     @OptionGroup var options: AdminOptions
 
     private var change: SettingsChange {
@@ -41,8 +46,25 @@ struct SettingsCommand: AsyncParsableCommand {
         return change
     }
 
+    /// Describes the limits that the change lowers so far that ordinary writes would fail.
+    private func implausibleLimits(_ admin: Admin) async throws -> [String] {
+        var losses: [String] = []
+        if let bytes = change.maxKeyBytes, bytes <= 64, try await bytes < admin.change(SettingsChange()).maxKeyBytes {
+            losses.append("refuse every write of a key longer than \(bytes) bytes")
+        }
+        if let bytes = change.maxValueBytes, bytes < 1024,
+            try await bytes < admin.change(SettingsChange()).maxValueBytes
+        {
+            losses.append("refuse every write of a value larger than \(bytes) bytes")
+        }
+        return losses
+    }
+
     func run() async throws {
-        let settings = try await options.withAdmin { try await $0.change(change) }
+        let settings = try await options.withAdmin { admin in
+            try confirmation.require(toAccept: await implausibleLimits(admin), isJSON: json)
+            return try await admin.change(change)
+        }
         try StandardStream.output.write(json ? settings.document.jsonText : settings.table)
         guard settings.format < DataFormat.newest else { return }
         // A server that predates the setting ignores it.
