@@ -12,9 +12,14 @@ package struct ClusterCapacity: Sendable {
     /// The memory of one node's records, in bytes.
     struct Memory: Sendable {
         let node: String
+        /// The size that the records cannot exceed.
+        let hardLimit: Int
         /// From this size on, the node refuses writes.
-        let limit: Int
+        var limit: Int { hardLimit - hardLimit / 64 }
+        /// The part of `--max-memory` that records cannot use.
+        private let reserve: Int
         let used: Int
+        let recordCount: Int
         /// The part of each Redis database, and under nil that of the native keys.
         private(set) var parts: [Int?: Int] = [:]
 
@@ -22,7 +27,9 @@ package struct ClusterCapacity: Sendable {
         init?(_ status: GetStatusResponse) {
             guard status.memoryLimitBytes > 0 else { return nil }
             node = status.node
-            limit = Int(clamping: status.memoryLimitBytes - status.memoryLimitBytes / 64)
+            hardLimit = Int(clamping: status.memoryLimitBytes)
+            reserve = max(0, status.memoryBudgetBytes - hardLimit)
+            recordCount = status.shards.reduce(0) { $0 + Int($1.keys) }
             let live = status.shards.reduce(0) { $0 + Int($1.bytes) + Int($1.keys) * bytesOfRecord(key: 0, value: 0) }
             // The memory of deleted records comes back when it is needed.
             used = min(Int(clamping: status.memoryBytes), live + live / 4)
@@ -34,7 +41,18 @@ package struct ClusterCapacity: Sendable {
 
         /// The memory in use after records of so many bytes were added. The allocator rounds their sizes up.
         func used(adding bytes: Int) -> Int { used + bytes + bytes / 8 }
+
+        /// A value of `--max-memory`, in MiB, with which records of so many bytes fit, and can grow by a tenth. This
+        /// inverts the server's `MemoryLimits.recordBytes`.
+        func maxMemoryMebibytes(for bytes: Int) -> Int {
+            let records = bytes + bytes / 8
+            return (records + max(reserve, records / 7, min(records / 3, 64 << 20))) >> 20 + 1
+        }
     }
+
+    /// Whether to refuse records that only may be too large to fit next to the other databases. Without the margin,
+    /// keys that have fitted before, such as those of a flushed database, are accepted again.
+    var keepsMargin = true
 
     private let map: ShardMap
     /// Nil if no node has answered.
@@ -56,8 +74,8 @@ package struct ClusterCapacity: Sendable {
         memory = status.statuses.compactMap(Memory.init)
     }
 
-    /// A lower bound on the memory that a record takes.
-    private static func leastBytes(key: Int, value: Int) -> Int { key + value + 16 }
+    /// A lower bound on the memory that a record takes, with its header and one slot of the hash table.
+    private static func leastBytes(key: Int, value: Int) -> Int { key + value + 32 }
 
     /// The memory that a record takes, as a node counts it against the limit of a database.
     package static func bytesOfRecord(key: Int, value: Int) -> Int { key + value + 40 }
@@ -98,26 +116,39 @@ package struct ClusterCapacity: Sendable {
 
     /// Says which node or database is too small for the records that were added, if any.
     package var shortage: String? {
-        for room in memory {
-            let shards = map.shards(of: room.node).compactMap { bytesByShard[$0] }
-            let needed = shards.reduce(0) { $0 + $1.least }
-            let replaced = targets.reduce(0) { $0 + room.parts[$1, default: 0] }
-            let others = room.parts.values.reduce(0, +) - replaced
-            let growth = shards.reduce(0) { $0 + $1.usual } - replaced
-            guard needed > room.limit || others > 0 && growth > 0 && room.used(adding: growth) > room.limit else {
-                continue
-            }
-            return "the keys need over \(needed >> 20) MiB at \(room.node), whose records may use "
-                + "\(room.limit >> 20) MiB, of which other databases have \(others >> 20) MiB; "
-                + "raise --max-memory, or add nodes and shard the large Redis databases"
+        let shortages = memory.compactMap { nodeShortage(at: $0) }
+        if let worst = shortages.max(by: { $0.mebibytes < $1.mebibytes }) {
+            return "\(worst.cause); restart the nodes with --max-memory \(worst.mebibytes)MiB"
         }
         for limit in settings?.databaseLimits ?? [] {
             guard let bytes = bytesByDatabase[limit.database] else { continue }
             let needed = nodes.map { map.shards(of: $0).reduce(0) { $0 + bytes[$1, default: 0] } }.max() ?? 0
             guard needed > limit.bytes else { continue }
             return "the keys of database \(limit.database) need over \(needed >> 10) KiB at a node, and its limit is "
-                + "\(limit.bytes >> 10) KiB; raise that with shardkv redis limit"
+                + "\(limit.bytes >> 10) KiB; \(Self.advice(toFit: needed, inDatabase: limit.database))"
         }
         return nil
+    }
+
+    /// Advises a limit with which a Redis database holds so many bytes, and has room to grow.
+    static func advice(toFit bytes: Int, inDatabase database: Int) -> String {
+        "raise that with shardkv redis limit \(database) \((bytes + bytes / 4) >> 20 + 1)MiB"
+    }
+
+    /// Returns why a node is too small and the `--max-memory` that it needs, or nil if the records may fit.
+    private func nodeShortage(at room: Memory) -> (cause: String, mebibytes: Int)? {
+        let shards = map.shards(of: room.node).compactMap { bytesByShard[$0] }
+        let least = shards.reduce(0) { $0 + $1.least }
+        let usual = shards.reduce(0) { $0 + $1.usual }
+        let replaced = targets.reduce(0) { $0 + room.parts[$1, default: 0] }
+        let others = room.parts.values.reduce(0, +) - replaced
+        let expected = room.used(adding: max(0, usual - replaced))
+        let slack = room.recordCount * (Self.bytesOfRecord(key: 0, value: 0) - Self.leastBytes(key: 0, value: 0))
+        let isCrowded = keepsMargin ? expected > room.limit : others - slack + least > room.hardLimit
+        guard least > room.hardLimit || others > 0 && usual > replaced && isCrowded else { return nil }
+        let cause =
+            "the keys need over \(least >> 20) MiB at \(room.node), whose records may use \(room.limit >> 20) MiB, "
+            + "of which other databases have \(others >> 20) MiB"
+        return (cause, room.maxMemoryMebibytes(for: expected))
     }
 }

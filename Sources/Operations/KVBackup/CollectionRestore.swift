@@ -26,11 +26,12 @@ struct CollectionRestore {
         let temporary = temporaryName()
         do {
             try await fill(temporary)
-            let expiry = remainingMilliseconds().map { RedisKey.command("PEXPIRE", temporary, "\(max($0, 1))") }
-            let commands = [
-                expiry ?? RedisKey.command("PERSIST", temporary), RedisKey.command("RENAME", temporary) + [key.name],
-            ]
-            if try await !send(commands, ifKeyHas: version).isEmpty { return true }
+            let replies = try await transfer.waitingForMemory {
+                let expiry = remainingMilliseconds().map { RedisKey.command("PEXPIRE", temporary, "\(max($0, 1))") }
+                let rename = RedisKey.command("RENAME", temporary) + [key.name]
+                return try await send([expiry ?? RedisKey.command("PERSIST", temporary), rename], ifKeyHas: version)
+            }
+            if !replies.isEmpty { return true }
             _ = try await send([RedisKey.command("DEL", temporary)])
             return false
         } catch {
@@ -57,7 +58,8 @@ struct CollectionRestore {
     {
         let renewal = RedisKey.command("EXPIRE", temporary, Self.temporarySeconds)
         // The first renewal tells whether the earlier items are still there.
-        guard try await send([renewal, insertion, renewal]).first == Array((isFirst ? "0" : "1").utf8) else {
+        let replies = try await transfer.waitingForMemory { try await send([renewal, insertion, renewal]) }
+        guard replies.first == Array((isFirst ? "0" : "1").utf8) else {
             var failure = CommandFailure("the temporary key \(Quoting.excerpt(temporary)) was deleted or expired")
             failure.isTransient = true
             throw failure

@@ -103,7 +103,11 @@ struct RecordWriter: Sendable {
                 }
                 if request.then.isEmpty, request.checks.isEmpty { return MutationResponse() }
                 let timeout = session.timeouts.write(valueBytes: bytes) * factor
-                return try await CommandFailure.catching { try await session.write(request, timeout: timeout) }
+                do throws(CommandFailure) {
+                    return try await CommandFailure.catching { try await session.write(request, timeout: timeout) }
+                } catch {
+                    throw error.retryingIfMemoryIsFull
+                }
             }
             guard response.isConditionFailed else { break }
             // An attempt without an answer may have written the values, which then share one new version.

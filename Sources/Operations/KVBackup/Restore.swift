@@ -109,6 +109,7 @@ package struct Restore: Sendable {
         }
         for database in layout.databasesToShard { onSharding(database.number) }
         var capacity = try await ClusterCapacity(session, transfer)
+        capacity.keepsMargin = database != nil
         let survey = archive.survey
         // The survey's figures are upper bounds, so most archives need not be read again.
         if capacity.excess(keyBytes: survey.maxKeyBytes, valueBytes: survey.maxValueBytes) == nil,

@@ -79,9 +79,31 @@ package final class Transfer: Sendable {
     package func retry<Value>(_ attempt: () async throws -> Value) async throws(CommandFailure) -> Value {
         try await persist { _ throws(CommandFailure) in try await CommandFailure.catching(attempt) }
     }
+
+    /// Repeats a write while it is refused for lack of memory, until the whole transfer has stalled for too long.
+    /// - Throws: any other failure at once, so `write` need not be idempotent.
+    func waitingForMemory<Value>(_ write: () async throws -> Value) async throws(CommandFailure) -> Value {
+        let result = try await persist { _ throws(CommandFailure) -> Result<Value, CommandFailure> in
+            do throws(CommandFailure) {
+                return .success(try await CommandFailure.catching(write))
+            } catch {
+                guard error.isMemoryFull else { return .failure(error) }
+                throw error.retryingIfMemoryIsFull
+            }
+        }
+        return try result.get()
+    }
 }
 
 extension CommandFailure {
+    /// This failure, marked as transient if its cause is a lack of memory. After a bulk deletion, nodes free the pages
+    /// of collections in the background, and remove recent tombstones only once memory runs short.
+    var retryingIfMemoryIsFull: CommandFailure {
+        var failure = self
+        failure.isTransient = isTransient || isMemoryFull
+        return failure
+    }
+
     /// Runs `body`, and converts any error that it throws.
     static func catching<Value>(_ body: () async throws -> Value) async throws(CommandFailure) -> Value {
         do { return try await body() } catch {

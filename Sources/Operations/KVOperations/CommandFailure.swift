@@ -13,8 +13,8 @@ package struct CommandFailure: Error, CustomStringConvertible {
     package var isTransient = false
     /// The cause is a call that failed with the status UNAVAILABLE.
     package var isUnavailable = false
-    /// The cause is a write that was refused for its size or for lack of memory, so a smaller one may succeed.
-    package var isTooLarge = false
+    /// The cause is a write that was refused, and not applied, because a node or a Redis database is full.
+    package var isMemoryFull = false
     /// The cause lies in the keys or values of a request, so requests for other keys may succeed.
     package var isAboutKey = false
 
@@ -44,7 +44,8 @@ extension CommandFailure {
         }
         isTransient = error.isRetryable
         isUnavailable = error.code == .unavailable
-        isTooLarge = error.code == .resourceExhausted && !error.isRetryable && !error.isIndeterminate
+        let isTooLarge = error.code == .resourceExhausted && !error.isRetryable && !error.isIndeterminate
+        isMemoryFull = isTooLarge && error.isMemoryFull
         isAboutKey =
             [.invalidArgument, .permissionDenied].contains(error.code)
             || isTooLarge && !error.isMemoryFull
