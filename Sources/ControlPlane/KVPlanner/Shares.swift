@@ -22,9 +22,7 @@ struct Shares {
         // A change that is evened out over n arcs copies about n / 4 shares. The tolerance keeps it near its cause.
         let zoneSizes = targets.reduce(into: [:]) { $0[zones[$1], default: 0] += 1 }
         leeways = zones.map { zone in
-            let count = placement.isTight ? zoneSizes[zone] ?? 0 : targets.count
-            let leeway = Double(count - Self.exactNodeCount) / Double(Self.tolerantNodeCount - Self.exactNodeCount)
-            return min(1, max(0, leeway))
+            Self.leeway(nodeCount: placement.isTight ? zoneSizes[zone] ?? 0 : targets.count)
         }
         let everything = (nodes: Array(placement.nodes.indices), replicas: placement.replicas.reduce(0, +))
         let single = targets.map { (nodes: [$0], replicas: placement.capacity(of: $0)) }
@@ -33,15 +31,19 @@ struct Shares {
     }
 
     /// The numbers of replicas into which balancing brings a node.
-    func range(of node: Int) -> ClosedRange<Int> { range(of: node, margin: 0) }
+    func range(of node: Int) -> ClosedRange<Int> { Self.range(around: exact[node], leeway: leeways[node], margin: 0) }
 
     /// The numbers of replicas with which a node needs no balancing. In a large cluster this is one wider at each end
     /// than `range`. Otherwise one node that joins could lower the bound of all nodes, and move replicas everywhere.
-    func acceptedRange(of node: Int) -> ClosedRange<Int> { range(of: node, margin: leeways[node]) }
+    func acceptedRange(of node: Int) -> ClosedRange<Int> {
+        Self.range(around: exact[node], leeway: leeways[node], margin: leeways[node])
+    }
 
-    private func range(of node: Int, margin: Double) -> ClosedRange<Int> {
-        let share = exact[node]
-        let leeway = leeways[node]
+    fileprivate static func leeway(nodeCount: Int) -> Double {
+        min(1, max(0, Double(nodeCount - exactNodeCount) / Double(tolerantNodeCount - exactNodeCount)))
+    }
+
+    fileprivate static func range(around share: Double, leeway: Double, margin: Double) -> ClosedRange<Int> {
         let least = max(1, share * (1 - leeway * Self.tolerance.below) - margin).rounded(.up)
         let most = share * (1 + leeway * Self.tolerance.above) + margin
         return Int(min(least, share + Self.roundingError))...Int(max(most, (share - Self.roundingError).rounded(.up)))
@@ -62,5 +64,13 @@ struct Shares {
                 rising.subtract(limit.nodes)
             }
         }
+    }
+}
+
+extension Planner {
+    /// The most replicas that rebalancing leaves on one node, if all nodes are alike.
+    package static func mostReplicasPerNode(of replicaCount: Int, nodeCount: Int) -> Int {
+        let leeway = Shares.leeway(nodeCount: nodeCount)
+        return Shares.range(around: Double(replicaCount) / Double(nodeCount), leeway: leeway, margin: leeway).upperBound
     }
 }

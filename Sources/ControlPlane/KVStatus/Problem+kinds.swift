@@ -677,7 +677,8 @@ extension Problem {
             nodes: [node],
             "Redis database \(database) (db\(database)) takes over \(percent / 10 * 10) % of the memory for records, and "
                 + "cannot outgrow one node",
-            remedy: "raise --max-memory, or follow \"Shard a full database\" in docs/redis.md"
+            remedy: "raise --max-memory, or shard it while a second copy still fits: see \"Shard a full database\" in "
+                + "docs/redis.md"
         )
     }
 

@@ -51,14 +51,8 @@ package struct ShardingOutlook: Sendable {
         // The applications need some room to go on writing.
         if let limit = status.settings?.limit(ofDatabase: database), bytes + bytes / 20 > limit {
             return "database \(database) needs \((bytes + bytes / 20) >> 10) KiB while it is sharded, and its limit is "
-                + "\(limit >> 10) KiB; raise that with shardkv redis limit"
+                + "\(limit >> 10) KiB; \(ClusterCapacity.advice(toFit: bytes, inDatabase: database))"
         }
-        for memory in status.statuses.compactMap(ClusterCapacity.Memory.init) {
-            let needed = memory.used(adding: bytes / map.numShards * map.shards(of: memory.node).count) * 21 / 20
-            guard needed > memory.limit else { continue }
-            return "with both layouts, \(memory.node) needs \(needed >> 20) MiB, and its records may use "
-                + "\(memory.limit >> 20) MiB; raise --max-memory, or add nodes first"
-        }
-        return nil
+        return ShardingCapacity(copyBytes: bytes, map, status.statuses).shortage
     }
 }

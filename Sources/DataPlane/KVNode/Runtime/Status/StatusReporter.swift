@@ -226,14 +226,16 @@ final class StatusReporter: Sendable {
         )
     }
 
-    /// The ordinary Redis databases that take half of the memory that records may use.
+    /// The unsharded Redis databases that take 30% of the memory for records. Sharding needs room for a second copy, so
+    /// a database is reported from 15% on if that copy would fill the node to 70%.
     private var largeDatabases: [Problem] {
-        guard node.shardCount > 1, node.memoryPercent >= 50 else { return [] }
+        guard node.shardCount > 1, node.memoryPercent >= 30 else { return [] }
         return replicas.withStores {
             let stores = (1...node.shardCount).compactMap { replicas.table.records($0) }
             return replicas.table.settings.databases.usage.compactMap { usage in
                 let percent = 100 * usage.bytes / node.pool.limitBytes
-                guard percent >= 50, stores.count(where: { $0.keyCount(inGroup: usage.database).keys > 0 }) == 1 else {
+                let isLarge = percent >= 30 || percent >= 15 && node.memoryPercent + percent >= 70
+                guard isLarge, stores.count(where: { $0.keyCount(inGroup: usage.database).keys > 0 }) == 1 else {
                     return nil
                 }
                 return .databaseLarge(usage.database, at: node.name, percent: percent)
