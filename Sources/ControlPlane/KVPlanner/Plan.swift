@@ -109,14 +109,15 @@ extension Plan.Reason {
         case .tooManySilent(let nodes, let count):
             (
                 "\(nodes.count) of \(count) nodes are silent, so the planner repairs only shards with one replica left",
-                "bring them back, or run shardkv node remove \(nodes.joined(separator: " "))"
+                "bring them back, or \(Self.removalAdvice(nodes, remaining: count - nodes.count, policy))"
             )
         case .noLiveMember(let shards):
             ("the planner leaves \(shards.listedShards) alone, since no member answers", "bring one back")
         case .noTarget(let shards):
             (
                 "no node can take a replica of \(shards.listedShards)",
-                "start another node, in a zone that lacks them, or lower shardkv policy --replicas"
+                "start another node, in a zone that lacks them"
+                    + (policy.replicas > 1 ? ", or run shardkv policy --replicas \(policy.replicas - 1)" : "")
             )
         case .full(let nodes):
             (
@@ -126,6 +127,12 @@ extension Plan.Reason {
         case .notWhole(let shards):
             ("the planner waits until all replicas of \(shards.listedShards) are members", "")
         }
+    }
+
+    /// Advises removing nodes. The command is refused unless the remaining nodes can hold all replicas.
+    static func removalAdvice(_ nodes: [String], remaining: Int, _ policy: ClusterPolicy) -> String {
+        let advice = "run shardkv node remove \(nodes.joined(separator: " "))"
+        return remaining >= policy.replicas ? advice : "once \(policy.replicas) other nodes are running, \(advice)"
     }
 
     private static func text(_ milliseconds: UInt64) -> String {

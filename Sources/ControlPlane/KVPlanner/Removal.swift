@@ -37,9 +37,10 @@ package struct Removal: Sendable {
         guard replicaCount > 0 else { return }
         if !blockers.isEmpty {
             let others = blockers.sorted(by: NaturalOrder.precedes)
+            let remaining = Set(map.nodes.keys).subtracting(planner.policy.removed).subtracting(others).count
             obstacles.append(
-                "shards of \(names.listed) also lack \(others.listed): bring \(others.listed) back, or run "
-                    + "shardkv node remove \((others + names).joined(separator: " "))"
+                "shards of \(names.listed) also lack \(others.listed): bring \(others.listed) back, or "
+                    + Plan.Reason.removalAdvice(others + names, remaining: remaining, planner.policy)
             )
         }
         let reasons = try planner.plan().reasons

@@ -87,7 +87,7 @@ extension Problem {
         let repair =
             switch loss.kind {
             case .recentWrites: "write them again if you need them (the level durable keeps them)"
-            case .savedWrites: "bring them back with shardkv restore, as the notice about the saved writes says"
+            case .savedWrites: "restore them as the notice about the saved writes says"
             case .olderCopy, .inconsistentCopy, .everything:
                 (restore ?? "restore a backup if you need them")
                     + (isAvoidable ? " (servers with --data-dir keep them on disks)" : "")
@@ -176,7 +176,8 @@ extension Problem {
             .shardingUnfinished,
             .notice,
             "database \(database) is being sharded, and takes memory for both layouts",
-            remedy: "if that was interrupted, run shardkv redis shard \(database) again, or add --cancel"
+            remedy: "if that was interrupted, run shardkv redis shard \(database) again; before its cutover, "
+                + "you can add --cancel instead"
         )
     }
 
@@ -249,7 +250,9 @@ extension Problem {
             shards: shards,
             reason,
             remedy: "bring \(missing.isEmpty ? "the missing nodes" : missing.listed) back, "
-                + (isPlanned ? "or lower shardkv policy --min-members" : "or lower minMembers in the shard map")
+                + (isPlanned
+                    ? "or accept writes on a single node: shardkv policy --min-members 1"
+                    : "or lower minMembers in the shard map")
         )
     }
 
@@ -798,7 +801,8 @@ extension Problem {
             about: .nodes,
             nodes: nodes,
             "the tokens differ from those of \(others.listed), so a revoked token may work, or a new one fail",
-            remedy: "run shardkv setup install, or copy the file to all hosts; shardkv token list says which lack it"
+            remedy: "run shardkv setup install FOLDER, or copy the file to all hosts; "
+                + "shardkv token list --file FILE says which lack it"
         )
     }
 

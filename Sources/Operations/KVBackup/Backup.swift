@@ -117,7 +117,8 @@ package struct Backup {
         var copies = map.shards.map { _ in CopiedShard() }
         for shard in map.shards where !map.members(of: shard).isEmpty {
             do throws(CommandFailure) { copies[shard - 1] = try await copy(shard, to: backup) } catch {
-                if backup.hasFailed { throw error }
+                // Another run would be denied in the same way.
+                if backup.hasFailed || error.isAboutKey { throw error }
                 let advice =
                     stale
                     ? ". If the shard has no member, stop a node and copy its data directory instead"

@@ -56,8 +56,8 @@ package final class ClusterFolder {
         guard inventory.hosts == new.hosts, inventory.shards == new.shards, inventory.sharedNames == new.sharedNames
         else {
             throw CommandFailure(
-                "\(path) has a cluster with other hosts or options: change it with shardkv setup add, "
-                    + "replace or renew, or name a new folder"
+                "\(path) has a cluster with other hosts or options: name a new folder, or change it with the "
+                    + "subcommands add, replace and renew of shardkv setup"
             )
         }
     }
@@ -134,7 +134,7 @@ package final class ClusterFolder {
     /// Begins a rotation of the CAs and the secret, or its next stage.
     package func rotate(days: Int) throws {
         guard inventory.isBootstrapped else {
-            throw CommandFailure("the cluster was never installed: run shardkv setup create with a new folder instead")
+            throw CommandFailure("the cluster was never installed: run shardkv setup create NEW_FOLDER HOST... instead")
         }
         try update(days: days) { inventory in
             try inventory.rotation?.advance()

@@ -99,7 +99,7 @@ package struct Inventory: Codable, Equatable {
             throw CommandFailure("\(place.address) is already the host of \(other.node)")
         }
         if let other = retired.first(where: { $0.address == place.address }) {
-            throw CommandFailure("\(other.label) has yet to leave the cluster: run shardkv setup install first")
+            throw CommandFailure("\(other.label) has yet to leave the cluster: run shardkv setup install FOLDER first")
         }
         if let first = hosts.first, (first.zone == nil) != (place.zone == nil) {
             throw CommandFailure(
@@ -114,7 +114,7 @@ package struct Inventory: Codable, Equatable {
     /// address it also keeps the node's name.
     package mutating func replace(_ name: String, by place: Place) throws(CommandFailure) {
         guard isBootstrapped else {
-            throw CommandFailure("the cluster was never installed: run shardkv setup create with a new folder instead")
+            throw CommandFailure("the cluster was never installed: run shardkv setup create NEW_FOLDER HOST... instead")
         }
         let index = try index(of: name)
         let old = hosts[index]
@@ -153,7 +153,9 @@ package struct Inventory: Codable, Equatable {
     package mutating func remove(_ name: String) throws(CommandFailure) {
         let index = try index(of: name)
         guard hosts[index].member == nil else {
-            throw CommandFailure("\(hosts[index].label) runs a member of etcd: use shardkv setup replace")
+            throw CommandFailure(
+                "\(hosts[index].label) runs a member of etcd: use shardkv setup replace FOLDER \(hosts[index].node) NEW"
+            )
         }
         retire(hosts.remove(at: index))
     }

@@ -81,7 +81,7 @@ package struct Rollout {
         guard missed.isEmpty else {
             throw CommandFailure(
                 "the old files stay in force on \(missed.map(\.label).listed), and no node was removed or restarted: "
-                    + "repair that or run shardkv setup replace, then install again"
+                    + "repair that or run shardkv setup replace FOLDER OLD NEW, then install again"
             )
         }
         if inventory.hasNewEtcd == true {
@@ -296,7 +296,7 @@ package struct Rollout {
             note(
                 "\(host.label) has left the cluster: shut it down. Keep its disks until shardkv status is ready and "
                     + "reports no loss, because they may have the last copy. Its keys stay valid until a new "
-                    + "shardkv setup rotate has been completed"
+                    + "shardkv setup rotate FOLDER has been completed"
             )
         }
         try folder.update { $0.retired = [] }

@@ -41,7 +41,8 @@ package struct Rotation: Codable, Equatable {
     mutating func advance() throws(CommandFailure) {
         guard isInstalled, let next = Stage(rawValue: stage.rawValue + 1) else {
             throw CommandFailure(
-                "stage \(stage.rawValue) of the rotation is not on all hosts yet: run shardkv setup install first"
+                "stage \(stage.rawValue) of the rotation is not on all hosts yet: "
+                    + "run shardkv setup install FOLDER first"
             )
         }
         stage = next
@@ -66,7 +67,7 @@ package struct Rotation: Codable, Equatable {
 
     /// What the operator does once this stage is installed.
     var advice: String {
-        let next = "then run shardkv setup rotate again"
+        let next = "then run shardkv setup rotate FOLDER again"
         return switch stage {
         case .trust: "stage 1 of 3 is installed. Give all clients operator/ca.pem, which has both CAs; \(next)"
         case .use: "stage 2 of 3 is installed. Give clients with a certificate the new one from clients/; \(next)"

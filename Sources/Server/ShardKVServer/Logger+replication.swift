@@ -43,7 +43,8 @@ extension Logger {
         case .recovered(let shards): notice("\(shards.listedShards): recovered, with every acknowledged write")
         case .lost(let shards, let loss): warning("\(shards.listedShards): \(loss.text)")
         case .quarantine(let shard, let records, let path):
-            let outcome = path.map { "shardkv restore reads them from \($0)" } ?? "without --data-dir they are lost"
+            let outcome =
+                path.map { "shardkv restore --if-older \($0) writes them again" } ?? "without --data-dir they are lost"
             warning("shard \(shard) went on without this node's \(records) records, which are quarantined: \(outcome)")
         case .evicted(let shards):
             notice("\(shards.listedShards): the old records make room in memory, so all records are copied")

@@ -47,8 +47,8 @@ package struct RedisListener: Sendable {
     /// Returns why a cluster with this key routing cannot serve Redis, or nil if it can.
     func objection(to routing: KeyRouting) -> String? {
         if routing.hashTags || routing.shardCount == 1 { return nil }
-        return "--redis-listen needs a cluster with hash tags: create it with shardkv init, or from a map with "
-            + "\"hashTags\": true"
+        return "--redis-listen needs a cluster with hash tags: create it with "
+            + "shardkv init --registry REGISTRY --nodes N, or from a map with \"hashTags\": true"
     }
 
     /// The ordinary port comes first.

@@ -57,7 +57,7 @@ struct TokenRollout: Encodable {
         var lines = current.isEmpty ? [] : ["the file is in force at \(current.listed)"]
         lines += nodes.filter { $0.state != .current }.map { "! \($0.name) (\($0.address)) \($0.detail)" }
         if let error { lines.append("! any host may lack these tokens, because none could be asked: \(error)") }
-        if !complete { lines.append("run shardkv setup install, or copy the file to each host that lacks it") }
+        if !complete { lines.append("run shardkv setup install FOLDER, or copy the file to each host that lacks it") }
         return lines.map { $0.onOneLine + "\n" }.joined()
     }
 }

@@ -23,7 +23,7 @@ enum LockSupervisor {
     static func run(_ words: [String]) throws(CommandFailure) -> Never {
         guard words.count > 2, let orders = Int32(words[0]), let group = pid_t(words[1]),
             fcntl(orders, F_SETFD, FD_CLOEXEC) == 0
-        else { throw CommandFailure("\(word) is internal: use shardkv lock") }
+        else { throw CommandFailure("\(word) is internal: use shardkv lock NAME -- COMMAND") }
         for number in [SIGINT, SIGTERM, SIGHUP] + ProcessTree.stopSignals { signal(number, SIG_IGN) }
         try ProcessTree.adoptOrphans()
         let program = try ProcessTree.spawn(words.dropFirst(2).map(RawArgument.bytes), group: group)

@@ -30,7 +30,11 @@ package struct NodeRemoval {
     /// The second step of `run`: removes the nodes, and waits until they can be stopped.
     package func remove() async throws(AdminFailure) {
         let (plan, removal) = try await look()
-        guard plan.isPlanned else { throw AdminFailure("the cluster follows a map file: run shardkv node remove") }
+        guard plan.isPlanned else {
+            throw AdminFailure(
+                "the cluster follows a map file: run shardkv node remove \(names.joined(separator: " "))"
+            )
+        }
         guard removal.refusal.isEmpty else { throw AdminFailure(removal.refusal) }
         guard removal.obstacles.isEmpty else {
             throw AdminFailure("nothing was changed, since \(removal.obstacles.joined(separator: "; "))")

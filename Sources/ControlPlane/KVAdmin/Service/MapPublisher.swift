@@ -18,7 +18,7 @@ package struct MapPublisher: Sendable {
 
     /// The message for a map file that is offered to a cluster in which the planner places the shards.
     package static let plannedRefusal =
-        "the cluster is planned: start a node to add it, or run shardkv node remove; "
+        "the cluster is planned: start a node to add it, or run shardkv node remove NODE; "
         + "shardkv policy --mode file returns to map files"
 
     private static let earlierMax = 64
@@ -115,7 +115,7 @@ package struct MapPublisher: Sendable {
             return .refused("epoch \(number) is not above \(inForce), the epoch of the map in force: raise it")
         }
         if !isChange && wasInForce && map.epoch == nil {
-            return .isOld("it is an earlier map; to return to it, run shardkv shardmap publish")
+            return .isOld("it is an earlier map; to return to it, run shardkv shardmap publish FILE")
         }
         let faults = ShardMap.checkSuccession(of: current, by: map)
         return faults.isEmpty ? nil : .refused(ShardMapError(faults: faults).summary)

@@ -74,7 +74,10 @@ extension ClusterRecord {
     func plannedPolicy() throws(RPCError) -> ClusterPolicy {
         if let policy, policy.isPlanned { return policy }
         if map != nil { throw RPCError(.failedPrecondition, "the cluster follows a map file: add --mode planned") }
-        throw RPCError(.failedPrecondition, "the registry has no cluster: check --registry, or run shardkv init")
+        throw RPCError(
+            .failedPrecondition,
+            "the registry has no cluster: check --registry, or run shardkv init --registry REGISTRY --nodes N"
+        )
     }
 
     func policy(after change: ChangePolicyRequest, at wall: WallTime) throws(RPCError) -> ClusterPolicy {

@@ -21,7 +21,8 @@ package struct StoredSettings: Sendable {
             guard let (settings, revision) = record.settings else {
                 throw RPCError(
                     .failedPrecondition,
-                    "no server has started with \(registry.location): check --registry, or give the options to shardkv init"
+                    "no server has started with \(registry.location): check --registry, or give the options to "
+                        + "shardkv init --registry REGISTRY --nodes N"
                 )
             }
             let next = settings.applying(change)

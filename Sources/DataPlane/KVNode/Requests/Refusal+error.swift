@@ -85,7 +85,8 @@ extension Refusal {
             RPCError(
                 .resourceExhausted,
                 "database \(database) has reached its memory limit of "
-                    + "\(node.settings.limit(ofDatabase: database)) bytes: delete keys, or raise it with shardkv redis limit",
+                    + "\(node.settings.limit(ofDatabase: database)) bytes: delete keys, or raise it with "
+                    + "shardkv redis limit \(database) SIZE",
                 reason: .memoryFull
             )
         case .tooManyMessages(let database):

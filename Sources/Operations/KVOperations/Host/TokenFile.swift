@@ -74,7 +74,7 @@ package struct TokenFile {
     /// - Throws: if there is none, or if no administrator or no entry would be left.
     package mutating func revoke(_ name: String, onlyOlder: Bool) throws(CommandFailure) {
         let own = lines.indices.filter { Self.entry(lines[$0])?.name == name }
-        if own.isEmpty { throw CommandFailure("\(path) does not list \(name): see shardkv token list") }
+        if own.isEmpty { throw CommandFailure("\(path) does not list \(name): see shardkv token list --file \(path)") }
         let tokens = own.filter { Self.entry(lines[$0])?.proof != .certificate }
         guard onlyOlder else { return try remove(own + copies(of: tokens), of: name) }
         guard tokens.count > 1 else { throw CommandFailure("nothing was changed: \(name) has no older token") }

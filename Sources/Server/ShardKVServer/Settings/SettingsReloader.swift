@@ -42,7 +42,7 @@ final class SettingsReloader: Sendable {
         let settings = existing ?? Self.settingsOfNewCluster(choices, hasDisk: hasDisk, memory)
         if let objection = configuration.settings.objection(toLevelWithDisks: hasDisk) { throw StartFailure(objection) }
         if existing == nil, let objection = record.initialSettings?.value.objection(toLevelWithDisks: hasDisk) {
-            throw StartFailure("run shardkv init again: \(objection)")
+            throw StartFailure("change the options of shardkv init, and run it again: \(objection)")
         }
         if let fault = settings.fault { throw StartFailure(fault) }
         atStart = settings
