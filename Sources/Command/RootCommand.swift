@@ -82,8 +82,7 @@ struct RootCommand: AsyncParsableCommand {
             if let fault = UsageAdvice.unknownCommand(in: words) {
                 throw CommandFailure(fault, exitCode: ExitCode.validationFailure.rawValue)
             }
-            let isStress = words.first == StressCommand.configuration.commandName
-            var command = try await asyncParseAsRoot(isStress ? StressCommand.spellingFlags(words) : words)
+            var command = try await asyncParseAsRoot(OptionAliases.resolve(in: words))
             if var asyncCommand = command as? any AsyncParsableCommand {
                 try await asyncCommand.run()
             } else {

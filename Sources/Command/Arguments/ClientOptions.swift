@@ -21,12 +21,8 @@ struct ClientOptions: ParsableArguments {
     )
     var shardmap: String?
 
-    @Option(
-        help: ArgumentHelp(
-            "The same as --url, without shardkv://.",
-            valueName: "host:port,…"
-        )
-    )
+    /// An older spelling of `--url`, without `shardkv://`.
+    @Option(help: .private)
     var nodes: String?
 
     @Option(
@@ -46,7 +42,9 @@ struct ClientOptions: ParsableArguments {
     func validate() throws {
         if let timeout, timeout <= .zero { throw ValidationError("--timeout must be above 0") }
         if [url, shardmap, nodes].count(where: { $0 != nil }) > 1 {
-            throw ValidationError("Give only one of --url, --shardmap and --nodes")
+            throw ValidationError(
+                "Give only one of --url and --shardmap" + (nodes == nil ? "" : "; --nodes means --url")
+            )
         }
     }
 

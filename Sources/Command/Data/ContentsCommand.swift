@@ -9,7 +9,7 @@ struct ContentsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "contents",
         abstract: "Print all keys and values of a shard.",
-        usage: "shardkv contents <shard> [--shardmap <file> | --nodes <nodes>] [--timeout <timeout>] [--node <node>]",
+        usage: "shardkv contents <shard> [--url <url> | --shardmap <file>] [--timeout <timeout>] [--node <node>]",
         discussion: """
             Prints one line for each record: key, value, and the remaining TTL in milliseconds, or none. With set in \
             front, a line is input for shardkv shell. It reads one of the shard's nodes page by page, so it may miss \

@@ -51,9 +51,9 @@ struct ExportCommand: AsyncParsableCommand {
     var targetCa: String?
 
     @Option(help: ArgumentHelp("The client certificate, if the target demands one.", valueName: "file"))
-    var targetCert: String?
+    var targetCertificate: String?
 
-    @Option(help: ArgumentHelp("The key of --target-cert.", valueName: "file"))
+    @Option(help: ArgumentHelp("The key of --target-certificate.", valueName: "file"))
     var targetKey: String?
 
     func validate() throws {
@@ -65,8 +65,8 @@ struct ExportCommand: AsyncParsableCommand {
         if to != nil, !source.prefixes.isEmpty, source.databases.isEmpty {
             throw ValidationError("With --to, --prefix needs --database")
         }
-        if try target()?.tls == nil, targetCa ?? targetCert ?? targetKey != nil {
-            throw ValidationError("--target-ca, --target-cert and --target-key need --to rediss://…")
+        if try target()?.tls == nil, targetCa ?? targetCertificate ?? targetKey != nil {
+            throw ValidationError("--target-ca, --target-certificate and --target-key need --to rediss://…")
         }
     }
 
@@ -76,7 +76,7 @@ struct ExportCommand: AsyncParsableCommand {
             throw ValidationError("--to must be redis://[USER:PASSWORD@]HOST[:PORT], or rediss://…")
         }
         address.tls?.authority = targetCa
-        address.tls?.certificate = targetCert
+        address.tls?.certificate = targetCertificate
         address.tls?.key = targetKey
         if let password = getenv("REDISCLI_AUTH"), password.pointee != 0 {
             address.passwords.append(Array(UnsafeRawBufferPointer(start: password, count: strlen(password))))

@@ -70,9 +70,9 @@ struct RedisImportCommand: AsyncParsableCommand {
     var sourceCa: String?
 
     @Option(help: ArgumentHelp("The client certificate, if the source demands one.", valueName: "file"))
-    var sourceCert: String?
+    var sourceCertificate: String?
 
-    @Option(help: ArgumentHelp("The key of --source-cert.", valueName: "file"))
+    @Option(help: ArgumentHelp("The key of --source-certificate.", valueName: "file"))
     var sourceKey: String?
 
     @Option(
@@ -178,11 +178,11 @@ struct RedisImportCommand: AsyncParsableCommand {
                 "The source must be redis://[USER:PASSWORD@]HOST[:PORT], or rediss://…; choose databases with --database"
             )
         }
-        if address?.tls == nil, sourceCa ?? sourceCert ?? sourceKey != nil {
-            throw ValidationError("--source-ca, --source-cert and --source-key need a source with rediss://")
+        if address?.tls == nil, sourceCa ?? sourceCertificate ?? sourceKey != nil {
+            throw ValidationError("--source-ca, --source-certificate and --source-key need a source with rediss://")
         }
         address?.tls?.authority = sourceCa
-        address?.tls?.certificate = sourceCert
+        address?.tls?.certificate = sourceCertificate
         address?.tls?.key = sourceKey
         if let password = getenv("REDISCLI_AUTH"), password.pointee != 0 {
             address?.passwords.append(Array(UnsafeRawBufferPointer(start: password, count: strlen(password))))

@@ -9,13 +9,13 @@ extension ShardMapCommand {
             discussion: """
                 EXAMPLES
                   shardkv shardmap show map.json
-                  shardkv shardmap show --nodes map.json
+                  shardkv shardmap show --names map.json
                   shardkv shardmap make --nodes 3 --shards 9 --replicas 2 | shardkv shardmap show -
                 """
         )
 
         @Flag(help: "Print only the nodes' names, a line each, for scripts.")
-        var nodes = false
+        var names = false
 
         @OptionGroup var input: File
 
@@ -43,7 +43,7 @@ extension ShardMapCommand {
             }
             try json.print(
                 Document(nodes: list, shards: map.shards.map { map.members(of: $0) }),
-                or: nodes ? map.nodeNames.map { $0 + "\n" }.joined() : ShardMapReport(map).text
+                or: names ? map.nodeNames.map { $0 + "\n" }.joined() : ShardMapReport(map).text
             )
         }
     }

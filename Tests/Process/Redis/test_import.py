@@ -429,7 +429,7 @@ def test_a_source_with_a_password_and_tls(target: Cluster, tmp_path: Path) -> No
         "--tls-ca-cert-file",
         files[2],
     )
-    trust = ("--source-cert", files[0], "--source-key", files[1], "--source-ca", files[2])
+    trust = ("--source-certificate", files[0], "--source-key", files[1], "--source-ca", files[2])
     with real_redis(tmp_path, *tls, "--requirepass", 'p@ss "word') as port:
         old = redis.Redis(port=port, password='p@ss "word')
         fill(old)

@@ -124,7 +124,7 @@ def test_a_target_with_tls_and_a_password_gets_all_databases(site: Cluster, tmp_
     ca, certificate, key, tls_port = tmp_path / "ca.pem", tmp_path / "old.pem", tmp_path / "old.key", free_port()
     tls = ("--tls-port", tls_port, "--tls-ca-cert-file", ca, "--tls-cert-file", certificate, "--tls-key-file", key)
     with real_redis(tmp_path, *tls, "--requirepass", "secret", may_be_valkey=False) as port:
-        files = ("--target-ca", ca, "--target-cert", certificate, "--target-key", key)
+        files = ("--target-ca", ca, "--target-certificate", certificate, "--target-key", key)
         export(site, f"rediss://:secret@127.0.0.1:{tls_port}", *files)
         for number in (0, 3):
             assert contents(redis.Redis(port=port, password="secret", db=number)) == contents(connect(site, db=number))

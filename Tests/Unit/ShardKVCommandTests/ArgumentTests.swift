@@ -148,7 +148,7 @@ import Testing
             "--check-ttl",
             "--ttl-check-buffer",
             "9ms",
-            "--json",
+            "--json-file",
             "o",
             "--seed",
             "10",
@@ -160,12 +160,23 @@ import Testing
         #expect(!unchecked.check && !unchecked.checkTtl)
     }
 
-    @Test func stressTakesFlagsWithAValue() {
-        let words = [
-            "stress", "--check=false", "--check-ttl=true", "--check", "--check-ttl=false", "--json", "check=false",
-        ]
-        let spelled = ["stress", "--no-check", "--check-ttl", "--check", "--no-check-ttl", "--json", "check=false"]
-        #expect(StressCommand.spellingFlags(words) == spelled)
+    @Test(arguments: [
+        ("stress --check=false --check-ttl=true", "stress --no-check --check-ttl"),
+        ("stress --check=true --check-ttl=false", "stress --check --no-check-ttl"),
+        ("stress --json check=false", "stress --json-file check=false"),
+        ("stress --json=a --hedge", "stress --json-file=a --hedge"),
+        ("stress --json --hedge", "stress --json --hedge"),
+        ("get --json a", "get --json a"),
+        ("plan --shards", "plan --moves"),
+        ("shardmap show --nodes -- --nodes", "shardmap show --names -- --nodes"),
+        ("shardmap make --nodes 3 --shards 9", "shardmap make --nodes 3 --shards 9"),
+        ("export --target-cert=a", "export --target-certificate=a"),
+        ("export --target-certificate a", "export --target-certificate a"),
+        ("redis import --source-cert a", "redis import --source-certificate a"),
+    ])
+    func aliasesResolveToOptions(given: String, resolved: String) {
+        let words = given.split(separator: " ").map(String.init)
+        #expect(OptionAliases.resolve(in: words).joined(separator: " ") == resolved)
     }
 
     @Test(.slow) func everyCommandHasHelpWithExamples() {

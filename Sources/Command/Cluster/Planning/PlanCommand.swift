@@ -18,7 +18,7 @@ struct PlanCommand: AsyncParsableCommand {
             EXAMPLES
               shardkv plan
               shardkv plan --without n4       # what shardkv node remove n4 would move
-              shardkv plan --shards
+              shardkv plan --moves
             """
     )
 
@@ -26,7 +26,7 @@ struct PlanCommand: AsyncParsableCommand {
     var without: [String] = []
 
     @Flag(help: "Print a line for each replica that moves.")
-    var shards = false
+    var moves = false
 
     @OptionGroup var json: JSONOption
     @OptionGroup var options: AdminOptions
@@ -75,7 +75,7 @@ struct PlanCommand: AsyncParsableCommand {
         var lines = plan.isPlanned ? [] : ["the cluster follows a map file; if it were planned:"]
         if !plan.silent.isEmpty { lines.append("if there is no answer from \(plan.silent.listed) for good:") }
         lines.append(plan.summary)
-        if shards { lines += document.moves.map { "shard \($0.shard): \($0.from ?? "(new)") → \($0.to ?? "(none)")" } }
+        if moves { lines += document.moves.map { "shard \($0.shard): \($0.from ?? "(new)") → \($0.to ?? "(none)")" } }
         let copying = plan.copyingReplicas
         if copying > 0 { lines.append("\(copying) replica\(copying == 1 ? " is" : "s are") being copied") }
         lines += plan.notes.map { "note: \($0)" }

@@ -28,7 +28,7 @@ struct StressCommand: AsyncParsableCommand {
             EXAMPLES
               shardkv stress --shardmap shardmaps/test-5-node.json
               shardkv stress --get-qps 250 --set-qps 250 --ttl 500ms --duration 30s
-              shardkv stress --get-qps 5000 --set-qps 1000 --qps-burst 200 --json result.json --latency-log latency.tsv
+              shardkv stress --get-qps 5000 --set-qps 1000 --qps-burst 200 --latency-log latency.tsv --json >result.json
             """
     )
 
@@ -76,8 +76,11 @@ struct StressCommand: AsyncParsableCommand {
     @Option(parsing: .unconditional, help: "Repeats the keys and their order of an earlier run.")
     var seed: UInt64?
 
-    @Option(help: "Also write the summary to this file as JSON.", completion: .file())
-    var json: String?
+    @OptionGroup var json: JSONOption
+
+    /// The file of `--json FILE`, which receives the summary as JSON. See `OptionAliases`.
+    @Option(help: .private)
+    var jsonFile: String?
 
     @Option(
         help: """
@@ -117,19 +120,8 @@ struct StressCommand: AsyncParsableCommand {
         }
     }
 
-    /// Rewrites Go-style Boolean flags for the argument parser: `--check=false` becomes `--no-check`.
-    static func spellingFlags(_ words: [String]) -> [String] {
-        words.map { word in
-            switch word {
-            case "--check=true", "--check-ttl=true": String(word.dropLast("=true".count))
-            case "--check=false", "--check-ttl=false": "--no-" + word.dropFirst(2).dropLast("=false".count)
-            default: word
-            }
-        }
-    }
-
     func run() async throws {
-        if let json { try checkWritable(json) }
+        if let jsonFile { try checkWritable(jsonFile) }
         let latencies = try openLatencyLog()
         var options = options
         options.timeout = options.timeouts.plain
@@ -154,8 +146,10 @@ struct StressCommand: AsyncParsableCommand {
                 StandardStream.note("note: the last failure: \(last.code): \(last.message)")
             }
             var fault = Self.fault(summary, run.lastFailure)
-            do throws(CommandFailure) { try StandardStream.output.write(summary.text) } catch { fault = fault ?? error }
-            if let json { try write(summary.document.jsonText, to: json) }
+            do throws(CommandFailure) { try json.print(summary.document, or: summary.text) } catch {
+                fault = fault ?? error
+            }
+            if let jsonFile { try write(summary.document.jsonText, to: jsonFile) }
             if let fault { throw fault }
         }
     }
