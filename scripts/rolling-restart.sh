@@ -53,7 +53,7 @@ refresh_map() {
 await_ready() {
     local status copied last="" told="" deadline=$((SECONDS + patience))
     refresh_map
-    until status=$("$shardkv" status --wait-ready 10 "${cluster[@]}"); do
+    until status=$("$shardkv" status --wait-ready 10s "${cluster[@]}"); do
         copied=$("$shardkv" status --json "${cluster[@]}" | grep -oE '"copied_keys":[0-9]+' || true)
         [ "$copied" = "$last" ] || deadline=$((SECONDS + patience))
         last=$copied

@@ -138,7 +138,7 @@ await_ports() { # SERVER-OPTION…
 # Waits until all nodes serve; fails, having said why, if a server exits or 30 s more pass.
 await_ready() { # SERVER-OPTION…
     local waiter has_advised=false
-    (await_ports "$@" && exec "$shardkv" status --shardmap "$map" --wait-ready 30) >"$logs/status" 2>&1 &
+    (await_ports "$@" && exec "$shardkv" status --shardmap "$map" --wait-ready 30s) >"$logs/status" 2>&1 &
     waiter=$!
     while kill -0 $waiter 2>/dev/null; do
         if [ -n "$stopping" ] || ! check_servers; then

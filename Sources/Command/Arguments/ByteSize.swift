@@ -10,13 +10,27 @@ struct ByteSize: Hashable, Sendable, ExpressibleByArgument, CustomStringConverti
         self.bytes = bytes
     }
 
+    /// Parses a size, and warns on standard error if its unit is ambiguous.
     init?(argument: String) {
+        self.init(parsing: argument, warn: StandardStream.note)
+    }
+
+    /// - Parameter warn: receives one line if the unit has the form `G` or `GB`, which redis.conf reads the other way.
+    init?(parsing argument: String, warn: (String) -> Void) {
         var rest = argument[...]
         guard let number = DecimalNumber(consuming: &rest),
             let unitBytes = Self.unitBytes(rest.lowercased()),
             let bytes = number.multiplied(by: unitBytes)
         else { return nil }
         self.bytes = Int(bytes)
+
+        guard bytes > 0, unitBytes > 1, !rest.lowercased().hasSuffix("ib") else { return }
+        let binary = "\(argument.dropLast(rest.count))\(rest.prefix(1).uppercased())iB"
+        let advice =
+            rest.count == 1
+            ? "powers of 1024, unlike in redis.conf); write \(binary)"
+            : "powers of 1000, unlike in redis.conf); write \(bytes), or \(binary) for powers of 1024"
+        warn("warning: \(argument) is read as \(bytes) bytes (\(advice)")
     }
 
     /// The size as an argument, in the largest unit that gives a whole number.

@@ -32,6 +32,13 @@ struct TTLArgument: Hashable, Sendable, ExpressibleByArgument, CustomStringConve
         }
     }
 
+    /// Returns a hint if `word` is a positive TTL without a unit, which Redis users may mistake for seconds.
+    /// - Parameter prefix: the text that must precede a TTL with a unit, such as `--ttl `.
+    static func unitHint(for word: String, prefix: String = "") -> String? {
+        guard let number = Int64(word), number > 0 else { return nil }
+        return "\(number) means \(number) milliseconds; write \(prefix)\(number)ms, or \(prefix)\(number)s for seconds"
+    }
+
     /// The TTL in the syntax of the command line.
     var description: String { duration?.shortDescription ?? Self.forEver }
 

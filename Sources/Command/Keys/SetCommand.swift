@@ -15,7 +15,6 @@ struct SetCommand: AsyncParsableCommand {
 
             EXAMPLES
               shardkv set greeting hello
-              shardkv set greeting hello 60000
               shardkv set greeting hello --ttl 60s
               shardkv set picture - < picture.png
               shardkv set request:17 done --if-absent --ttl 1d
@@ -81,6 +80,9 @@ struct SetCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
+        if let word = ttlMilliseconds.first, let hint = TTLArgument.unitHint(for: word, prefix: "--ttl ") {
+            StandardStream.hint(hint)
+        }
         let value = value == "-" ? try StandardStream.readInput() : RawArgument.bytes(of: value)
         let ttl = ttl ?? ttlMilliseconds.first.flatMap(TTLArgument.init(milliseconds:))
         let key = RawArgument.bytes(of: key)

@@ -54,7 +54,7 @@ struct TransactCommand: AsyncParsableCommand {
 
     func validate() throws { _ = try transaction() }
 
-    private func transaction() throws -> Transaction {
+    private func transaction(hint: (String) -> Void = { _ in }) throws -> Transaction {
         let terminator = words.firstIndex(of: "--") ?? words.endIndex
         // An option that is misspelled must not become a key or a value.
         for word in words[..<terminator] where word.hasPrefix("--") {
@@ -64,12 +64,13 @@ struct TransactCommand: AsyncParsableCommand {
         do {
             let transaction = try words.transaction()
             try words.end()
+            if let text = words.unitHint { hint(text) }
             return transaction
         } catch { throw ValidationError(error.message) }
     }
 
     func run() async throws {
-        let transaction = try transaction()
+        let transaction = try transaction(hint: StandardStream.hint)
         let outcome = try await options.withAccess(in: database) { access in
             do throws(ShardKVError) { return try await access.commit(transaction) } catch {
                 if json.isOn, let step = error.refusedStep {

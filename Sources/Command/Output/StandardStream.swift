@@ -53,6 +53,11 @@ enum StandardStream: Int32 {
         try write(Array(text.utf8))
     }
 
+    /// Like `note`, for advice that scripts do not need. It is written only if standard error is a terminal.
+    static func hint(_ line: String) {
+        if StandardStream.error.isTerminal { note("hint: \(line)") }
+    }
+
     /// Writes a line to standard error, and ignores failures.
     static func note(_ line: String) {
         try? StandardStream.error.write(line + "\n")

@@ -43,7 +43,7 @@ try() {
         inside=(env -i XDG_STATE_HOME=/tmp "$(command -v chroot)" "$root")
         "${inside[@]}" "$program" server --data-dir /tmp/data --redis-listen 127.0.0.1:6379 &
         trap "kill $!; wait $!" EXIT
-        "${inside[@]}" "$program" status --wait-ready 60 >/dev/null
+        "${inside[@]}" "$program" status --wait-ready 60s >/dev/null
         "${inside[@]}" "$program" set greeting hello
         [ "$("${inside[@]}" "$program" get greeting)" = hello ]
         exec 3<>/dev/tcp/127.0.0.1/6379

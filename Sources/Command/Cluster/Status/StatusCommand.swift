@@ -91,5 +91,6 @@ struct WaitSeconds {
         }
         guard duration >= .zero else { throw ValidationError("it must not be negative") }
         self.duration = duration
+        if Duration(parsing: text) == nil { StandardStream.hint("\(text) means \(text) seconds; write \(text)s") }
     }
 }

@@ -78,7 +78,10 @@ struct ShellCommand: AsyncParsableCommand {
             return .failure(code: "INVALID_ARGUMENT", message: "the line is longer than 100 MiB")
         }
         do {
-            let request = try ShellRequest(line: bytes)
+            let request = try ShellRequest(line: bytes) { hint in
+                // Piped input, such as the output of `shardkv contents`, would get a hint for every line.
+                if StandardStream.input.isTerminal { StandardStream.hint(hint) }
+            }
             if [.nothing, .quit, .help].contains(request) {
                 return try await perform(request, KeyValueAccess(session))
             }

@@ -15,7 +15,8 @@ enum ShellRequest: Equatable {
     case quit
 
     /// Parses a line. Command names are case-insensitive.
-    init(line: [UInt8]) throws(ShellSyntaxError) {
+    /// - Parameter hint: receives a hint if a TTL has no unit.
+    init(line: [UInt8], hint: (String) -> Void = { _ in }) throws(ShellSyntaxError) {
         var words = ShellWords(try ShellTokenizer.tokens(line))
         guard let command = words.command() else {
             self = .nothing
@@ -32,6 +33,7 @@ enum ShellRequest: Equatable {
         default: self = .operation(try words.operation(command))
         }
         try words.end()
+        if let text = words.unitHint { hint(text) }
     }
 
     /// Each command's form, and what it does.

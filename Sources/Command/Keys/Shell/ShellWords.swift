@@ -7,6 +7,8 @@ struct ShellWords {
     private var rest: ArraySlice<[UInt8]>
     /// The command that is being parsed, whose usage is shown in errors.
     private var current = "transact"
+    /// A hint about the first parsed TTL that has no unit, if any.
+    private(set) var unitHint: String?
 
     init(_ words: [[UInt8]]) { rest = words[...] }
 
@@ -105,6 +107,7 @@ struct ShellWords {
             return nil
         }
         rest.removeFirst()
+        unitHint = unitHint ?? TTLArgument.unitHint(for: word)
         return ttl
     }
 
