@@ -21,7 +21,12 @@ struct RootCommand: AsyncParsableCommand {
               shardkv status
 
             EXIT CODE
-              0 found or done · 1 not found · 2 and above an error, reported on standard error
+              0   success
+              1   a negative answer: no value, a refused condition or limit, a node is down
+              2   an error, such as an unreachable cluster; see standard error
+              3   a critical problem in the cluster
+              64  invalid arguments
+              docs/command-line.md has the full table.
             """,
         version: "shardkv \(Version.ofThisBuild)",
         groupedSubcommands: [

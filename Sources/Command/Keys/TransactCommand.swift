@@ -14,7 +14,7 @@ struct TransactCommand: AsyncParsableCommand {
             work on one key: get, set, add, getset, delete, getdelete, touch, gettouch and incr. Each prints a line. \
             All keys must belong to one shard: give them the same {tag}. The exit code is 1 if a test failed, so that \
             the commands after else ran. If its own test or limit refuses a command, nothing is written, the error \
-            names that command, counting from 0, and the exit code is 2.
+            names that command, counting from 0, and the exit code is also 1.
 
             EXAMPLES
               shardkv transact then incr {bank}eve -30 limit 0 and incr {bank}bob 30
@@ -73,10 +73,9 @@ struct TransactCommand: AsyncParsableCommand {
         let transaction = try transaction(hint: StandardStream.hint)
         let outcome = try await options.withAccess(in: database) { access in
             do throws(ShardKVError) { return try await access.commit(transaction) } catch {
-                if json.isOn, let step = error.refusedStep {
-                    try StandardStream.output.writeReply(RefusalDocument(step).jsonLine)
-                }
-                throw error
+                guard let step = error.refusedStep else { throw error }
+                if json.isOn { try StandardStream.output.writeReply(RefusalDocument(step).jsonLine) }
+                throw CommandFailure(CommandFailure(error).message, exitCode: 1)
             }
         }
         let results = zip(outcome.succeeded ? transaction.then : transaction.otherwise, outcome.results)

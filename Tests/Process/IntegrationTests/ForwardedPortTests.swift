@@ -93,7 +93,7 @@ extension ProcessTests {
             #expect(client.isRouted("n3") && !client.isRouted("n2"))
             await client.close()
             try await run("incr visits", prints: "4")
-            try await run("status", exitCode: 2, prints: "no answer from n1\n")
+            try await run("status", exitCode: 1, prints: "no answer from n1\n")
             try await run("node may-stop n3", exitCode: 1)
         }
 

@@ -62,9 +62,10 @@ import Testing
 
     @Test func silenceAloneIsNotCritical() throws {
         var cluster = try ObservedCluster(nodes: 2)
-        for name in ["n1", "n2"] {
+        for (name, exitCode) in [("n1", Int32(1)), ("n2", 2)] {
             cluster.silence(name, hasEnded: true)
-            #expect(StatusReport(cluster.status).failure?.exitCode == 2)
+            #expect(StatusReport(cluster.status).failure?.exitCode == exitCode)
+            #expect(StatusReport(cluster.status).readinessFailure?.exitCode == 2)
         }
     }
 

@@ -15,8 +15,9 @@ struct StatusCommand: AsyncParsableCommand {
             and how many shards move. Last come the recent events, such as failovers, restarts and flushes. The \
             text is shortened to one screen.
 
-            The exit code is 3 if a problem is critical, 2 if a node does not answer or refuses, and otherwise 0. \
-            With --wait-ready it tells only whether all shards are served.
+            The exit code is 2 if no node answers or a node refuses the command. Otherwise it is 3 if a problem is \
+            critical, 1 if some nodes do not answer, and 0 in all other cases. With --wait-ready it is 0 if all \
+            shards are served, and 2 if not.
 
             EXAMPLES
               shardkv status

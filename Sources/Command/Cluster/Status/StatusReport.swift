@@ -6,6 +6,7 @@ import KVWire
 
 /// The output and exit code of `shardkv status`.
 struct StatusReport {
+    static let degradedExitCode: Int32 = 1
     static let criticalExitCode: Int32 = 3
 
     // The row limit of each section. The table of nodes gets the rest of the screen.
@@ -45,13 +46,16 @@ struct StatusReport {
             return CommandFailure(screen.shortened("refused by \(refusing): check \(advice) and the nodes' addresses"))
         }
         let critical = Set(problems.filter { $0.severity == .critical }.map(\.kind.rawValue)).sorted()
-        // If no node answers, the cause may be on this machine, so it is not reported as critical.
+        // If no node answers, the cause may be on this machine, so that is an error and not a verdict.
         if !critical.isEmpty, !status.statuses.isEmpty {
             let message = "critical problems: \(critical.joined(separator: ", "))"
             return CommandFailure(screen.shortened(message), exitCode: Self.criticalExitCode)
         }
         let silent = status.nodes.filter(\.isSilent).map(\.name).joined(separator: ", ")
-        return silent.isEmpty ? nil : CommandFailure(screen.shortened("no answer from \(silent)"))
+        if silent.isEmpty { return nil }
+        let message = screen.shortened("no answer from \(silent)")
+        if status.statuses.isEmpty { return CommandFailure(message) }
+        return CommandFailure(message, exitCode: Self.degradedExitCode)
     }
 
     /// As `failure`, for `--wait-ready`, which asks only whether all shards are served.
