@@ -20,6 +20,9 @@ struct RootCommand: AsyncParsableCommand {
               shardkv get greeting
               shardkv status
 
+            SHELL COMPLETION (bash, zsh or fish)
+              source <(shardkv --generate-completion-script bash)
+
             EXIT CODE
               0   success
               1   a negative answer: no value, a refused condition or limit, a node is down

@@ -1,6 +1,8 @@
 import ArgumentParser
 import KVOperations
+import KVRedisKeys
 import KVStatus
+import KVWire
 import ShardKV
 
 struct KeysCommand: AsyncParsableCommand {
@@ -11,8 +13,12 @@ struct KeysCommand: AsyncParsableCommand {
             Prints one key per line, unordered, and quoted where shardkv shell would need it. A key that exists \
             throughout the scan appears at least once; after a failover or a shard move it may appear again.
 
+            The list of all keys shows a Redis key as 'database 0: KEY'. Use --database to list only the names in one \
+            Redis database, or to search it by prefix.
+
             EXAMPLES
               shardkv keys session: | wc -l
+              shardkv keys session: --database 0
               shardkv keys --sizes | sort -rn | head     # the largest values
             """
     )
@@ -45,18 +51,30 @@ struct KeysCommand: AsyncParsableCommand {
             var isEmpty = true
             for try await item in try access.keys(withPrefix: RawArgument.bytes(of: wanted)) {
                 isEmpty = false
-                if json.isOn {
-                    lines += KeyDocument(key: item.key, valueBytes: item.valueBytes).jsonLine
-                } else {
-                    if sizes { lines += "\(item.valueBytes)\t".utf8 }
-                    lines += Quoting.reply(item.key) + [UInt8(ascii: "\n")]
-                }
+                lines += wanted.isEmpty && database.number == nil ? line(ofRecord: item) : line(item.key, item)
                 guard lines.count >= Self.bufferBytes else { continue }
                 try StandardStream.output.write(lines)
                 lines = []
             }
             try StandardStream.output.write(lines)
             if isEmpty, wanted.last == "*" { StandardStream.note("a prefix is not a pattern: leave out the *") }
+            if isEmpty, !wanted.isEmpty, database.number == nil {
+                StandardStream.hint("no native key has this prefix; to search a Redis database, add --database")
+            }
         }
+    }
+
+    /// Formats any record of the cluster. Returns no bytes for the internal records of a Redis database.
+    private func line(ofRecord item: Scan.Item) -> [UInt8] {
+        if let key = RedisKey(record: item.key) { return line(key.name, item, database: key.partition.database) }
+        let isInternal = RedisPartition(ofRecord: item.key).map { item.key.starts(with: $0.tag + "!".utf8) } ?? false
+        return isInternal ? [] : line(item.key, item)
+    }
+
+    private func line(_ key: [UInt8], _ item: Scan.Item, database: Int? = nil) -> [UInt8] {
+        if json.isOn { return KeyDocument(key: key, database: database, valueBytes: item.valueBytes).jsonLine }
+        var label = sizes ? "\(item.valueBytes)\t" : ""
+        if let database { label += "database \(database): " }
+        return Array(label.utf8) + Quoting.line([Quoting.reply(key)])
     }
 }

@@ -7,6 +7,7 @@ import ShardKV
 struct KeyDocument: Encodable {
     private var key: String?
     private var keyBase64: String?
+    private var database: Int?
     private var value: String?
     private var valueBase64: String?
     private var version: String?
@@ -26,8 +27,9 @@ struct KeyDocument: Encodable {
         self.found = found
     }
 
-    init(key: [UInt8], valueBytes: Int) {
+    init(key: [UInt8], database: Int?, valueBytes: Int) {
         self.init(key: key)
+        self.database = database
         self.valueBytes = valueBytes
     }
 

@@ -18,6 +18,7 @@ struct ExplainCommand: AsyncParsableCommand {
 
             EXAMPLES
               shardkv explain greeting
+              shardkv explain session:17 --database 0
             """
     )
 
@@ -29,15 +30,17 @@ struct ExplainCommand: AsyncParsableCommand {
 
     @OptionGroup var json: JSONOption
 
+    @OptionGroup var database: DatabaseOption
+
     @OptionGroup var options: ClientOptions
 
     func run() async throws {
-        let key = RawArgument.bytes(of: key)
         try await options.withSession { session throws(CommandFailure) in
             _ = try await session.shardMap()
+            let record = try await database.scope(in: session).record(of: RawArgument.bytes(of: key))
             let (text, isAnswered): (String, Bool)
             do throws(ShardKVError) {
-                (text, isAnswered) = try await explain(session.client, key)
+                (text, isAnswered) = try await explain(session.client, record)
             } catch { throw CommandFailure(error) }
             try StandardStream.output.write(text)
             if !isAnswered { throw CommandFailure("no replica of the key answered; shardkv status shows the nodes") }
