@@ -3941,7 +3941,7 @@ const ProtobufCMessageDescriptor kv__get_top_response__descriptor =
   (ProtobufCMessageInit) kv__get_top_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__settings__field_descriptors[9] =
+static const ProtobufCFieldDescriptor kv__settings__field_descriptors[11] =
 {
   {
     "durability",
@@ -4051,22 +4051,48 @@ static const ProtobufCFieldDescriptor kv__settings__field_descriptors[9] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "first_backup_ms",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Settings, first_backup_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "recovery_window_short",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Settings, recovery_window_short),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__settings__field_indices_by_name[] = {
   8,   /* field[8] = continuous_backups */
   6,   /* field[6] = database_limits */
   0,   /* field[0] = durability */
+  9,   /* field[9] = first_backup_ms */
   5,   /* field[5] = format */
   4,   /* field[4] = last_backup_ms */
   1,   /* field[1] = max_key_bytes */
   2,   /* field[2] = max_value_bytes */
   7,   /* field[7] = protected_databases */
+  10,   /* field[10] = recovery_window_short */
   3,   /* field[3] = revision */
 };
 static const ProtobufCIntRange kv__settings__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 0, 11 }
 };
 const ProtobufCMessageDescriptor kv__settings__descriptor =
 {
@@ -4076,7 +4102,7 @@ const ProtobufCMessageDescriptor kv__settings__descriptor =
   "Kv__Settings",
   "kv",
   sizeof(Kv__Settings),
-  9,
+  11,
   kv__settings__field_descriptors,
   kv__settings__field_indices_by_name,
   1,  kv__settings__number_ranges,
@@ -4134,7 +4160,7 @@ const ProtobufCMessageDescriptor kv__database_limit__descriptor =
   (ProtobufCMessageInit) kv__database_limit__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__change_settings_request__field_descriptors[11] =
+static const ProtobufCFieldDescriptor kv__change_settings_request__field_descriptors[13] =
 {
   {
     "durability",
@@ -4257,6 +4283,30 @@ static const ProtobufCFieldDescriptor kv__change_settings_request__field_descrip
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "first_backup_ms",
+    11,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ChangeSettingsRequest, first_backup_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "recovery_window_short",
+    12,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ChangeSettingsRequest, recovery_window_short),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "backup_path",
     20,
     PROTOBUF_C_LABEL_NONE,
@@ -4270,23 +4320,25 @@ static const ProtobufCFieldDescriptor kv__change_settings_request__field_descrip
   },
 };
 static const unsigned kv__change_settings_request__field_indices_by_name[] = {
-  10,   /* field[10] = backup_path */
+  12,   /* field[12] = backup_path */
   8,   /* field[8] = continuous_backups */
   9,   /* field[9] = continuous_backups_ended */
   5,   /* field[5] = database_limits */
   0,   /* field[0] = durability */
+  10,   /* field[10] = first_backup_ms */
   4,   /* field[4] = format */
   3,   /* field[3] = last_backup_ms */
   1,   /* field[1] = max_key_bytes */
   2,   /* field[2] = max_value_bytes */
   6,   /* field[6] = protect */
+  11,   /* field[11] = recovery_window_short */
   7,   /* field[7] = unprotect */
 };
 static const ProtobufCIntRange kv__change_settings_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 20, 10 },
-  { 0, 11 }
+  { 20, 12 },
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
 {
@@ -4296,7 +4348,7 @@ const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
   "Kv__ChangeSettingsRequest",
   "kv",
   sizeof(Kv__ChangeSettingsRequest),
-  11,
+  13,
   kv__change_settings_request__field_descriptors,
   kv__change_settings_request__field_indices_by_name,
   2,  kv__change_settings_request__number_ranges,

@@ -36,7 +36,9 @@ extension SettingsReport {
             format: settings.format,
             databaseLimits: DatabaseLimit.list(settings.databaseLimits),
             protectedDatabases: settings.protectedDatabases,
-            continuousBackups: settings.hasContinuousBackups
+            continuousBackups: settings.hasContinuousBackups,
+            firstBackupMilliseconds: settings.firstBackupMilliseconds ?? 0,
+            recoveryWindowShort: settings.isRecoveryWindowShort
         )
     }
 
@@ -67,6 +69,8 @@ extension ChangeSettingsRequest {
             format: format == 0 ? nil : format
         )
         change.lastBackupMilliseconds = lastBackupMilliseconds == 0 ? nil : lastBackupMilliseconds
+        change.firstBackupMilliseconds = firstBackupMilliseconds == 0 ? nil : firstBackupMilliseconds
+        change.isRecoveryWindowShort = recoveryWindowShort
         for limit in databaseLimits { change.databaseLimits[limit.database] = limit.bytes }
         // The path is shown to administrators, so it must not look like an option or contain terminal escapes.
         let isPrintable = backupPath.unicodeScalars.allSatisfy { $0.properties.generalCategory != .control }

@@ -60,6 +60,11 @@ package struct ClusterStatus: Sendable {
         settings.flatMap { $0.lastBackupMilliseconds == 0 ? nil : $0.lastBackupMilliseconds }
     }
 
+    /// The start of the recovery window, in milliseconds since 1970, or nil if no series of backups has reported it.
+    package var firstBackupMilliseconds: UInt64? {
+        settings.flatMap { $0.firstBackupMilliseconds == 0 ? nil : $0.firstBackupMilliseconds }
+    }
+
     /// Whether a node did not answer although another node still hears from it. It may have failed just now, so the
     /// caller should ask the others again after `noticeMilliseconds`.
     package var isContradictory: Bool { nodes.contains { $0.isSilent && witness(of: $0.name) != nil } }

@@ -55,6 +55,7 @@ extension Problem {
         case scriptFails = "script_fails"
         case shardingUnfinished = "sharding_unfinished"
         case backupsBehind = "backups_behind"
+        case recoveryWindowShort = "recovery_window_short"
 
         // Risks from a further failure, and the placement of replicas.
         case etcdMemberDown = "etcd_member_down"
@@ -189,6 +190,15 @@ extension Problem {
             "the continuous backups " + (hasAny ? "are over five minutes behind" : "can restore nothing"),
             remedy: "read the log of shardkv backup --follow (journalctl -u shardkv-backup); if you have ended them, "
                 + "run shardkv settings --backups-ended"
+        )
+    }
+
+    package static var recoveryWindowShort: Problem {
+        Problem(
+            .recoveryWindowShort,
+            .warning,
+            "the recovery window of the backups is shorter than configured",
+            remedy: "enlarge the backup volume, or lower --keep or --every"
         )
     }
 

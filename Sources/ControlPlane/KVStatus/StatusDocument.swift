@@ -22,6 +22,7 @@ private struct StatusDocument: Encodable {
     @Nullable var survives: ToleranceDocument?
     @Nullable var settings: SettingsDocument?
     @Nullable var lastBackupAtMs: ExactInteger?
+    @Nullable var firstBackupAtMs: ExactInteger?
     let continuousBackups: Bool
     let databases: [DatabaseDocument]
     let events: [EventDocument]
@@ -42,6 +43,7 @@ private struct StatusDocument: Encodable {
         survives = status.faultTolerance.map(ToleranceDocument.init)
         settings = status.settings.map(SettingsDocument.init)
         lastBackupAtMs = status.lastBackupMilliseconds.map { ExactInteger($0) }
+        firstBackupAtMs = status.firstBackupMilliseconds.map { ExactInteger($0) }
         continuousBackups = status.settings?.continuousBackups ?? false
         let used = status.statuses.flatMap(\.databases).map(\.database)
         let limited = status.settings?.databaseLimits.map(\.database) ?? []

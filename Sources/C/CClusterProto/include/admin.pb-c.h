@@ -833,10 +833,18 @@ struct  Kv__Settings
    * Backups are continuous, so last_backup_ms should be under five minutes old.
    */
   protobuf_c_boolean continuous_backups;
+  /*
+   * The earliest time that the series of backups can restore, in milliseconds since 1970, or 0 if it is unknown.
+   */
+  uint64_t first_backup_ms;
+  /*
+   * The series keeps less history than it is configured to.
+   */
+  protobuf_c_boolean recovery_window_short;
 };
 #define KV__SETTINGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__settings__descriptor) \
-    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0, 0,NULL, 0,NULL, 0 }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0, 0,NULL, 0,NULL, 0, 0, 0 }
 
 
 /*
@@ -900,13 +908,18 @@ struct  Kv__ChangeSettingsRequest
   protobuf_c_boolean continuous_backups;
   protobuf_c_boolean continuous_backups_ended;
   /*
+   * These are recorded together with last_backup_ms. See Settings.
+   */
+  uint64_t first_backup_ms;
+  protobuf_c_boolean recovery_window_short;
+  /*
    * With last_backup_ms: the absolute path of the backup or series on its host. It is used in the advice after a loss.
    */
   char *backup_path;
 };
 #define KV__CHANGE_SETTINGS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__change_settings_request__descriptor) \
-    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0, (char *)protobuf_c_empty_string }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string }
 
 
 /*

@@ -175,6 +175,9 @@ struct StatusReport {
             let subject = settings.continuousBackups ? "restorable up to" : "last backup"
             let backup = status.lastBackupMilliseconds.map { CalendarTime(milliseconds: $0).withAge() }
             lines.append("\(subject): \(backup ?? "none recorded")")
+            if let first = status.firstBackupMilliseconds {
+                lines.append("recovery window: back to \(CalendarTime(milliseconds: first).withAge())")
+            }
         }
         let limited = status.statuses.filter { $0.memoryBudgetBytes > 0 }
         if let fullest = limited.max(by: { Self.share($0) < Self.share($1) }) {

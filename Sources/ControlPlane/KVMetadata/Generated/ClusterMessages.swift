@@ -1611,6 +1611,10 @@ package struct SettingsReport: GeneratedMessage, Hashable {
     package var protectedDatabases: [Int]
     /// Backups are continuous, so last_backup_ms should be under five minutes old.
     package var continuousBackups: Bool
+    /// The earliest time that the series of backups can restore, in milliseconds since 1970, or 0 if it is unknown.
+    package var firstBackupMilliseconds: UInt64
+    /// The series keeps less history than it is configured to.
+    package var recoveryWindowShort: Bool
 
     package init(
         durability: DurabilityLevel = .sameLevel,
@@ -1621,7 +1625,9 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         format: Int = 0,
         databaseLimits: [DatabaseLimit] = [],
         protectedDatabases: [Int] = [],
-        continuousBackups: Bool = false
+        continuousBackups: Bool = false,
+        firstBackupMilliseconds: UInt64 = 0,
+        recoveryWindowShort: Bool = false
     ) {
         self.durability = durability
         self.maxKeyBytes = maxKeyBytes
@@ -1632,6 +1638,8 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         self.databaseLimits = databaseLimits
         self.protectedDatabases = protectedDatabases
         self.continuousBackups = continuousBackups
+        self.firstBackupMilliseconds = firstBackupMilliseconds
+        self.recoveryWindowShort = recoveryWindowShort
     }
 
     package init(_ message: Kv__Settings) {
@@ -1644,10 +1652,12 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         self.databaseLimits = UnsafeBufferPointer(start: message.database_limits, count: message.n_database_limits).map { DatabaseLimit($0!.pointee) }
         self.protectedDatabases = UnsafeBufferPointer(start: message.protected_databases, count: message.n_protected_databases).map { Int(clamping: $0) }
         self.continuousBackups = message.continuous_backups != 0
+        self.firstBackupMilliseconds = message.first_backup_ms
+        self.recoveryWindowShort = message.recovery_window_short != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 62
+        var count = 75
         count += 7 * self.databaseLimits.count
         for element in self.databaseLimits { count += element.maxEncodedBytes }
         count += 7 * self.protectedDatabases.count
@@ -1677,6 +1687,8 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         message.n_protected_databases = self.protectedDatabases.count
         message.protected_databases = arena.list(self.protectedDatabases) { element, arena in UInt32(clamping: element) }
         message.continuous_backups = self.continuousBackups ? 1 : 0
+        message.first_backup_ms = self.firstBackupMilliseconds
+        message.recovery_window_short = self.recoveryWindowShort ? 1 : 0
         return message
     }
 }
@@ -1744,6 +1756,9 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
     /// other backups are ignored, until a request has continuous_backups_ended.
     package var continuousBackups: Bool
     package var continuousBackupsEnded: Bool
+    /// These are recorded together with last_backup_ms. See Settings.
+    package var firstBackupMilliseconds: UInt64
+    package var recoveryWindowShort: Bool
     /// With last_backup_ms: the absolute path of the backup or series on its host. It is used in the advice after a loss.
     package var backupPath: String
 
@@ -1758,6 +1773,8 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         unprotect: [Int] = [],
         continuousBackups: Bool = false,
         continuousBackupsEnded: Bool = false,
+        firstBackupMilliseconds: UInt64 = 0,
+        recoveryWindowShort: Bool = false,
         backupPath: String = ""
     ) {
         self.durability = durability
@@ -1770,6 +1787,8 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         self.unprotect = unprotect
         self.continuousBackups = continuousBackups
         self.continuousBackupsEnded = continuousBackupsEnded
+        self.firstBackupMilliseconds = firstBackupMilliseconds
+        self.recoveryWindowShort = recoveryWindowShort
         self.backupPath = backupPath
     }
 
@@ -1784,11 +1803,13 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         self.unprotect = UnsafeBufferPointer(start: message.unprotect, count: message.n_unprotect).map { Int(clamping: $0) }
         self.continuousBackups = message.continuous_backups != 0
         self.continuousBackupsEnded = message.continuous_backups_ended != 0
+        self.firstBackupMilliseconds = message.first_backup_ms
+        self.recoveryWindowShort = message.recovery_window_short != 0
         self.backupPath = String(cString: message.backup_path!)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 69
+        var count = 82
         count += 7 * self.databaseLimits.count
         for element in self.databaseLimits { count += element.maxEncodedBytes }
         count += 7 * self.protect.count
@@ -1822,6 +1843,8 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         message.unprotect = arena.list(self.unprotect) { element, arena in UInt32(clamping: element) }
         message.continuous_backups = self.continuousBackups ? 1 : 0
         message.continuous_backups_ended = self.continuousBackupsEnded ? 1 : 0
+        message.first_backup_ms = self.firstBackupMilliseconds
+        message.recovery_window_short = self.recoveryWindowShort ? 1 : 0
         message.backup_path = arena.text(self.backupPath)
         return message
     }

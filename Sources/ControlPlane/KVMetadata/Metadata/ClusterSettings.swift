@@ -37,6 +37,10 @@ package struct ClusterSettings: Sendable, Hashable {
     package private(set) var hasContinuousBackups = false
     /// The path of the last recorded backup or series, on the host that took it.
     package private(set) var backupPath: String?
+    /// The earliest time that the series of backups can restore, in milliseconds since 1970.
+    package private(set) var firstBackupMilliseconds: UInt64?
+    /// Whether the series keeps less history than it is configured to.
+    package private(set) var isRecoveryWindowShort = false
     /// The Redis databases that refuse flushes, in ascending order.
     package private(set) var protectedDatabases: [Int] = []
     /// The most bytes that a Redis database may take at each node, for the databases that have a limit.
@@ -60,10 +64,12 @@ package struct ClusterSettings: Sendable, Hashable {
         next.storedLimits.maxValueBytes = max(storedLimits.maxValueBytes, next.limits.maxValueBytes)
         next.hasContinuousBackups = change.hasContinuousBackups ?? hasContinuousBackups
         // A backup by hand must not hide that the continuous ones fail.
-        if change.hasContinuousBackups == true {
-            next.lastBackupMilliseconds = change.lastBackupMilliseconds
-        } else if !next.hasContinuousBackups {
-            next.lastBackupMilliseconds = change.lastBackupMilliseconds ?? lastBackupMilliseconds
+        let recordsBackup =
+            change.hasContinuousBackups == true || !next.hasContinuousBackups && change.lastBackupMilliseconds != nil
+        if recordsBackup { next.lastBackupMilliseconds = change.lastBackupMilliseconds }
+        if recordsBackup || change.hasContinuousBackups == false {
+            next.firstBackupMilliseconds = change.firstBackupMilliseconds
+            next.isRecoveryWindowShort = change.isRecoveryWindowShort
         }
         if change.lastBackupMilliseconds != nil, change.hasContinuousBackups == true || !next.hasContinuousBackups {
             next.backupPath = change.backupPath
@@ -152,6 +158,8 @@ package struct SettingsChange: Sendable, Hashable {
     package var maxValueBytes: Int?
     /// Set only by `shardkv backup`, which has no other change.
     package var lastBackupMilliseconds: UInt64?
+    package var firstBackupMilliseconds: UInt64?
+    package var isRecoveryWindowShort = false
     package var hasContinuousBackups: Bool?
     package var backupPath: String?
     /// The Redis databases that are to refuse flushes, and those that are to allow them again.
@@ -231,6 +239,8 @@ extension ClusterSettings: RegistryValue {
         format = try fields.takeIfPresent("dataFormat") ?? Self.firstFormat
         nodes = try fields.take("nodes")
         lastBackupMilliseconds = try fields.takeIfPresent("lastBackupMilliseconds")
+        firstBackupMilliseconds = try fields.takeIfPresent("firstBackupMilliseconds")
+        isRecoveryWindowShort = try fields.takeIfPresent("recoveryWindowShort") ?? false
         databaseLimits = try fields.takeIfPresent("databaseLimits") ?? [:]
         hasContinuousBackups = try fields.takeIfPresent("continuousBackups") ?? false
         protectedDatabases = try fields.takeIfPresent("protectedDatabases") ?? []
@@ -254,6 +264,8 @@ extension ClusterSettings: RegistryValue {
         fields.put("continuousBackups", hasContinuousBackups ? true : nil)
         fields.put("protectedDatabases", protectedDatabases.isEmpty ? nil : protectedDatabases)
         fields.put("backupPath", backupPath)
+        fields.put("firstBackupMilliseconds", firstBackupMilliseconds)
+        fields.put("recoveryWindowShort", isRecoveryWindowShort ? true : nil)
     }
 }
 

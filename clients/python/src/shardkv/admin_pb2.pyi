@@ -53,30 +53,34 @@ class ChangePolicyRequest(_message.Message):
     def __init__(self, mode: _Optional[_Union[PlacementMode, str]] = ..., replicas: _Optional[int] = ..., min_members: _Optional[int] = ..., replace_after_ms: _Optional[int] = ..., pause_ms: _Optional[int] = ..., remove: _Optional[_Iterable[str]] = ..., add: _Optional[_Iterable[str]] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., shard_map: _Optional[str] = ..., dry_run: bool = ...) -> None: ...
 
 class ChangeSettingsRequest(_message.Message):
-    __slots__ = ["backup_path", "continuous_backups", "continuous_backups_ended", "database_limits", "durability", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "protect", "unprotect"]
+    __slots__ = ["backup_path", "continuous_backups", "continuous_backups_ended", "database_limits", "durability", "first_backup_ms", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "protect", "recovery_window_short", "unprotect"]
     BACKUP_PATH_FIELD_NUMBER: _ClassVar[int]
     CONTINUOUS_BACKUPS_ENDED_FIELD_NUMBER: _ClassVar[int]
     CONTINUOUS_BACKUPS_FIELD_NUMBER: _ClassVar[int]
     DATABASE_LIMITS_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
+    FIRST_BACKUP_MS_FIELD_NUMBER: _ClassVar[int]
     FORMAT_FIELD_NUMBER: _ClassVar[int]
     LAST_BACKUP_MS_FIELD_NUMBER: _ClassVar[int]
     MAX_KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
     PROTECT_FIELD_NUMBER: _ClassVar[int]
+    RECOVERY_WINDOW_SHORT_FIELD_NUMBER: _ClassVar[int]
     UNPROTECT_FIELD_NUMBER: _ClassVar[int]
     backup_path: str
     continuous_backups: bool
     continuous_backups_ended: bool
     database_limits: _containers.RepeatedCompositeFieldContainer[DatabaseLimit]
     durability: Durability
+    first_backup_ms: int
     format: int
     last_backup_ms: int
     max_key_bytes: int
     max_value_bytes: int
     protect: _containers.RepeatedScalarFieldContainer[int]
+    recovery_window_short: bool
     unprotect: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protect: _Optional[_Iterable[int]] = ..., unprotect: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ..., continuous_backups_ended: bool = ..., backup_path: _Optional[str] = ...) -> None: ...
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protect: _Optional[_Iterable[int]] = ..., unprotect: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ..., continuous_backups_ended: bool = ..., first_backup_ms: _Optional[int] = ..., recovery_window_short: bool = ..., backup_path: _Optional[str] = ...) -> None: ...
 
 class ConnectionUsage(_message.Message):
     __slots__ = ["bytes", "count", "ended_for_memory", "limit", "limit_bytes", "reserved", "turned_away"]
@@ -554,26 +558,30 @@ class ReplicaMove(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., source: _Optional[str] = ..., target: _Optional[str] = ...) -> None: ...
 
 class Settings(_message.Message):
-    __slots__ = ["continuous_backups", "database_limits", "durability", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "protected_databases", "revision"]
+    __slots__ = ["continuous_backups", "database_limits", "durability", "first_backup_ms", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "protected_databases", "recovery_window_short", "revision"]
     CONTINUOUS_BACKUPS_FIELD_NUMBER: _ClassVar[int]
     DATABASE_LIMITS_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
+    FIRST_BACKUP_MS_FIELD_NUMBER: _ClassVar[int]
     FORMAT_FIELD_NUMBER: _ClassVar[int]
     LAST_BACKUP_MS_FIELD_NUMBER: _ClassVar[int]
     MAX_KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
     PROTECTED_DATABASES_FIELD_NUMBER: _ClassVar[int]
+    RECOVERY_WINDOW_SHORT_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     continuous_backups: bool
     database_limits: _containers.RepeatedCompositeFieldContainer[DatabaseLimit]
     durability: Durability
+    first_backup_ms: int
     format: int
     last_backup_ms: int
     max_key_bytes: int
     max_value_bytes: int
     protected_databases: _containers.RepeatedScalarFieldContainer[int]
+    recovery_window_short: bool
     revision: int
-    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protected_databases: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ...) -> None: ...
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protected_databases: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ..., first_backup_ms: _Optional[int] = ..., recovery_window_short: bool = ...) -> None: ...
 
 class ShardStatus(_message.Message):
     __slots__ = ["awaited", "bytes", "copied_bytes", "copied_keys", "copy_elapsed_ms", "copy_remaining_ms", "digest", "epoch", "ids_refused_ms", "joining", "keys", "last_version", "members", "shard", "source", "state", "tombstones"]

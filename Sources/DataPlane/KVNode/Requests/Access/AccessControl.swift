@@ -240,6 +240,8 @@ final class AccessControl: Authenticator {
             recording.backupPath = change.backupPath
             recording.continuousBackups = change.continuousBackups
             recording.continuousBackupsEnded = change.continuousBackupsEnded
+            recording.firstBackupMilliseconds = change.firstBackupMilliseconds
+            recording.recoveryWindowShort = change.recoveryWindowShort
             return change == recording
         }
         if case .watch(let watch) = request, let feed = Feed(key: watch.key, isPrefix: watch.isPrefix) {

@@ -186,17 +186,21 @@ final class StatusReporter: Sendable {
         {
             problems.append(.overloaded(at: node.name, largestPart: largest.name))
         }
-        problems += largeDatabases + stalledCopies + lateBackups
+        problems += largeDatabases + stalledCopies + backupProblems
         if !inputs.mapError.isEmpty { problems.append(.mapRefused(at: node.name, inputs.mapError)) }
         problems += MembershipProblems(node: node).find(in: membership, plannerOutcome: inputs.plannerOutcome)
         return problems.merged
     }
 
-    private var lateBackups: [Problem] {
+    private var backupProblems: [Problem] {
         let settings = node.settings.value
         let reached = WallTime(milliseconds: settings.lastBackupMilliseconds ?? 0)
-        guard settings.hasContinuousBackups, node.clock.wall.milliseconds(since: reached) > 300_000 else { return [] }
-        return [.backupsBehind(hasAny: settings.lastBackupMilliseconds != nil)]
+        var problems: [Problem] = []
+        if settings.hasContinuousBackups, node.clock.wall.milliseconds(since: reached) > 300_000 {
+            problems.append(.backupsBehind(hasAny: settings.lastBackupMilliseconds != nil))
+        }
+        if settings.isRecoveryWindowShort { problems.append(.recoveryWindowShort) }
+        return problems
     }
 
     private var stalledCopies: [Problem] {
