@@ -22,6 +22,9 @@ struct BackupCommand: AsyncParsableCommand {
             With --follow it runs until it is stopped. It writes the changes of all shards into a file every 10 s, \
             takes full backups beside those, and runs --copy for each. shardkv restore --at then goes back to any time.
 
+            If space is short, --keep and --follow delete the oldest backups early, but only after a newer full backup \
+            has been verified. The volume needs room for at least two full backups.
+
             EXAMPLES
               shardkv backup /backups/monday
               shardkv log check /backups/monday
@@ -77,7 +80,21 @@ struct BackupCommand: AsyncParsableCommand {
         let directory: String?
     }
 
+    /// Words that are subcommands of other backup tools.
+    private static let subcommandWords: Set<String> = [
+        "cancel", "check", "clean", "cleanup", "copy", "create", "delete", "describe", "export", "follow", "get",
+        "help",
+        "history", "import", "info", "init", "inspect", "list", "log", "logs", "ls", "new", "now", "prune", "remove",
+        "restore", "rm", "run", "save", "schedule", "setup", "show", "start", "status", "stop", "take", "verify",
+    ]
+
     func validate() throws {
+        if Self.subcommandWords.contains(directory.lowercased()) {
+            throw ValidationError(
+                "shardkv backup has no subcommand '\(directory)'. To list or verify backups, run shardkv log check "
+                    + "DIRECTORY. To back up into a directory with this name, write ./\(directory)"
+            )
+        }
         if let keep, keep < 1 { throw ValidationError("--keep must be 1 or more") }
         if every != nil, !follow { throw ValidationError("--every needs --follow") }
         if let every, every < .seconds(10) { throw ValidationError("--every must be at least 10s") }
@@ -95,7 +112,9 @@ struct BackupCommand: AsyncParsableCommand {
         if follow { return try await runContinuously() }
         let backup = try await options.withSession { session throws(CommandFailure) in
             try await transferOptions.withTransfer { transfer throws(CommandFailure) in
-                try await Backup(session, transfer, staleAllowed: stale).take(into: directory, keeping: keep)
+                try await Backup(session, transfer, staleAllowed: stale).take(into: directory, keeping: keep) {
+                    StandardStream.note($0.onOneLine)
+                }
             }
         }
         if backup.doubt == .reportedLoss {
@@ -120,10 +139,14 @@ struct BackupCommand: AsyncParsableCommand {
         )
         try await options.withSession { session throws(CommandFailure) in
             guard session.node == nil else { throw CommandFailure("--follow needs all nodes: leave out --node") }
-            let backups = try await transferOptions.withTransfer { transfer throws(CommandFailure) in
-                try await ContinuousBackups(in: directory, session, transfer, schedule) {
-                    StandardStream.note($0.onOneLine)
-                }
+            let backups = try await ContinuousBackups(
+                in: directory,
+                session,
+                options.connector(),
+                schedule,
+                giveUpAfter: transferOptions.giveUpAfter
+            ) {
+                StandardStream.note($0.onOneLine)
             }
             try await backups.run()
         }

@@ -12,8 +12,6 @@ package struct Backup {
     /// Returns the positions that the rounds have reached. A member may give a later snapshot a lower position if no
     /// record lies between the two, and the next round would then not seem to continue this backup.
     package var earlierPositions: @Sendable () -> [Version] = { [] }
-    /// How many bytes of the volume must stay free.
-    var reservedBytes = 0
 
     private let session: any TransferSession
     private let transfer: Transfer
@@ -27,32 +25,74 @@ package struct Backup {
     }
 
     /// Writes the backup into a new or empty directory, or over an unfinished backup of the same cluster.
-    /// - Parameter keep: if it is set, the directory holds a `BackupSeries`, in which so many backups stay.
-    package func take(into directory: String, keeping keep: Int?) async throws(CommandFailure) -> FinishedBackup {
+    /// - Parameters:
+    ///   - keep: if it is set, the directory holds a `BackupSeries`, in which so many backups stay.
+    ///   - log: receives a line about each backup that is deleted early, and other warnings.
+    package func take(into directory: String, keeping keep: Int?, log: @escaping @Sendable (String) -> Void)
+        async throws(CommandFailure) -> FinishedBackup
+    {
         guard let keep else { return try await write(to: directory) }
-        return try await add(to: BackupSeries(directory), as: .scheduled, keeping: keep)
+        let series = try BackupSeries(directory)
+        let cluster = try await transfer.retry { try await ShardReader(session).clusterName() }
+        let time = await ClusterTime(session)
+        let volume = BackupVolume(series.path)
+        let retention = BackupRetention(series, of: cluster, on: volume, keep: keep, time: time, log: log)
+        var backup = try await add(to: retention, as: .scheduled)
+        backup.window = (retention.windowStart(of: retention.entries), retention.isShort)
+        return backup
     }
 
-    func add(to series: BackupSeries, as kind: BackupSeries.Kind, keeping keep: Int) async throws(CommandFailure)
-        -> FinishedBackup
-    {
-        do throws(CommandFailure) {
-            var backup = try await write(to: series.unfinishedPath)
-            backup.path = try series.add(backup.label, as: backup.doubt == nil ? kind : .doubtful, keeping: keep)
-            return backup
-        } catch {
-            // The failed backup may have filled a disk that a node shares.
-            try? series.discardUnfinished()
-            throw error
+    func add(to retention: BackupRetention, as kind: BackupSeries.Kind) async throws(CommandFailure) -> FinishedBackup {
+        let path = retention.series.unfinishedPath
+        let volume = retention.volume
+        // A failed backup must release its space.
+        defer { try? retention.series.discardUnfinished() }
+        var backup = try await write(to: path) {
+            try FileDisk(path: path, creates: true)
+        } space: {
+            status,
+            map throws(CommandFailure) in
+            volume.update(from: status, map)
+            // Do not give up any history for a backup that clearly cannot fit.
+            if retention.obtainableBytes < volume.dataBytes / 2 { throw retention.shortage }
+            return BackupWriter.Space(segmentBytes: volume.segmentBytes) { bytes throws(CommandFailure) in
+                guard try retention.makeRoom(for: bytes) else { throw retention.shortage }
+            }
         }
+        let label = backup.label
+        guard label.cluster == retention.cluster else {
+            throw CommandFailure("cluster \(retention.cluster) was replaced during the backup: run it again")
+        }
+        backup.path = try await CommandFailure.catching {
+            try await offload { try retention.add(label, as: label.isDoubtful ? .doubtful : kind) }
+        }
+        return backup
     }
 
     private func write(to path: String) async throws(CommandFailure) -> FinishedBackup {
-        try await write(to: path) { try FileDisk(path: path, creates: true) }
+        try await write(to: path) {
+            try FileDisk(path: path, creates: true)
+        } space: { status, map in
+            let volume = BackupVolume(path)
+            volume.update(from: status, map)
+            return BackupWriter.Space(segmentBytes: volume.segmentBytes) { bytes throws(CommandFailure) in
+                guard volume.availableBytes < bytes else { return }
+                let remaining = max(0, volume.dataBytes - BackupVolume.bytes(at: path)) + bytes
+                throw volume.shortage(of: remaining - volume.availableBytes, for: "the backup")
+            }
+        }
     }
 
     /// - Parameter open: opens the directory, once the cluster has answered.
     package func write(to path: String, open: () throws -> any Disk) async throws(CommandFailure) -> FinishedBackup {
+        try await write(to: path, open: open) { _, _ in nil }
+    }
+
+    private func write(
+        to path: String,
+        open: () throws -> any Disk,
+        space: (ClusterStatus, ShardMap) throws(CommandFailure) -> BackupWriter.Space?
+    ) async throws(CommandFailure) -> FinishedBackup {
         let (map, cluster) = try await transfer.persist { _ throws(CommandFailure) in
             let reader = try await ShardReader(session)
             return (reader.map, try await reader.clusterName())
@@ -60,9 +100,17 @@ package struct Backup {
         let time = await ClusterTime(session)
         var label = BackupLabel(cluster: cluster, takenAt: CalendarTime(milliseconds: time.milliseconds))
         let earlier = earlierPositions()
-        let backup = try BackupWriter(path, label: label, routing: map.routing, time: time, open: open)
-        backup.reservedBytes = reservedBytes
+        let disk: any Disk
+        do { disk = try open() } catch { throw CommandFailure("can't write a backup to \(path): \(error)") }
         let before = await session.status(of: map)
+        let backup = try BackupWriter(
+            path,
+            on: disk,
+            space: space(before, map),
+            label: label,
+            routing: map.routing,
+            time: time
+        )
         let copies = try await copyWithStableLayouts(map, status: before, to: backup)
         label.positions = copies.map(\.position)
         for (index, position) in zip(copies.indices, earlier) where !copies[index].position.isNone {

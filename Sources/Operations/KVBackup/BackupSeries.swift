@@ -10,9 +10,8 @@ import KVOperations
 
 /// The folder of `shardkv backup --keep`: a series of backups, each in a directory that is named after its time.
 ///
-/// A backup is written and removed under the name `shardkv-unfinished`. So whatever is interrupted, every directory
-/// with a date is a whole backup. A *doubtful* backup may lack acknowledged writes. Its name says so, and it never
-/// displaces another kind, so a schedule that goes on after a loss cannot rotate out the backups from before.
+/// A backup is written as `shardkv-unfinished`, and removed as `shardkv-deleted`. So whatever is interrupted, every
+/// directory with a date is a whole backup. `BackupRetention` decides which ones stay.
 ///
 /// With `--follow`, the folder also has the files of an `IncrementalBackupFolder`.
 struct BackupSeries: Sendable {
@@ -70,6 +69,7 @@ struct BackupSeries: Sendable {
     /// The form of a name, with a zero for each digit.
     private static let namePattern = "0000-00-00T00-00-00Z"
     private static let unfinishedName = "shardkv-unfinished"
+    private static let deletedName = "shardkv-deleted"
 
     let path: String
     /// Its lock keeps a second `shardkv backup` out of the folder.
@@ -90,6 +90,7 @@ struct BackupSeries: Sendable {
         }
         folderID = Self.fileID(of: path)
         try discardUnfinished()
+        try discard(Self.deletedName)
     }
 
     /// Throws if the path no longer leads to the open folder, whose files no restore would then find.
@@ -117,40 +118,27 @@ struct BackupSeries: Sendable {
 
     func entries(of cluster: String) -> [Entry] { Self.entries(in: path).filter { $0.cluster == cluster } }
 
-    /// How many bytes continuous backups leave free, because a node may share the volume: a tenth, and at most 4 GiB.
-    var reservedBytes: Int {
-        var system = statvfs()
-        return statvfs(path, &system) == 0
-            ? min(4 << 30, Int(clamping: system.f_blocks) / 10 * Int(system.f_frsize)) : 0
-    }
-
-    /// Gives the finished backup its name, and only then removes old ones (rule A4 of docs/changes.md). Those of
-    /// other clusters stay, so that an empty successor cannot rotate out the backups of a lost cluster.
-    /// - Parameter count: how many backups of this kind stay, including the new one.
-    /// - Returns: the new backup's path.
-    func add(_ label: BackupLabel, as kind: Kind, keeping count: Int) throws(CommandFailure) -> String {
-        let older = entries(of: label.cluster)
+    /// Gives the finished backup at `unfinishedPath` its name.
+    func add(_ label: BackupLabel, as kind: Kind) throws(CommandFailure) -> Entry {
         let name = Self.name(for: label.takenAt, beside: Self.entries(in: path).map(\.name)) + kind.rawValue
         try rename(Self.unfinishedName, to: name)
-        let rivals = older.filter { $0.kind == kind }
-        guard kind != .extra, rivals.count >= count else { return "\(path)/\(name)" }
-        let oldestKept = rivals.suffix(count - 1).first?.name ?? name
-        for old in kind == .doubtful ? rivals : older where old.name < oldestKept && isRemovable(old) {
-            try rename(old.name, to: Self.unfinishedName)
-            try discardUnfinished()
-        }
-        let incrementals = IncrementalBackupFolder(folder)
-        if !incrementals.times.isEmpty, let oldest = entries(of: label.cluster).lazy.compactMap(\.label).first {
-            incrementals.remove(endedBefore: oldest.takenAt.milliseconds, of: label.cluster)
-        }
-        return "\(path)/\(name)"
+        return Entry(name: name, path: "\(path)/\(name)", kind: kind, time: label.takenAt.milliseconds)
     }
 
-    /// Removes the directory at `unfinishedPath`, if there is one. It follows no link.
-    func discardUnfinished() throws(CommandFailure) {
-        guard access(unfinishedPath, F_OK) == 0 else { return }
-        do { try FileManager.default.removeItem(atPath: unfinishedPath) } catch {
-            throw CommandFailure("can't remove \(unfinishedPath): \(error)")
+    func remove(_ entry: Entry) throws(CommandFailure) {
+        try discard(Self.deletedName)
+        UncopiedMarker(of: entry.path).remove()
+        try rename(entry.name, to: Self.deletedName)
+        try discard(Self.deletedName)
+    }
+
+    func discardUnfinished() throws(CommandFailure) { try discard(Self.unfinishedName) }
+
+    /// Removes a directory if it exists. It follows no link.
+    private func discard(_ name: String) throws(CommandFailure) {
+        guard access("\(path)/\(name)", F_OK) == 0 else { return }
+        do { try FileManager.default.removeItem(atPath: "\(path)/\(name)") } catch {
+            throw CommandFailure("can't remove \(path)/\(name): \(error)")
         }
     }
 
@@ -166,7 +154,7 @@ struct BackupSeries: Sendable {
     }
 
     /// False for a link to a backup that is kept elsewhere, and for one that a command such as `restore` is reading.
-    private func isRemovable(_ entry: Entry) -> Bool {
+    func isRemovable(_ entry: Entry) -> Bool {
         var file = stat()
         guard lstat(entry.path, &file) == 0, file.st_mode & S_IFMT == S_IFDIR else { return false }
         return FileDisk.owner(of: entry.path)?.node == LogIdentity.backupNode

@@ -7,32 +7,49 @@ import KVWire
 
 /// Writes a backup in the format of a node's write-ahead log.
 final class BackupWriter {
+    /// How the backup gets its disk space.
+    struct Space {
+        let segmentBytes: Int
+        /// Throws unless so many more bytes may be written.
+        let require: (_ bytes: Int) throws(CommandFailure) -> Void
+    }
+
     private static let flushBytes = 4 << 20
 
     private let time: ClusterTime
-    private let disk: any Disk
     private let log: WriteAheadLog
     private let appender: LogAppender
     private(set) var hasFailed = false
-    /// How many bytes of the volume must stay free.
-    var reservedBytes = 0
+    private let space: Space?
 
-    init(_ directory: String, label: BackupLabel, routing: KeyRouting, time: ClusterTime, open: () throws -> any Disk)
+    /// - Parameter space: nil for a disk without limits.
+    init(
+        _ directory: String,
+        on disk: any Disk,
+        space: Space?,
+        label: BackupLabel,
+        routing: KeyRouting,
+        time: ClusterTime
+    )
         throws(CommandFailure)
     {
         self.time = time
+        self.space = space
         do {
-            disk = try open()
             var configuration = WriteAheadLog.Configuration()
             configuration.reservedSegments = 0
+            if let space { configuration.segmentBytes = space.segmentBytes }
             let identity = LogIdentity(cluster: label.cluster, node: LogIdentity.backupNode)
             try Self.clear(disk, for: identity)
+            try space?.require(configuration.segmentBytes)
             let logReplay = try LogReplay(disk: disk, identity: identity, configuration: configuration)
             while logReplay.loadNext({ _ in }) {}
             log = try logReplay.start(now: 0)
             log.note(routing)
             log.setNote(BackupLabel.timeNote, to: Array("\(label.takenAt.milliseconds)".utf8))
             appender = log.makeAppender()
+        } catch let shortage as CommandFailure where shortage.isVolumeFull {
+            throw shortage
         } catch { throw CommandFailure("can't write a backup to \(directory): \(error)") }
     }
 
@@ -60,9 +77,11 @@ final class BackupWriter {
     func erase(_ shard: Int) { appender.append(.isErased, of: shard) }
 
     private func flush() throws(CommandFailure) {
-        if disk.freeBytes ?? .max < reservedBytes {
+        do throws(CommandFailure) {
+            if let space { try space.require(log.backlog(now: 0).bytes + space.segmentBytes) }
+        } catch {
             hasFailed = true
-            throw CommandFailure("the backup is not complete: its volume is nearly full")
+            throw error
         }
         if !log.flush(now: 0) || log.state != .healthy {
             hasFailed = true

@@ -18,16 +18,27 @@ package struct FinishedBackup: Sendable {
     package let recordCount: Int
     /// Nil for a good backup.
     package let doubt: Doubt?
+    /// The recovery window of the series, with its start in milliseconds since 1970. It is nil for a single backup.
+    var window: (start: UInt64?, isShort: Bool)?
 
     /// Runs a shell command with the variables `BACKUP` and `BACKUP_NAME`. Throws if any step of it fails.
     package func copyOffSite(by command: String) throws(CommandFailure) {
-        guard let outcome = CopyCommand(text: command).run(on: path) else { return }
+        let marker = window.map { _ in UncopiedMarker(of: path) }
+        marker?.create()
+        guard let outcome = CopyCommand(text: command).run(on: path) else {
+            marker?.remove()
+            return
+        }
         throw CommandFailure("the backup in \(path) is complete, but was not copied: the command of --copy \(outcome)")
     }
 
     /// The request that records a good backup in the cluster, or nil for a doubtful one.
     package var recording: ChangeSettingsRequest? {
-        doubt == nil ? ChangeSettingsRequest(lastBackupMilliseconds: label.takenAt.milliseconds) : nil
+        guard doubt == nil else { return nil }
+        var request = ChangeSettingsRequest(lastBackupMilliseconds: label.takenAt.milliseconds)
+        request.firstBackupMilliseconds = window?.start ?? 0
+        request.recoveryWindowShort = window?.isShort ?? false
+        return request
     }
 
     /// Tells the cluster about a good backup, so that its status shows the backup's age.

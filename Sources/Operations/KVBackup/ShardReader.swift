@@ -107,7 +107,8 @@ package struct ShardReader: Sendable {
 
     func clusterName() async throws(CommandFailure) -> String {
         var failure = CommandFailure("UNAVAILABLE: the shard map has no node")
-        for node in map.nodeNames {
+        let nodes = map.nodeNames
+        for node in nodes.filter({ !session.hasFailedRecently($0) }) + nodes.filter(session.hasFailedRecently) {
             do throws(ShardKVError) {
                 return try await session.send(GetStatusRequest(), to: node, timeout: session.timeouts.plain).cluster
             } catch { failure = CommandFailure(error) }

@@ -35,7 +35,9 @@ package struct ClusterSession: Sendable {
         do throws(ShardKVError) { return try await client.fetchShardMap(timeout: timeouts.plain) } catch {
             guard error.code == .deadlineExceeded else { throw CommandFailure(error) }
             let advice = "a new cluster has none until enough nodes run: see shardkv plan --registry REGISTRY"
-            throw CommandFailure("\(CommandFailure(error).message); \(advice)")
+            var failure = CommandFailure("\(CommandFailure(error).message); \(advice)")
+            failure.isTransient = true
+            throw failure
         }
     }
 

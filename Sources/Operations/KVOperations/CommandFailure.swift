@@ -13,6 +13,8 @@ package struct CommandFailure: Error, CustomStringConvertible {
     package var isTransient = false
     /// The cause is a call that failed with the status UNAVAILABLE.
     package var isUnavailable = false
+    /// The cause is a lack of space on the volume that a backup is written to.
+    package var isVolumeFull = false
     /// The cause is a write that was refused, and not applied, because a node or a Redis database is full.
     package var isMemoryFull = false
     /// The cause lies in the keys or values of a request, so requests for other keys may succeed.

@@ -30,10 +30,22 @@ package final class ContinuousBackups: Sendable {
 
     private enum Job { case survey, incremental, fullBackup, incrementalCopy, fullCopy, report }
 
+    private enum IncrementalState {
+        case running
+        /// The last incremental backup lacked space, which only a new full backup can free.
+        case blocked
+        /// That full backup is complete.
+        case resuming
+    }
+
     private struct State {
-        var time: ClusterTime
         var lastIncremental: IncrementalBackup?
         var reportsLoss = false
+        var incrementals = IncrementalState.running
+        /// Whether the last attempt at a full backup failed for lack of space.
+        var isVolumeTooSmall = false
+        /// The cluster that answers in place of ours.
+        var replacement: String?
         /// The last failure of each job that has not succeeded since.
         var failures: [Job: String] = [:]
         /// The jobs that are to run before their next turn.
@@ -46,44 +58,82 @@ package final class ContinuousBackups: Sendable {
     private static let fullSpacing = Duration.seconds(300)
 
     private let session: any TransferSession
+    private let connector: ClusterConnector
     private let options: Options
     private let giveUpAfter: Duration
     private let log: @Sendable (String) -> Void
     private let series: BackupSeries
     private let cluster: String
     private let copier: OffSiteCopier?
-    private let verifier: BackupVerifier
+    private let retention: BackupRetention
     private let startedAt = ContinuousClock.now
     private let state: Mutex<State>
 
-    /// - Throws: if the folder is in use, or the cluster does not answer.
+    /// Waits until the cluster answers.
+    /// - Parameter giveUpAfter: how long an attempt at a full backup may make no progress.
+    /// - Throws: if the folder is in use, or the cluster refuses the connection permanently.
     package init(
         in directory: String,
         _ session: any TransferSession,
-        _ transfer: Transfer,
+        _ connector: ClusterConnector,
         _ options: Options,
+        giveUpAfter: Duration,
         log: @escaping @Sendable (String) -> Void
     ) async throws(CommandFailure) {
         let series = try BackupSeries(directory)
-        let cluster = try await transfer.retry { try await ShardReader(session).clusterName() }
+        let cluster = try await Self.waitForCluster(session, log: log)
         let time = await ClusterTime(session)
         self.series = series
         self.cluster = cluster
         self.session = session
         self.options = options
         self.log = log
-        giveUpAfter = transfer.giveUpAfter
-        copier = options.copyCommand.map {
+        self.connector = connector
+        self.giveUpAfter = giveUpAfter
+        let copier = options.copyCommand.map {
             OffSiteCopier(CopyCommand(text: $0), for: series, of: cluster, now: time.milliseconds)
         }
-        verifier = BackupVerifier(series, log: log)
-        state = Mutex(State(time: time, lastIncremental: IncrementalBackupFolder(series.folder).newest(of: cluster)))
+        self.copier = copier
+        let volume = BackupVolume(series.path, leavesMargin: true)
+        retention = BackupRetention(
+            series,
+            of: cluster,
+            on: volume,
+            keep: options.keep,
+            time: time,
+            copier: copier,
+            log: log
+        )
+        state = Mutex(State(lastIncremental: IncrementalBackupFolder(series.folder).newest(of: cluster)))
+    }
+
+    /// - Returns: the cluster's name.
+    private static func waitForCluster(_ session: any TransferSession, log: (String) -> Void)
+        async throws(CommandFailure) -> String
+    {
+        var loggedAt: ContinuousClock.Instant?
+        while true {
+            do throws(CommandFailure) { return try await ShardReader(session).clusterName() } catch {
+                guard error.isTransient, !Task.isCancelled else { throw error }
+                if loggedAt.map({ $0.duration(to: .now) >= reportInterval }) ?? true {
+                    log("warning: waiting for the cluster: \(error.message)")
+                    loggedAt = .now
+                }
+            }
+            try? await Task.sleep(for: .seconds(1))
+        }
     }
 
     /// Runs until the task is cancelled.
-    /// - Throws: if the folder is replaced. A new process can go on there.
+    /// - Throws: if the folder or the cluster is replaced. A new process can continue with the new one.
     package func run() async throws(CommandFailure) {
         log("following cluster \(cluster) into \(series.path)")
+        for other in Set(BackupSeries.entries(in: series.path).compactMap(\.cluster)).subtracting([cluster]) {
+            log(
+                "warning: \(series.path) also has backups of another cluster, \(other), which are never deleted: "
+                    + "restore them if that cluster was replaced, and then move them away"
+            )
+        }
         await perform(.survey)
         // The rounds need their positions before the first full backup begins.
         await perform(.incremental)
@@ -93,14 +143,20 @@ package final class ContinuousBackups: Sendable {
             Task { await self.repeatJob(job) }
         }
         defer { for task in tasks { task.cancel() } }
-        while (try? await Task.sleep(for: .seconds(1))) != nil { try series.requireSameFolder() }
+        while (try? await Task.sleep(for: .seconds(1))) != nil {
+            try series.requireSameFolder()
+            guard let replacement = state.withLock({ $0.replacement }) else { continue }
+            throw CommandFailure(
+                "cluster \(cluster) was replaced by another cluster, \(replacement). Its backups stay in "
+                    + "\(series.path): restore them if you need them, and start the backups again"
+            )
+        }
     }
 
     // MARK: Jobs
 
-    private var now: UInt64 { state.withLock { $0.time }.milliseconds }
-    /// Later times come from a clock that was wrong.
-    private var horizon: UInt64 { now + 120_000 }
+    private var now: UInt64 { retention.time.milliseconds }
+    private var verifier: BackupVerifier { retention.verifier }
 
     private func wake(_ jobs: Job...) { state.withLock { $0.due.formUnion(jobs) } }
 
@@ -149,26 +205,60 @@ package final class ContinuousBackups: Sendable {
         let map = try await session.shardMap()
         let status = await session.status(of: map)
         let time = await ClusterTime(session)
-        state.withLock { state in
-            if time.isKnown { state.time = time }
-            if !status.statuses.isEmpty { state.reportsLoss = status.reportsLoss }
+        if time.isKnown { retention.time = time }
+        retention.volume.update(from: status, map)
+        if !status.statuses.isEmpty { state.withLock { $0.reportsLoss = status.reportsLoss } }
+    }
+
+    // MARK: Incremental backups
+
+    private func requireSameCluster() async throws(CommandFailure) {
+        var name = try? await ShardReader(session).clusterName()
+        if name == nil {
+            // A session rejects the nodes of other clusters, so only a new one can tell a replacement from an outage.
+            name = try? await connector.withSession { _ in
+            } _: { session throws(CommandFailure) in
+                try await ShardReader(session).clusterName()
+            }
         }
+        guard let name, !name.isEmpty, name != cluster else { return }
+        state.withLock { $0.replacement = name }
+        throw CommandFailure("cluster \(name) answers in place of \(cluster)")
+    }
+
+    /// The incremental backup that the next one continues. After a lack of space, the changes that the newest full
+    /// backup contains are skipped, because they might never fit.
+    private func incrementalToContinue() -> IncrementalBackup? {
+        let (last, isBlocked) = state.withLock { ($0.lastIncremental, $0.incrementals != .running) }
+        guard isBlocked, var previous = last, let label = retention.entries.last?.label else { return last }
+        for (index, position) in zip(previous.pieces.indices, label.positions) {
+            previous.pieces[index].position = max(previous.pieces[index].position, position)
+        }
+        return previous
     }
 
     private func takeIncremental() async throws {
-        try requireRoom(for: "a round")
-        let (previous, time) = state.withLock { ($0.lastIncremental, $0.time) }
+        try await requireSameCluster()
+        var reserved = retention.nextFullBytes
+        // If a full backup cannot fit anyway, its space is better used for recent changes.
+        if state.withLock({ $0.isVolumeTooSmall }), retention.obtainableBytes < reserved { reserved = 0 }
+        // The first file only records the positions, which the first full backup needs.
+        let previous = incrementalToContinue()
+        if previous == nil { reserved = 0 }
         let writer = try await IncrementalBackupWriter(
             ShardReader(session),
             of: cluster,
             after: previous,
             in: IncrementalBackupFolder(series.folder),
-            time: time,
+            time: retention.time,
             id: .random(in: 1 ... .max),
-            reservedBytes: series.reservedBytes
+            requireRoom: { [reserved] in try self.requireRoom(for: $0, reservedForFullBackup: reserved) }
         )
         let (incremental, failures) = try await writer.run()
-        state.withLock { $0.lastIncremental = incremental }
+        state.withLock { state in
+            state.lastIncremental = incremental
+            state.incrementals = .running
+        }
         wake(.incrementalCopy)
         let gapCount = zip(previous?.pieces ?? [], incremental.pieces).count { $1.since > $0.position }
         if gapCount > 0 { log("warning: \(gapCount) shards have a gap, which the next full backup ends") }
@@ -177,37 +267,47 @@ package final class ContinuousBackups: Sendable {
         }
     }
 
-    private func requireRoom(for subject: String) throws(CommandFailure) {
-        guard series.folder.freeBytes ?? .max < series.reservedBytes else { return }
+    private func requireRoom(for bytes: Int, reservedForFullBackup reserved: Int) throws(CommandFailure) {
+        let remaining = max(0, reserved - BackupVolume.bytes(at: series.unfinishedPath))
+        if try retention.makeRoom(for: bytes + remaining) { return }
+        state.withLock { state in
+            state.incrementals = .blocked
+            if state.failures[.fullBackup] == nil { state.due.insert(.fullBackup) }
+        }
         throw CommandFailure(
-            "\(series.path) has no room for \(subject), beside \(series.reservedBytes >> 20) MiB that stay free: "
-                + "enlarge its volume, or remove the oldest backups and lower --keep"
+            "\(series.path) has no room for incremental backups until the next full backup is complete"
         )
     }
 
     // MARK: Full backups
 
-    /// The full backups, without those that a wrong clock has dated ahead.
-    private var entries: [BackupSeries.Entry] { series.entries(of: cluster).filter { $0.time < horizon } }
-
     private func takeFullBackupIfDue() async throws {
         guard let (kind, reason) = try await offload({ self.dueFullBackup() }) else { return }
-        try requireRoom(for: "a full backup")
         var backup = Backup(session, Transfer(giveUpAfter: giveUpAfter), staleAllowed: false)
         backup.earlierPositions = { self.state.withLock { $0.lastIncremental?.pieces.map(\.position) ?? [] } }
-        // If it does not fit, the rounds still have room.
-        backup.reservedBytes = series.reservedBytes * 5 / 4
-        let finished = try await backup.add(to: series, as: kind, keeping: options.keep)
+        let finished: FinishedBackup
+        do throws(CommandFailure) { finished = try await backup.add(to: retention, as: kind) } catch {
+            state.withLock { $0.isVolumeTooSmall = error.isVolumeFull }
+            throw error
+        }
+        state.withLock { state in
+            state.isVolumeTooSmall = false
+            if state.incrementals == .blocked { state.incrementals = .resuming }
+        }
         log("\(finished.recordCount) records in \(finished.path) (\(reason))")
         wake(.fullCopy, .report)
     }
 
     private func dueFullBackup() -> (kind: BackupSeries.Kind, reason: String)? {
-        let entries = entries
+        let entries = retention.entries
         let period = UInt64(options.every / .milliseconds(1))
-        guard let last = entries.last, let scheduled = entries.last(where: { $0.kind != .extra }),
+        // The last scheduled backup may have been deleted for lack of space.
+        guard let last = entries.last, let scheduled = entries.last(where: { $0.kind != .extra }) ?? entries.first,
             now / period <= scheduled.time / period
         else { return (.scheduled, "on schedule") }
+        if state.withLock({ $0.incrementals == .blocked }) || retention.needsNewChain {
+            return (.extra, "space is short")
+        }
         guard Duration.milliseconds(now - min(now, last.time)) >= Self.fullSpacing else { return nil }
         if last.kind == .doubtful, !state.withLock({ $0.reportsLoss }) { return (.extra, "the last one is doubtful") }
         guard let label = verifier.label(of: last) else { return (.extra, "the last one is damaged") }
@@ -217,7 +317,7 @@ package final class ContinuousBackups: Sendable {
     // MARK: The monitored time
 
     private var copiedEntries: [BackupSeries.Entry] {
-        entries.filter { $0.kind != .doubtful && copier?.progress.fullBackups.contains($0.time) ?? true }
+        retention.entries.filter { !$0.isDoubtful && copier?.progress.fullBackups.contains($0.time) ?? true }
     }
 
     /// The time up to which all shards can be restored from copied files. It is read from the folder, as a restore
@@ -227,7 +327,7 @@ package final class ContinuousBackups: Sendable {
         for entry in copiedEntries.reversed() {
             guard let label = verifier.label(of: entry) else { continue }
             let reach = verifier.chain(of: label, through: lastIncremental).undamagedReach
-            return reach < horizon ? reach : label.takenAt.milliseconds
+            return reach < retention.horizon ? reach : label.takenAt.milliseconds
         }
         return nil
     }
@@ -239,6 +339,14 @@ package final class ContinuousBackups: Sendable {
         if time == nil, isStarting, copiedEntries.isEmpty { return }
         var request = ChangeSettingsRequest(lastBackupMilliseconds: time ?? 0)
         request.continuousBackups = true
+        let (start, isShort) = try await offload {
+            (self.retention.windowStart(of: self.copiedEntries), self.retention.isShort)
+        }
+        if let start {
+            let window = Duration.milliseconds(now - min(now, start))
+            request.firstBackupMilliseconds = start
+            request.recoveryWindowShort = isShort && window / options.every < Double(options.keep - 1)
+        }
         request.backupPath = series.path.absolutePath
         var failure = "the shard map has no node"
         for node in try await session.shardMap().nodeNames {

@@ -89,17 +89,19 @@ package struct IncrementalBackupFolder: Sendable {
     }
 
     /// The newest round of a cluster that can be read.
-    package func newest(of cluster: String) -> IncrementalBackup? {
-        for time in times.reversed() {
+    package func newest(of cluster: String) -> IncrementalBackup? { first(of: cluster, among: times.reversed()) }
+
+    func oldest(of cluster: String) -> IncrementalBackup? { first(of: cluster, among: times) }
+
+    /// Leaves out the files of other clusters, and the newest file, from which the next incremental backup continues.
+    func removableTimes(of cluster: String, where isObsolete: (UInt64) -> Bool) -> [UInt64] {
+        times.dropLast().filter { isObsolete($0) && (try? incremental($0))?.cluster ?? cluster == cluster }
+    }
+
+    private func first(of cluster: String, among times: [UInt64]) -> IncrementalBackup? {
+        for time in times {
             if let incremental = try? incremental(time), incremental.cluster == cluster { return incremental }
         }
         return nil
-    }
-
-    /// Removes old rounds, except those of other clusters.
-    func remove(endedBefore limit: UInt64, of cluster: String) {
-        for time in times.dropLast() where time < limit && (try? incremental(time))?.cluster ?? cluster == cluster {
-            try? disk.remove(IncrementalBackup.fileName(endedAt: time))
-        }
     }
 }

@@ -16,16 +16,17 @@ package final class IncrementalBackupWriter: Sendable {
 
     private static let unfinishedName = "shardkv-unfinished-round"
     private static let maxParallelShards = 8
+    private static let recordOverheadBytes = 32
 
     private let reader: ShardReader
     private let disk: any Disk
     private let time: ClusterTime
-    private let reservedBytes: Int
+    private let requireRoom: @Sendable (Int) throws -> Void
     private let state: Mutex<State>
 
     /// - Parameters:
     ///   - id: a random number.
-    ///   - reservedBytes: how many bytes of the volume must stay free.
+    ///   - requireRoom: throws unless so many more bytes may be written.
     package init(
         _ reader: ShardReader,
         of cluster: String,
@@ -33,11 +34,11 @@ package final class IncrementalBackupWriter: Sendable {
         in folder: IncrementalBackupFolder,
         time: ClusterTime,
         id: UInt64,
-        reservedBytes: Int = 0
+        requireRoom: @escaping @Sendable (Int) throws -> Void = { _ in }
     ) throws {
         self.reader = reader
         self.time = time
-        self.reservedBytes = reservedBytes
+        self.requireRoom = requireRoom
         disk = folder.disk
         var pieces = reader.map.shards.map { _ in IncrementalBackup.Piece() }
         for (index, piece) in zip(pieces.indices, previous?.pieces ?? []) { pieces[index].position = piece.position }
@@ -53,6 +54,8 @@ package final class IncrementalBackupWriter: Sendable {
             pieces: pieces
         )
         let identity = LogIdentity(cluster: cluster, node: LogIdentity.backupNode)
+        try disk.remove(Self.unfinishedName)
+        try requireRoom(0)
         let file = try RecordFileWriter(
             Self.unfinishedName,
             on: disk,
@@ -105,8 +108,8 @@ package final class IncrementalBackupWriter: Sendable {
         let now = time.milliseconds
         let bytes = records.reduce(0) { $0 + $1.key.count + $1.value.count }
         state.withLock { state in
-            if reservedBytes > 0, bytes > 0, disk.freeBytes ?? .max < reservedBytes + bytes {
-                state.failure = CommandFailure("a round does not fit: enlarge the volume of the backups")
+            if state.failure == nil, bytes > 0 {
+                do { try requireRoom(bytes + records.count * Self.recordOverheadBytes) } catch { state.failure = error }
             }
             for record in records where state.failure == nil {
                 let kind = record.key.withUnsafeBytes(RecordGroup.init(ofRecord:))?.kind ?? .key

@@ -51,6 +51,11 @@ final class OffSiteCopier: Sendable {
 
     var progress: Progress { state.withLock { $0 } }
 
+    /// Whether a full backup has yet to be copied.
+    func isWaiting(_ entry: BackupSeries.Entry) -> Bool {
+        entry.time >= progress.firstFull && !progress.fullBackups.contains(entry.time)
+    }
+
     /// Copies the rounds that are waiting, and stops at the first failure.
     func copyIncrementals() throws(CommandFailure) {
         for time in IncrementalBackupFolder(series.folder).times where time > progress.lastIncremental {
@@ -62,8 +67,7 @@ final class OffSiteCopier: Sendable {
     /// Copies the next full backup, and returns whether there was one.
     func copyFullBackup() throws(CommandFailure) -> Bool {
         let entries = BackupSeries.entries(in: series.path)
-        let waiting = entries.filter { $0.time >= progress.firstFull && !progress.fullBackups.contains($0.time) }
-        guard let entry = waiting.first(where: { $0.cluster == cluster }) else { return false }
+        guard let entry = entries.first(where: { isWaiting($0) && $0.cluster == cluster }) else { return false }
         try copy(entry.name, timeoutSeconds: Self.fullTimeoutSeconds)
         save { $0.fullBackups = $0.fullBackups.intersection(entries.map(\.time)).union([entry.time]) }
         return true
