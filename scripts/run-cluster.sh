@@ -7,7 +7,8 @@
 # each node's records in DIR/NODE, and the registry in DIR/registry. DIR may be moved or deleted between runs.
 #
 # Each server gets an admin port from 9100 up and a gRPC port from 9200 up, where they are free. If the map has
-# hashTags, it also gets a Redis port from 9300 up, and one for Redis Cluster clients from 9400 up.
+# hashTags, it also gets a Redis port from 9300 up, and one for Redis Cluster clients from 9400 up. A restart
+# uses the same ports, unless another program has taken or released one of them.
 #
 # Prints "ready" once every node serves all its shards. Ctrl-C or SIGTERM stops the servers, each after its drain, and
 # exits 0. If a server does not start, says why, stops the others and exits 1. A server that exits later is reported
@@ -104,9 +105,10 @@ exit_reason() { # NODE CODE
 }
 
 # Sleeps, but returns early if a signal arrives.
+# `sleep` inherits the port locks, so it must not outlive the script.
 pause() {
     sleep "$1" &
-    wait $! || true
+    wait $! || { kill -KILL $! && wait $!; } || true
 }
 
 # Reports the servers that have exited, and forgets them; fails if there are any.
@@ -180,11 +182,12 @@ stop_servers() {
     done
 }
 
-# The ports that the shard map or the options name, or that a socket of this machine has.
+# The ports that the shard map or the options name, or that an open socket of this machine has. Closed connections of
+# the previous run linger for a minute with inode 0, but do not prevent a server from listening.
 taken=" $({
     { cat "$map" && echo "$*"; } | grep -oE '[0-9]+'
-    cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | while read -r _ address _; do
-        [[ $address != *:* ]] || echo $((16#${address##*:}))
+    cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | while read -r _ address _ _ _ _ _ _ _ inode _; do
+        [[ $address != *:* || $inode == 0 ]] || echo $((16#${address##*:}))
     done
 } | sort -u | tr '\n' ' ' || true)"
 

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import signal
+import socket
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
@@ -98,6 +100,21 @@ def test_the_script_forgets_earlier_runs(cluster: Cluster) -> None:
         with script(cluster):
             expect_new_and_write(cluster, "red")
             assert placement(cluster) == shards
+
+
+def test_the_script_keeps_its_ports_while_clients_are_connected(cluster: Cluster) -> None:
+    # The script avoids all numbers in the map. That keeps it away from the ports that concurrent tests release.
+    avoided = [first + offset for first in (9100, 9200, 9300, 9400) for offset in range(50)]
+    cluster.map.write_text(json.dumps(json.loads(cluster.map.read_text()) | {"hashTags": True, "avoided": avoided}))
+    runs = []
+    with ExitStack() as clients:
+        for _ in range(2):
+            with script(cluster) as run:
+                runs.append(re.findall(r"127\.0\.0\.1:(\d+)", run.output))
+                for port in runs[-1]:
+                    clients.enter_context(socket.create_connection(("127.0.0.1", int(port))))
+    assert len(runs[0]) == 6
+    assert runs[0] == runs[1]
 
 
 def test_the_scripts_data_from_0_2_0_becomes_independent_of_the_home_folder(cluster: Cluster) -> None:
