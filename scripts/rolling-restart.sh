@@ -3,8 +3,8 @@
 #
 #   scripts/rolling-restart.sh URL|SHARDMAP COMMAND…
 #
-# For each node: waits until all nodes serve their shards and `shardkv node may-stop` agrees. Then it runs COMMAND,
-# which must stop the node's server by SIGTERM and start it again. {} in it is the node's name:
+# For each node: waits until all nodes serve their shards, all etcd members are up, and `shardkv node may-stop` agrees.
+# Then it runs COMMAND, which must stop the node's server by SIGTERM and start it again. {} in it is the node's name:
 #
 #   scripts/rolling-restart.sh shardkv://10.0.0.1:9000,10.0.0.2:9000 ssh {} sudo systemctl restart shardkv@{}
 #
@@ -64,6 +64,40 @@ await_ready() {
     done
 }
 
+# Prints the name and state of each etcd member, or nothing if the cluster has no etcd. Fails if no node answers.
+etcd_members() {
+    local status
+    status=$("$shardkv" status --json "${cluster[@]}" 2>/dev/null) || true
+    [[ $status == *'"uptime_ms":'* ]] || return 1
+    grep -oE '"name":"[^"]*","up":(true|false)' <<<"$status" || true
+}
+
+# await_safe_stop NODE. COMMAND may reboot a host together with its etcd member, so no other member may be down.
+await_safe_stop() {
+    local answer members down reason told="" healthy_since="" deadline=""
+    while true; do
+        await_ready
+        answer=$("$shardkv" node may-stop --wait "${patience}s" "${cluster[@]}" -- "$1") || fail "$answer"
+        if ! members=$(etcd_members); then
+            reason="no node reports the state of etcd"
+        elif down=$(grep ':false$' <<<"$members" | cut -d'"' -f4 | paste -sd,); then
+            reason="etcd member $down is down"
+        else
+            # The nodes take up to 7 s to notice that a member is down, so a single report may be stale.
+            : "${healthy_since:=$SECONDS}"
+            if [ -z "$members" ] || [ $((SECONDS - healthy_since)) -ge 8 ]; then return 0; fi
+            sleep 4
+            continue
+        fi
+        healthy_since=
+        : "${deadline:=$((SECONDS + patience))}"
+        [ $SECONDS -lt "$deadline" ] || fail "$reason; repair it, and run this script again"
+        [ "$reason" = "$told" ] || echo "waiting: $reason" >&2
+        told=$reason
+        sleep 1
+    done
+}
+
 # This machine's uptime in milliseconds, which no correction of its clock changes.
 now() {
     local seconds
@@ -99,12 +133,12 @@ await_new_process() {
     done
 }
 
+# Unlike --names, this spelling also works with the previous release, which is installed during a rollback.
 nodes=$("$shardkv" shardmap show --nodes "$map")
 [ -n "$nodes" ] || fail "the shard map has no node"
 mapfile -t names <<<"$nodes"
 for node in "${names[@]}"; do
-    await_ready
-    answer=$("$shardkv" node may-stop --wait "${patience}s" "${cluster[@]}" -- "$node") || fail "$answer"
+    await_safe_stop "$node"
     age=$(age_of "$node")
     began=$(now)
     echo "restarting $node"

@@ -42,3 +42,19 @@ def test_a_command_that_does_nothing_or_fails(cluster: Cluster) -> None:
         with script(cluster, command, 3) as run:
             assert (run.finish(), run.output) == (1, "restarting n1\n"), run.errors
             assert f"error: {reason}" in run.errors
+
+
+def test_no_node_restarts_while_an_etcd_member_is_down() -> None:
+    with Cluster(policy={"shards": 2}) as cluster:
+        assert cluster.etcd
+        eventually("the nodes know the members", lambda: cluster.status()["etcd_members"])
+        follower = min(set(cluster.etcd.names) - {cluster.etcd.leader()})
+        cluster.etcd.kill(follower)
+        with script(cluster, "false", 600) as run:
+            eventually("it waits", lambda: f"etcd member {follower} is down" in run.errors or not run.is_running)
+            with script(cluster, "false", 1) as impatient:
+                assert (impatient.finish(), impatient.output) == (1, "")
+                assert f"error: etcd member {follower} is down" in impatient.errors
+            assert run.output == ""
+            cluster.etcd.start(follower)
+            assert (run.finish(), run.output) == (1, "restarting n1\n"), run.errors
