@@ -11,7 +11,7 @@ import (
 )
 
 func ExampleClient_Increment() {
-	client, err := shardkv.New(shardkv.Config{Endpoints: []string{"127.0.0.1:9200"}})
+	client, err := shardkv.New(shardkv.Config{Endpoints: []string{"127.0.0.1:9200", "127.0.0.1:9201"}})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func ExampleClient_Increment() {
 }
 
 func ExampleClient_Watch() {
-	client, err := shardkv.New(shardkv.Config{Endpoints: []string{"127.0.0.1:9200"}})
+	client, err := shardkv.New(shardkv.Config{Endpoints: []string{"127.0.0.1:9200", "127.0.0.1:9201"}})
 	if err != nil {
 		log.Fatal(err)
 	}

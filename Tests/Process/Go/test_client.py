@@ -66,7 +66,7 @@ def test_the_tests_of_the_module(single: Cluster) -> None:
 def test_the_readme_and_the_tour(single: Cluster) -> None:
     [address] = endpoints(single)
     source = re.findall("```go\n(package main.*?)```", (ROOT / "clients/go/README.md").read_text(), re.DOTALL)[0]
-    (single.folder / "main.go").write_text(source.replace("127.0.0.1:9200", address))
+    (single.folder / "main.go").write_text(re.sub(r"127\.0\.0\.1:920\d", address, source))
     output = call("go", "run", "-race", single.folder / "main.go", environment=single.environment)
     assert re.fullmatch(r"session: ada\nfencing token: \d+\n", output)
     output = call(GO_PROGRAMS / "tour", address, environment=single.environment, timeout=120)

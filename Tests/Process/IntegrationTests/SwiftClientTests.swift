@@ -44,7 +44,7 @@ extension ProcessTests {
             await client.close()
         }
 
-        /// The README's session names its cluster by a map file, and kills n1.
+        /// The README's session names its cluster by a map file, and kills a node.
         @Test func theExamplesFindASecureClusterByVariablesWithoutItsFirstNode() async throws {
             let cluster = try await Cluster.own(.mapFile([[1, 2, 3]]))
             await cluster.stop("n1")

@@ -69,11 +69,13 @@ def test_the_first_session_the_examples_and_the_python_program(tmp_path: Path) -
         assert re.fullmatch(re.escape(expected.replace("\n", "")).replace("…", ".*"), output.replace("\n", "")), output
         assert f"export SHARDKV_SHARDMAP={MAP}" in PAGE
         play("".join(blocks("console", PAGE)), {"SHARDKV_SHARDMAP": str(tmp_path / here(MAP))}, tmp_path)
+        assert README.count("```") == 2 * 6, "a new block needs a test; ReadmeTests.swift runs the Swift block"
+        (program,) = blocks("python", here(README))
+        assert printed(sys.executable, "-c", f"{program}print(color, visits)") == "b'green' 1\n"
+        # The C examples, and all clients without a URL, know only the default address.
+        assert printed(str(BINARY), "get", "color", "--url", here("shardkv://127.0.0.1:9000")) == "green"
         (restart,) = re.findall(r"`(shardkv server --shardmap [^`]*)`", here(README))
         environment["PATH"] = f"{tmp_path}/.build/bin:{environment['PATH']}"
         node = stack.enter_context(subprocess.Popen(restart.split(), cwd=tmp_path, env=environment))
         stack.callback(node.kill)
         printed("shardkv", "status", "--shardmap", here(MAP), "--wait-ready", f"{WAIT_LIMIT_SECONDS}s")
-        assert README.count("```") == 2 * 6, "a new block needs a test; ReadmeTests.swift runs the Swift block"
-        (program,) = blocks("python", here(README))
-        assert printed(sys.executable, "-c", f"{program}print(color, visits)") == "b'green' 1\n"

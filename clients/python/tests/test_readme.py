@@ -19,7 +19,7 @@ README = Path(__file__).parents[1] / "README.md"
 
 
 def test_examples(healthy: Cluster) -> None:
-    text = README.read_text(encoding="utf-8").replace("shardkv://127.0.0.1:9000", healthy.url)
+    text = README.read_text(encoding="utf-8").replace("shardkv://127.0.0.1:9000,127.0.0.1:9001", healthy.url)
     text = re.sub(r'(Client\("shardkv://[^"]*")\)', r"\1, options=PATIENT)", text)
     blocks = re.findall(r"^```python\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
     session = "".join(block for block in blocks if block.startswith(">>>")).replace("…", "...")

@@ -2,7 +2,7 @@
 
 from shardkv import Client
 
-with Client("shardkv://127.0.0.1:9000") as client:
+with Client("shardkv://127.0.0.1:9000,127.0.0.1:9001") as client:
     client.set("key", "value", ttl=60)
     client.get("key")
 """
