@@ -49,16 +49,34 @@ struct ArchiveOptions: ParsableArguments {
     /// Opens and surveys the directories, and notes the date and the cluster of each backup on standard error.
     /// - Throws: if a directory is damaged without `--allow-damage`, or the options select no key.
     func open() throws(CommandFailure) -> SurveyedArchive {
+        let archive = try open(repairing: nil)
+        try requireMatch(in: archive)
+        return archive
+    }
+
+    /// Like `open()`, but accepts a selection without keys.
+    /// - Parameter clusterWithLoss: the name of the cluster whose reported loss is being repaired, if any.
+    func open(repairing clusterWithLoss: String?) throws(CommandFailure) -> SurveyedArchive {
         let selection = KeySelection(prefixes: prefixes.map(RawArgument.bytes), inDatabases: databases)
-        let archive = try SurveyedArchive(directories, at: time, selecting: selection, allowsDamage: allowDamage) {
+        let archive = try SurveyedArchive(
+            directories,
+            at: time,
+            repairing: clusterWithLoss,
+            selecting: selection,
+            allowsDamage: allowDamage
+        ) {
             StandardStream.note("warning: \($0)")
         }
         for (path, label) in archive.backups { StandardStream.note("\(path): \(label)") }
         if let reach = archive.reach { StandardStream.note("it has every write that returned before \(reach.text)") }
-        if !selection.isEverything, !archive.hasSelectedKeys {
+        return archive
+    }
+
+    /// Throws if `--prefix` and `--database` select no key of the archive.
+    func requireMatch(in archive: SurveyedArchive) throws(CommandFailure) {
+        if !prefixes.isEmpty || !databases.isEmpty, !archive.hasSelectedKeys {
             let advice = databases.isEmpty ? "--prefix; for Redis keys, add --database" : "--database and --prefix"
             throw CommandFailure("no key matches: check \(advice)", exitCode: 1)
         }
-        return archive
     }
 }

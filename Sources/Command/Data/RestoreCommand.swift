@@ -17,7 +17,14 @@ struct RestoreCommand: AsyncParsableCommand {
             backup come back, so restore only what was lost, with --prefix or --database. If the cluster has keys, the \
             command asks before it writes.
 
-            The folder of shardkv backup --follow is restored to its newest state, or to the last one before --at.
+            The folder of shardkv backup --follow is restored to its newest state, or to the last one before --at. A \
+            backup that was taken after a loss is used only if --at selects it, or you name its directory. A time that \
+            is more than a minute beyond the backups is refused.
+
+            With --if-older, the command also deletes keys whose deletes the cluster has lost, if versions prove that. \
+            It lists the keys that it cannot decide, and deletes nothing in a protected Redis database.
+
+            Large backups need temporary files, in TMPDIR or /var/tmp.
 
             Redis keys are written in the layout that their database has in the cluster, ordinary or sharded. An empty \
             database becomes sharded if it is so in the backup, unless --into names it.
@@ -52,13 +59,13 @@ struct RestoreCommand: AsyncParsableCommand {
 
     @Flag(
         help: ArgumentHelp(
-            "Write only the keys that are absent, or older than the backup's.",
+            "Write only the keys that are absent, or older than the backup's, and apply lost deletes.",
             discussion: "In another cluster, layout or database, each existing key counts as newer."
         )
     )
     var ifOlder = false
 
-    @Flag(help: "With --if-older: list all newer keys that stay, and not only the first \(listedByDefault).")
+    @Flag(help: "With --if-older: list all newer and all deleted keys, and not only the first \(listedByDefault).")
     var listNewer = false
 
     @Flag(help: "Skip keys that already have a value.")
@@ -82,6 +89,7 @@ struct RestoreCommand: AsyncParsableCommand {
     private var caution: String {
         "keys that were deleted since the backup come back"
             + (rule == .overwrite ? ", and newer values are overwritten (--if-older keeps them)" : "")
+            + (rule == .ifOlder ? ", and older values of keys that the backup shows as deleted are deleted" : "")
     }
 
     func validate() throws {
@@ -95,7 +103,7 @@ struct RestoreCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let archive = try source.open()
+        let archive = try await openArchive()
         let counts = try await options.withSession { session throws(CommandFailure) in
             var restore = Restore(archive, into: session, rule: rule, database: into) {
                 StandardStream.note("cannot restore: \($0.onOneLine)")
@@ -113,17 +121,27 @@ struct RestoreCommand: AsyncParsableCommand {
                 restore.rule = .ifAbsent
             }
             // Restored keys are newer too, so a second run could not tell which ones the first has left.
-            let listedCount = Atomic(0)
-            restore.onNewer = { [listNewer] key in
-                guard listNewer || listedCount.add(1, ordering: .relaxed).newValue <= Self.listedByDefault else {
-                    return
+            let listedCounts = Mutex<[Restore.KeyNotice: Int]>([:])
+            restore.onWarning = { StandardStream.note("warning: \($0)") }
+            restore.onKey = { [listNewer, dryRun] notice, key in
+                let count = listedCounts.withLock { counts in
+                    counts[notice, default: 0] += 1
+                    return counts[notice, default: 0]
                 }
+                if !listNewer, notice == .newer || notice == .deleted, count > Self.listedByDefault { return }
                 let redisKey = RedisKey(record: key)
                 let name = String(decoding: Quoting.quoted(redisKey?.name ?? key), as: UTF8.self)
-                StandardStream.note("newer: \(name)" + (redisKey.map { " of database \($0.partition.database)" } ?? ""))
+                let label = dryRun && notice == .deleted ? "would delete" : notice.rawValue
+                StandardStream.note(
+                    "\(label): \(name)" + (redisKey.map { " of database \($0.partition.database)" } ?? "")
+                )
             }
             if dryRun { return try await transferOptions.withTransfer(restore.forecast) }
             return try await transferOptions.withTransfer(restore.run)
+        }
+        // A backup without any selected key may still prove that keys were deleted.
+        if counts.deleted == nil, counts.protected == nil, counts.undecided == nil {
+            try source.requireMatch(in: archive)
         }
         try json.print(counts, or: summary(counts) + "\n")
         if let failed = counts.failed {
@@ -131,9 +149,25 @@ struct RestoreCommand: AsyncParsableCommand {
         }
     }
 
+    private func openArchive() async throws -> SurveyedArchive {
+        guard ifOlder else { return try source.open() }
+        guard source.at == nil else { return try source.open(repairing: nil) }
+        let cluster = try await options.withSession { session throws(CommandFailure) in
+            try await transferOptions.withTransfer { transfer throws(CommandFailure) in
+                try await Restore.clusterWithLoss(session, transfer)
+            }
+        }
+        return try source.open(repairing: cluster)
+    }
+
     private func summary(_ counts: Restore.Counts) -> String {
         let other = ifOlder ? ", or are unchanged" : rule == .overwrite && (yes || dryRun) ? "" : ", or have a value"
         var left = counts.newer.map { ", \($0) newer keys kept" } ?? ""
+        if let count = counts.deleted {
+            left += ", \(count) keys \(counts.overwritten == nil ? "" : "would be ")deleted"
+        }
+        if let count = counts.protected { left += ", \(count) deleted keys kept in protected databases" }
+        if let count = counts.undecided { left += ", \(count) undecided keys kept (they may have been deleted)" }
         if counts.skipped > 0 { left += ", \(counts.skipped) left out: they have expired\(other)" }
         guard let overwritten = counts.overwritten else { return "\(counts.restored) records restored\(left)" }
         let parts = "\(counts.restored - overwritten) missing, \(overwritten) overwritten"

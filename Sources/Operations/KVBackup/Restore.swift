@@ -3,6 +3,7 @@ import KVCore
 import KVMetadata
 package import KVOperations
 import KVShardMap
+import KVStatus
 import KVWire
 import ShardKV
 
@@ -21,6 +22,21 @@ package struct Restore: Sendable {
         package var failed: Int?
         /// How many keys were left because they are newer than the archive's. Only `RestoreRule.ifOlder` has it.
         package var newer: Int?
+        /// How many keys were deleted because the cluster had lost their deletes, or nil if there are none.
+        package var deleted: Int?
+        /// How many such keys were kept because their database is protected, or nil if there are none.
+        package var protected: Int?
+        /// How many keys were kept because it is unknown whether they were deleted, or nil if there are none.
+        package var undecided: Int?
+
+        fileprivate mutating func count(_ notice: KeyNotice) {
+            switch notice {
+            case .newer: newer? += 1
+            case .deleted: deleted = (deleted ?? 0) + 1
+            case .protected: protected = (protected ?? 0) + 1
+            case .undecided: undecided = (undecided ?? 0) + 1
+            }
+        }
 
         fileprivate mutating func add(_ fate: RecordWriter.Fate) {
             switch fate {
@@ -32,9 +48,14 @@ package struct Restore: Sendable {
         }
     }
 
+    /// Why `RestoreRule.ifOlder` reports a key. `Counts` describes the cases.
+    package enum KeyNotice: String, Sendable { case newer, deleted, protected, undecided }
+
     package var rule: RestoreRule
-    /// Is told of each key that `RestoreRule.ifOlder` leaves, by the name under which `--prefix` knows it.
-    package var onNewer: @Sendable ([UInt8]) -> Void = { _ in }
+    /// Is told of each key that `RestoreRule.ifOlder` keeps or deletes, by the name under which `--prefix` knows it.
+    package var onKey: @Sendable (KeyNotice, [UInt8]) -> Void = { _, _ in }
+    /// Is told why some lost deletes are not applied, and what to do about it.
+    package var onWarning: @Sendable (String) -> Void = { _ in }
     /// Is told of each empty database that the restore shards, because the archive has it so.
     package var onSharding: @Sendable (_ database: Int) -> Void = { _ in }
 
@@ -71,12 +92,13 @@ package struct Restore: Sendable {
                     + "and administer; use such a token, or keep the layout with --database \(number) --into \(number)"
             )
         }
+        let deletes = try await CommandFailure.catching { try await findLostDeletes(in: layout, transfer) }
         try await CommandFailure.catching { try await raiseVersions(transfer) }
         do {
             for database in layout.databasesToShard {
                 _ = try await DatabaseSharding(database.number, in: session, transfer).run()
             }
-            let counts = try await restoreAll(in: layout, isDryRun: false, transfer)
+            let counts = try await restoreAll(in: layout, deletes, isDryRun: false, transfer)
             try await transfer.retry { try await layout.confirm(in: session) }
             return counts
         } catch {
@@ -86,7 +108,20 @@ package struct Restore: Sendable {
 
     /// A dry run: counts what `run` would do, and changes nothing.
     package func forecast(_ transfer: Transfer) async throws(CommandFailure) -> Counts {
-        try await CommandFailure.catching { try await restoreAll(in: check(transfer), isDryRun: true, transfer) }
+        try await CommandFailure.catching {
+            let layout = try await check(transfer)
+            return try await restoreAll(in: layout, findLostDeletes(in: layout, transfer), isDryRun: true, transfer)
+        }
+    }
+
+    /// Returns the cluster's name if it reports a loss that no operator has acknowledged.
+    /// - Throws: if the shard map cannot be read.
+    package static func clusterWithLoss(_ session: any TransferSession, _ transfer: Transfer)
+        async throws(CommandFailure) -> String?
+    {
+        let map = try await transfer.retry { try await session.shardMap() }
+        let status = await session.status(of: map)
+        return status.reportsLoss ? status.statuses.first?.cluster : nil
     }
 
     /// Whether the cluster has any key. Throws if the token may not look.
@@ -156,7 +191,67 @@ package struct Restore: Sendable {
         _ = try await transfer.retry { try await session.send(request, toShard: shard, timeout: session.timeouts.read) }
     }
 
-    private func restoreAll(in layout: RestoreLayout, isDryRun: Bool, _ transfer: Transfer) async throws -> Counts {
+    /// Returns nil unless the rule applies deletes, and the keys stay in their database.
+    private func findLostDeletes(in layout: RestoreLayout, _ transfer: Transfer) async throws -> LostDeletes? {
+        guard rule == .ifOlder else { return nil }
+        if let database, archive.selection.namedDatabases != [database] { return nil }
+        let deletes = try await LostDeletes(archive, session, transfer)
+        if try await !deletes.load(layout) {
+            onWarning(
+                "lost deletes may remain, because this token cannot list the selected keys: "
+                    + "run the command again with a token that can read all keys"
+            )
+        }
+        return deletes
+    }
+
+    /// Deletes come before the values, so that they free memory for them.
+    /// - Parameter writer: nil for a dry run.
+    private func apply(_ deletes: LostDeletes, with writer: RecordWriter?, to counts: inout Counts) async throws {
+        func note(_ notice: KeyNotice, _ key: [UInt8]) {
+            counts.count(notice)
+            if case .key(let userKey) = RecordRole(ofRecord: key) { onKey(notice, userKey.qualifiedName) }
+        }
+        var protectedDatabases: Set<Int> = []
+        for bucket in 0..<deletes.bucketCount {
+            var tombstones: [RecordArchive.Record] = []
+            for finding in try deletes.findings(in: bucket) {
+                switch finding.verdict {
+                case .newer: note(.newer, finding.key)
+                case .undecided: note(.undecided, finding.key)
+                case .protected(let database):
+                    protectedDatabases.insert(database)
+                    note(.protected, finding.key)
+                case .delete where writer == nil: note(.deleted, finding.key)
+                case .delete:
+                    // This version is above the value that was examined, but not above any later one.
+                    let version = Version(rawValue: finding.version.rawValue + 1)
+                    tombstones.append(
+                        .init(key: finding.key, value: [], deadline: 0, version: version, isDeleted: true)
+                    )
+                }
+            }
+            guard let writer else { continue }
+            for (key, outcome) in try await writer.write(tombstones) {
+                switch outcome {
+                case .success(let fate): note(fate == .newer ? .newer : .deleted, key)
+                case .failure(let failure):
+                    report("the delete of key \(Quoting.excerpt(record: key)): \(failure.message)")
+                    counts.failed = (counts.failed ?? 0) + 1
+                }
+            }
+        }
+        for number in protectedDatabases.sorted() {
+            onWarning(
+                "database \(number) is protected, so its lost deletes are not applied: to apply them, run shardkv "
+                    + "redis protect \(number) --off, repeat this command, and run shardkv redis protect \(number)"
+            )
+        }
+    }
+
+    private func restoreAll(in layout: RestoreLayout, _ deletes: LostDeletes?, isDryRun: Bool, _ transfer: Transfer)
+        async throws -> Counts
+    {
         let reader = try await transfer.retry { try await ShardReader(session) }
         let cluster = rule == .ifOlder ? try await transfer.retry { try await reader.clusterName() } : ""
         let isOwn = archive.survey.clusters == [cluster]
@@ -166,11 +261,14 @@ package struct Restore: Sendable {
             report(message)
             counts.failed = (counts.failed ?? 0) + 1
         }
+        if let deletes { try await apply(deletes, with: isDryRun ? nil : writer, to: &counts) }
         var batches = archive.batches()
         while let batch = try await batches.next() {
             var records: [RecordArchive.Record] = []
-            for var record in batch.records {
+            for var record in batch.records where rule != .ifOlder || !record.isDeleted {
                 switch layout.place(record) {
+                // `LostDeletes` has treated this value as a delete.
+                case .key where record.hasExpired(at: deletes?.now ?? 0): counts.add(.leftOut)
                 case .key(let key):
                     // Versions can be compared only within one shard of one cluster.
                     if !isOwn || key != record.key { record.version = .none }
@@ -189,7 +287,7 @@ package struct Restore: Sendable {
                         counts.add(.leftOut)
                         continue
                     }
-                    onNewer(userKey.qualifiedName)
+                    onKey(.newer, userKey.qualifiedName)
                     counts.add(.newer)
                 case .success(let fate): counts.add(fate)
                 }

@@ -1,3 +1,5 @@
+import KVCore
+import KVOperations
 import KVRedisCommands
 import KVRedisKeys
 import KVWire
@@ -25,8 +27,52 @@ struct TreeName: Hashable, Sendable {
 }
 
 /// Gathers the records of the large Redis collections in an archive, which come in no order, and joins each collection
-/// into one record. So `restore` and `export` see one key, and no page. It keeps the records in memory.
+/// into one record. So `restore` and `export` see one key, and no page.
 final class ArchivedTrees {
+    private struct Header: BitwiseCopyable {
+        let keyBytes: Int
+        let deadline: UInt64
+        let version: Version
+    }
+
+    private static let bucketBytes = 32 << 20
+
+    /// All records of a collection are in the same bucket.
+    private let buckets: SpillBuckets<Header>
+
+    /// - Parameter bytes: an upper bound for the size of the records.
+    init(bytes: Int) { buckets = SpillBuckets(count: bytes / Self.bucketBytes + 1) }
+
+    /// Keeps a record if it is a part of a large collection, and returns whether it is.
+    func keep(_ record: RecordArchive.Record) -> Bool {
+        let head = record.value.withUnsafeBytes { TreeName(ofHead: $0, at: record.key) }
+        guard let tree = head ?? record.key.withUnsafeBytes(TreeRecordKey.init).map(TreeName.init(of:)) else {
+            return false
+        }
+        let header = Header(keyBytes: record.key.count, deadline: record.deadline, version: record.version)
+        buckets.append(header, record.key + record.value, to: Int(tree.hashValue.magnitude % UInt(buckets.count)))
+        return true
+    }
+
+    /// Calls `body` with each whole collection, and returns the keys of those that are damaged.
+    /// - Throws: if the temporary file has failed.
+    func join(_ body: (RecordArchive.Record) -> Void) throws(CommandFailure) -> [[UInt8]] {
+        var damaged: [[UInt8]] = []
+        for bucket in 0..<buckets.count {
+            let assembler = TreeAssembler()
+            try buckets.drain(bucket) { header, bytes in
+                let key = Array(bytes[..<header.keyBytes])
+                let value = Array(bytes[header.keyBytes...])
+                assembler.add(.init(key: key, value: value, deadline: header.deadline, version: header.version))
+            }
+            damaged += assembler.join(body)
+        }
+        return damaged
+    }
+}
+
+/// Joins the records of some large collections in memory.
+private final class TreeAssembler {
     /// A record's value, at a fixed address.
     private final class Value {
         let bytes: UnsafeMutableRawBufferPointer
@@ -43,16 +89,14 @@ final class ArchivedTrees {
     /// Each collection's root and pages, by their names in `RecordSpace.tree`.
     private var pages: [TreeName: [[UInt8]: Value]] = [:]
 
-    /// Keeps a record if it is a part of a large collection, and returns whether it is.
-    func keep(_ record: RecordArchive.Record) -> Bool {
+    func add(_ record: RecordArchive.Record) {
         if let tree = record.value.withUnsafeBytes({ TreeName(ofHead: $0, at: record.key) }) {
             heads.append((record, tree))
-            return true
+            return
         }
-        guard let page = record.key.withUnsafeBytes(TreeRecordKey.init) else { return false }
+        guard let page = record.key.withUnsafeBytes(TreeRecordKey.init) else { return }
         let name = record.key.dropFirst(RecordSpace.tree.prefix(in: page.partition).count)
         pages[TreeName(of: page), default: [:]][Array(name)] = Value(record.value)
-        return true
     }
 
     /// Calls `body` with each whole collection, and returns the keys of those that are damaged.

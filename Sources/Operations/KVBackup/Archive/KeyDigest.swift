@@ -1,5 +1,5 @@
 /// A 128-bit hash with a random seed, which represents a key of any length in an in-memory index.
-struct KeyDigest: Hashable {
+struct KeyDigest: Hashable, BitwiseCopyable {
     private let first: Int
     private let second: Int
 
@@ -10,4 +10,7 @@ struct KeyDigest: Hashable {
         hasher.combine(UInt8(1))
         second = hasher.finalize()
     }
+
+    /// The key's partition, from 0 to `count - 1`.
+    func bucket(of count: Int) -> Int { Int(first.magnitude % UInt(count)) }
 }

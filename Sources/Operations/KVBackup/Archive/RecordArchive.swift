@@ -15,7 +15,7 @@ struct RecordArchive: Sendable {
         var version = Version.none
         /// Whether the value is a large Redis collection, joined from its pages into the form of a small one.
         var isJoined = false
-        /// Whether the record is a delete that a recovery has lost, and a node has saved.
+        /// Whether the record is a tombstone.
         var isDeleted = false
 
         /// The record's approximate size on the wire and in memory.
@@ -41,6 +41,8 @@ struct RecordArchive: Sendable {
         var selectedDatabases: Set<Int?> = []
         /// The large Redis collections that belong or belonged to a selected key.
         var selectedTrees: Set<TreeName> = []
+        /// The size of the roots and pages of all large Redis collections.
+        var pageBytes = 0
         var layouts = ArchivedLayouts()
         /// The sizes of the longest selected key and value, and of all records together, in any layout. Overwritten
         /// versions count.
@@ -122,6 +124,7 @@ struct RecordArchive: Sendable {
                     directory.recordCount += 1
                     let keyBytes = record.key.count + RestoreLayout.maxKeyGrowth
                     survey.totalBytes += ClusterCapacity.bytesOfRecord(key: keyBytes, value: record.value.count)
+                    if TreeRecordKey(record.key) != nil { survey.pageBytes += record.key.count + record.value.count }
                     survey.layouts.note(key: record.key, value: record.kind == .live ? record.value : nil)
                     if selection.includes(record: record.key), case .key(let key) = RecordRole(ofRecord: record.key) {
                         survey.selectedDatabases.insert(key.database)

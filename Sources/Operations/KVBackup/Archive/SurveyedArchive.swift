@@ -1,6 +1,8 @@
 import Glibc
+import KVCore
 package import KVDiskLog
 package import KVOperations
+import KVShardMap
 
 /// The source of a restore or an export: backups or data directories that a first pass has checked for damage.
 package struct SurveyedArchive: Sendable {
@@ -8,13 +10,16 @@ package struct SurveyedArchive: Sendable {
     let survey: RecordArchive.Survey
     /// For a series: the time before which the archive has every acknowledged write.
     package private(set) var reach: CalendarTime?
+    private var isDamaged = false
 
     /// - Parameter time: the time to which a series of backups is restored, or nil for its newest state.
+    /// - Parameter clusterWithLoss: the name of the cluster whose reported loss is being repaired, if any.
     /// - Parameter warn: is told of each damage that `allowsDamage` accepts, now or while the records are read.
     /// - Throws: if a directory cannot be read, or is damaged without `allowsDamage`.
     package init(
         _ directories: [String],
         at time: CalendarTime?,
+        repairing clusterWithLoss: String? = nil,
         selecting selection: KeySelection,
         allowsDamage: Bool,
         warn: @escaping @Sendable (String) -> Void
@@ -27,15 +32,17 @@ package struct SurveyedArchive: Sendable {
             }
         }
         var faults: [String] = []
+        var alternative = ""
         if let series = directories.first(where: { !BackupSeries.entries(in: $0).isEmpty }) {
             guard directories.count == 1 else {
                 throw CommandFailure("\(series) holds a series of backups: name it alone")
             }
-            let point = try RestorePoint(in: series, at: time)
+            let point = try RestorePoint(in: series, at: time, repairing: clusterWithLoss)
             archive = try RecordArchive([point.entry.path], selecting: selection)
             archive.incrementals = (point.chain, point.incrementals)
             reach = CalendarTime(milliseconds: point.chain.reach)
             faults = point.faults
+            alternative = ", or use \(point.latestUsableOption), the latest time before the damage"
             point.warnings.forEach(warn)
         } else {
             guard time == nil else {
@@ -47,9 +54,10 @@ package struct SurveyedArchive: Sendable {
         survey = try archive.read()
         faults += survey.faults
         if let fault = faults.first, !allowsDamage {
-            throw CommandFailure("\(fault); add --allow-damage to use what is left")
+            throw CommandFailure("\(fault); add --allow-damage to use what is left\(alternative)")
         }
         faults.forEach(warn)
+        isDamaged = !faults.isEmpty
     }
 
     /// Opens a small backup, whose records are read in the caller's thread.
@@ -68,6 +76,23 @@ package struct SurveyedArchive: Sendable {
 
     var selection: KeySelection { archive.selection }
     var allowsDamage: Bool { archive.onDamage != nil }
+
+    /// For a single backup or a series: the version at which it has each shard, from shard 1 on. Otherwise it is empty.
+    var positions: [Version] {
+        guard survey.directories.count == 1 else { return [] }
+        return archive.incrementals?.chain.shards.map(\.position) ?? backups.first?.label.positions ?? []
+    }
+
+    /// Returns the `positions` if the archive is known to have every key that existed at them, and otherwise nil.
+    func completePositions(for routing: KeyRouting) -> [Version]? {
+        guard !isDamaged, positions.count == routing.shardCount, survey.directories.first?.routing == routing,
+            let (path, label) = backups.first, !label.isDoubtful, !path.hasSuffix(BackupSeries.Kind.doubtful.rawValue)
+        else { return nil }
+        return positions
+    }
+
+    /// Starts reading the selected keys and tombstones in the background, without their values.
+    func keys() -> RecordArchive.Batches { archive.batches(survey, keysOnly: true) }
 
     /// Starts reading the selected records in the background.
     /// - Parameter warns: whether to warn of damage. A pass that another one follows need not.

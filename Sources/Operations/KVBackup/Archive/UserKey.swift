@@ -92,6 +92,16 @@ package struct KeySelection: Sendable {
 
     package var isEverything: Bool { prefixes.isEmpty }
 
+    /// The prefixes of all selected records, except for those of sharded `namedDatabases`.
+    var recordPrefixes: [[UInt8]] { isEverything ? [[]] : prefixes }
+
+    /// The Redis databases whose tag begins a prefix.
+    var namedDatabases: [Int] {
+        (0..<RedisPartition.databaseCount).filter { database in
+            prefixes.contains { $0.starts(with: RedisPartition(whole: database).tag) }
+        }
+    }
+
     /// Whether a record holds a selected key, or is needed to use one.
     func includes(record key: some Collection<UInt8>) -> Bool {
         if isEverything || prefixes.contains(where: { key.starts(with: $0) }) { return true }

@@ -29,6 +29,10 @@ package struct BackupChain: Sendable {
     package private(set) var shards: [Shard]
     /// The files that are missing or damaged.
     private(set) var fileFaults: [String] = []
+    /// When the last file that continues any shard ended.
+    private(set) var end: UInt64
+    /// The latest time that `--at` can restore without a fault.
+    private(set) var latestUsableTime: UInt64
     private let label: BackupLabel
     private let ablations: Ablations
     private var links: [Link] = []
@@ -52,6 +56,8 @@ package struct BackupChain: Sendable {
         self.label = label
         self.ablations = ablations
         let began = label.takenAt.milliseconds
+        end = label.endedAt?.milliseconds ?? began
+        latestUsableTime = end
         shards = label.positions.map { Shard(position: $0, reach: began) }
         let times = folder.times.filter { $0 >= began }
         let present = Set(times)
@@ -70,6 +76,9 @@ package struct BackupChain: Sendable {
                 }
                 if time <= limit { append(incremental) }
                 if time <= limit || isLate { noteGaps(before: incremental) }
+                if fileFaults.isEmpty, broken.isEmpty, end <= reach + Self.usualLagMilliseconds {
+                    latestUsableTime = end
+                }
             } catch { if time <= limit { noteFault("\(error)") } }
             if time > limit { break }
         }
@@ -121,6 +130,7 @@ package struct BackupChain: Sendable {
             // An earlier round may have a later time, from a clock that was wrong.
             let reach = max(incremental.began, min(shards[index].reach, label.takenAt.milliseconds))
             shards[index] = Shard(position: max(position, piece.position), reach: reach)
+            end = max(end, incremental.ended)
         }
         bytes += incremental.bytes
         if incremental.bytes > 0 { links.append(Link(time: incremental.ended, floors: floors)) }

@@ -12,14 +12,30 @@ struct RestorePoint {
     private(set) var faults: [String]
     private(set) var warnings: [String] = []
 
-    /// Takes the last undamaged full backup that ended by that time, with its rounds.
-    /// - Parameter time: nil for the newest state.
-    init(in path: String, at time: CalendarTime?) throws(CommandFailure) {
-        let entries = BackupSeries.entries(in: path)
+    /// How far a requested time may lie beyond the backups, in milliseconds.
+    private static let maxOvershootMilliseconds: UInt64 = 60_000
+
+    /// Takes the last undamaged full backup that ended by that time, with its incremental backups.
+    /// - Parameters:
+    ///   - time: nil for the newest state that does not rest on a doubtful backup.
+    ///   - clusterWithLoss: without a time, only this cluster's backups count, and each shard ends at its first gap.
+    /// - Throws: if no backup qualifies, or the time is more than a minute beyond the backups.
+    init(in path: String, at time: CalendarTime?, repairing clusterWithLoss: String? = nil) throws(CommandFailure) {
+        var entries = BackupSeries.entries(in: path)
+        let isRepair = time == nil && clusterWithLoss != nil && entries.contains { $0.cluster == clusterWithLoss }
+        if isRepair { entries.removeAll { $0.cluster != nil && $0.cluster != clusterWithLoss } }
         do { incrementals = IncrementalBackupFolder(try FileDisk(reading: path)) } catch {
             throw CommandFailure("\(error)")
         }
-        if time == nil { try Self.requireOneCluster(entries, in: path) }
+        var skipped: String?
+        if time == nil {
+            try Self.requireOneCluster(entries, in: path, incrementals)
+            if let last = entries.last, last.kind == .doubtful {
+                skipped = "\(last.name) was not used, because it was taken after a loss or with --stale"
+                if let option = Self.latestOption(for: [last], incrementals) { skipped? += "; \(option) selects it" }
+            }
+            entries.removeAll { $0.kind == .doubtful }
+        }
         let limit = time?.milliseconds ?? .max
         var damaged: [(time: UInt64, message: String)] = []
         for entry in entries.reversed() where entry.time <= limit || entry.time - limit < 60_000 {
@@ -28,11 +44,17 @@ struct RestorePoint {
                 if entry.time <= limit { damaged.append((entry.time, error.message)) }
                 continue
             }
+            if time == nil, label.isDoubtful {
+                skipped = skipped ?? "\(entry.name) was not used, because it is doubtful; name it to select it"
+                continue
+            }
             guard (label.endedAt ?? label.takenAt).milliseconds <= limit else { continue }
             if entry.time > CalendarTime.now.milliseconds, Self.hasNewer(than: label, entries, by: limit) { continue }
             self.entry = entry
             chain = BackupChain(label, in: incrementals, through: limit, verifies: true)
-            faults = chain.faults
+            // A loss always leaves a gap, and the repair needs everything up to that gap.
+            faults = isRepair ? chain.fileFaults : chain.faults
+            if let skipped { warnings.append(skipped) }
             // The rounds replace a full backup whose upload was cut short.
             for (time, message) in damaged {
                 if time > chain.reach {
@@ -41,18 +63,44 @@ struct RestorePoint {
                     warnings.append("\(message); it is not needed")
                 }
             }
-            if entry.kind == .doubtful {
+            if entry.kind == .doubtful || label.isDoubtful {
                 warnings.append(
                     "\(entry.name) may lack acknowledged writes: after a loss, choose a time before it with --at"
                 )
             }
-            if time != nil, limit > chain.reach + 60_000 {
+            // Full backups alone are hours apart, and a time between two of them selects the earlier one.
+            let isBetweenBackups = entries.contains {
+                $0.time > entry.time && $0.cluster == label.cluster && !$0.isDoubtful
+            }
+            if let time, faults.isEmpty, !isBetweenBackups, limit > chain.end + Self.maxOvershootMilliseconds {
+                throw CommandFailure(
+                    "\(time.text) is more than a minute beyond the backups in \(path): "
+                        + "for the latest usable time, use \(latestUsableOption)"
+                )
+            }
+            if time != nil, limit > chain.reach + Self.maxOvershootMilliseconds {
                 warnings.append("the state is \((limit - chain.reach) / 1000) s older than the time of --at")
             }
             return
         }
-        let cause = damaged.first?.message ?? "no full backup in \(path) had ended by that time"
+        let cause = damaged.first?.message ?? skipped ?? "no full backup in \(path) had ended by that time"
         throw CommandFailure("\(cause); shardkv log check \(path) shows what can be restored")
+    }
+
+    /// The option that selects the latest state without a fault.
+    var latestUsableOption: String { Self.option(for: chain) }
+
+    private static func option(for chain: BackupChain) -> String {
+        "--at \(CalendarTime(milliseconds: chain.latestUsableTime).text)"
+    }
+
+    /// The option that selects the latest state of these backups, or nil if none of them is readable.
+    private static func latestOption(for entries: [BackupSeries.Entry], _ incrementals: IncrementalBackupFolder)
+        -> String?
+    {
+        entries.reversed().lazy.compactMap(\.label).first.map {
+            option(for: BackupChain($0, in: incrementals, verifies: false))
+        }
     }
 
     /// Whether another backup has a later state. Versions tell that even if a wrong clock has dated this one ahead.
@@ -64,13 +112,18 @@ struct RestorePoint {
     }
 
     /// After the loss of a site, the newest backup may be one of the empty successor.
-    private static func requireOneCluster(_ entries: [BackupSeries.Entry], in path: String) throws(CommandFailure) {
-        let known = entries.compactMap { entry in entry.cluster.map { (cluster: $0, time: entry.time) } }
-        guard let index = known.lastIndex(where: { $0.cluster != known.last?.cluster }) else { return }
-        let change = CalendarTime(milliseconds: known[index + 1].time)
-        throw CommandFailure(
-            "\(path) has backups of several clusters: add --at \(change.text) "
-                + "for the last state of \(known[index].cluster), or the present time for that of its successor"
-        )
+    private static func requireOneCluster(
+        _ entries: [BackupSeries.Entry],
+        in path: String,
+        _ incrementals: IncrementalBackupFolder
+    ) throws(CommandFailure) {
+        var seen: Set<String> = []
+        let clusters = entries.compactMap(\.cluster).filter { seen.insert($0).inserted }
+        guard clusters.count > 1 else { return }
+        let choices = clusters.map { cluster in
+            let option = latestOption(for: entries.filter { $0.cluster == cluster && !$0.isDoubtful }, incrementals)
+            return "\(option ?? "--at with a time from shardkv log check") for the last state of \(cluster)"
+        }
+        throw CommandFailure("\(path) has backups of several clusters: add \(choices.joined(separator: ", or "))")
     }
 }
