@@ -71,11 +71,10 @@ struct RestoreCommand: AsyncParsableCommand {
     @Flag(help: "Skip keys that already have a value.")
     var ifAbsent = false
 
-    @Flag(help: "Only count what would be restored, and what it would overwrite.")
+    @Flag(help: "Only count what would be restored, and what it would overwrite or delete.")
     var dryRun = false
 
-    @Flag(help: "Do not ask before writing into a cluster that has keys.")
-    var yes = false
+    @OptionGroup var confirmation: Confirmation
 
     @OptionGroup var json: JSONOption
 
@@ -111,7 +110,7 @@ struct RestoreCommand: AsyncParsableCommand {
             restore.onSharding = {
                 StandardStream.note("note: this restore shards database \($0), as in the backup; that cannot be undone")
             }
-            if yes || dryRun {
+            if confirmation.isGiven || dryRun {
                 StandardStream.note("note: \(caution)")
             } else if try await transferOptions.withTransfer(restore.clusterHasKeys) {
                 try await confirm(restore)
@@ -161,7 +160,9 @@ struct RestoreCommand: AsyncParsableCommand {
     }
 
     private func summary(_ counts: Restore.Counts) -> String {
-        let other = ifOlder ? ", or are unchanged" : rule == .overwrite && (yes || dryRun) ? "" : ", or have a value"
+        let other =
+            ifOlder
+            ? ", or are unchanged" : rule == .overwrite && (confirmation.isGiven || dryRun) ? "" : ", or have a value"
         var left = counts.newer.map { ", \($0) newer keys kept" } ?? ""
         if let count = counts.deleted {
             left += ", \(count) keys \(counts.overwritten == nil ? "" : "would be ")deleted"
@@ -176,17 +177,14 @@ struct RestoreCommand: AsyncParsableCommand {
 
     /// Shows the counts of a dry run at a terminal, and throws unless the operator agrees.
     private func confirm(_ restore: Restore) async throws(CommandFailure) {
-        guard StandardStream.input.isTerminal else {
+        guard Confirmation.canAsk(isJSON: json.isOn) else {
             throw CommandFailure(
                 "nothing was changed: the cluster has keys; \(caution); "
                     + "see the counts with --dry-run, and add --yes to confirm"
             )
         }
         let counts = try await transferOptions.withTransfer(restore.forecast)
-        try StandardStream.error.write(
-            "The cluster has keys: \(caution).\n"
-                + "\(summary(counts))\nContinue? Type yes: "
-        )
-        guard readLine()?.split(separator: " ") == ["yes"] else { throw CommandFailure("nothing was changed") }
+        StandardStream.note("The cluster has keys: \(caution).\n\(summary(counts))")
+        try confirmation.require(isJSON: json.isOn)
     }
 }
