@@ -105,7 +105,7 @@ def test_a_disk_that_returns_after_a_rollback_gives_its_writes_back() -> None:
         write_all(cluster, "n1", [b"untouched"], b"newer")
         cluster.start("n2")
         (loss,) = eventually("status reports the loss", lambda: cluster.problems("records_lost"), 60)
-        assert loss["severity"] == "critical" and "shardkv restore" in loss["remedy"]
+        assert loss["severity"] == "critical" and "restore them" in loss["remedy"]
         (notice,) = eventually("status names the saved writes", lambda: cluster.problems("copy_set_aside"), 60)
         pattern = re.search(r"shardkv restore --if-older \S*/(set-aside\S+)", notice["remedy"])
         assert pattern, notice

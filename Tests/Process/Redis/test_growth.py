@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import itertools
+import re
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 import redis
@@ -119,3 +122,106 @@ def test_new_keys_must_leave_the_other_databases_their_memory(tmp_path: Path) ->
             cluster.run("redis", "shard", 0, "--yes")
         assert connect(cluster, db=1).dbsize() == 0
         cluster.run("restore", tmp_path / "backup", "--yes")
+
+
+def advice(cluster: Cluster, pattern: str, *command: object) -> str:
+    """Runs a command that must be refused, and returns what the pattern captures of its message."""
+    refused = cluster.launch(*command)
+    assert refused.finish() == 2 and "nothing was changed" in refused.errors, refused.errors
+    match = re.search(pattern, refused.errors)
+    assert match, refused.errors
+    return match[1]
+
+
+def fill(cluster: Cluster, percent: int, value_bytes: int = 2000, *, hashes: bool = False) -> None:
+    """Adds keys to database 0 until the records of n1 take this share of their memory."""
+    client, count = connect(cluster), 40_000 // (value_bytes + 100)
+    for batch in itertools.count(client.dbsize()):
+        node = cluster.nodes["n1"]
+        if 100 * node.metric("memory_limited_bytes") >= percent * node.metric("memory_limit_bytes"):
+            return
+        values: dict[Any, bytes] = {f"session:{batch:020}:{number:010}": bytes(value_bytes) for number in range(count)}
+        if hashes:
+            client.hset(f"hash:{batch // 8}", mapping=values)
+        else:
+            client.mset(values)
+
+
+def test_sharding_still_fits_some_time_after_status_suggests_it() -> None:
+    with one_node("32MiB") as cluster:
+        percent = 24
+        while not cluster.problems("database_large"):
+            percent += 2
+            fill(cluster, percent)
+        fill(cluster, percent * 6 // 5)
+        assert "is sharded" in cluster.run("redis", "shard", 0, "--yes")
+
+
+def test_sharding_succeeds_with_the_advised_limit_and_memory() -> None:
+    with one_node("24MiB") as cluster:
+        fill(cluster, 66)
+        count, shard = connect(cluster).dbsize(), ("redis", "shard", 0, "--yes")
+        cluster.run("redis", "limit", 0, "1MiB")
+        cluster.run(*advice(cluster, "shardkv (redis limit .*)", *shard).split())
+        cluster.nodes["n1"].options["max_memory"] = advice(cluster, r"--max-memory (\w+)", *shard)
+        cluster.stop("n1")
+        cluster.start()
+        cluster.wait_ready()
+        cluster.run(*shard)
+        assert connect(cluster).dbsize() == count
+
+
+@pytest.mark.parametrize("percent", [52, pytest.param(66, marks=pytest.mark.long)])
+def test_sharding_succeeds_with_the_advised_number_of_nodes(percent: int) -> None:
+    with Cluster(redis=True, etcd_members=0, policy={"shards": 24}, options={"max_memory": "32MiB"}) as cluster:
+        fill(cluster, percent)
+        count, shard = connect(cluster).dbsize(), ("redis", "shard", 0, "--yes")
+        nodes = int(advice(cluster, r"grow the cluster to (\d+) nodes", *shard))
+        cluster.start(*(cluster.add_node(f"n{number + 1}").name for number in range(3, nodes)))
+        # Without --yes, the command stops at its prompt once the copy fits.
+        eventually("the shards have moved", lambda: "--yes" in advice(cluster, "(error: .*)", *shard[:-1]), pause=1)
+        cluster.wait_ready()
+        cluster.run(*shard)
+        assert connect(cluster).dbsize() == count
+
+
+@pytest.mark.parametrize(
+    ("nodes", "value_bytes", "hashes"),
+    [
+        pytest.param(1, 1000, False, id="sessions"),
+        pytest.param(1, 200, True, id="pages that are freed late"),
+        pytest.param(1, 10, False, id="tombstones as large as the records"),
+        pytest.param(3, 1000, False, id="replicated sessions", marks=pytest.mark.long),
+        pytest.param(3, 200, True, id="replicated pages", marks=pytest.mark.long),
+        pytest.param(3, 10, False, id="replicated tombstones", marks=pytest.mark.long),
+    ],
+)
+def test_a_flush_of_a_nearly_full_node_can_be_undone(nodes: int, value_bytes: int, hashes: bool) -> None:
+    policy = {"shards": 4, "replicas": nodes}
+    with Cluster(nodes, redis=True, etcd_members=0, policy=policy, options={"max_memory": "32MiB"}) as cluster:
+        connect(cluster, db=1).mset({str(number): bytes(2000) for number in range(300)})
+        fill(cluster, 96, value_bytes, hashes=hashes)
+        client = connect(cluster)
+        count = client.dbsize()
+        cluster.run("backup", cluster.folder / "backup")
+        client.flushdb()
+        cluster.run("restore", cluster.folder / "backup", "--database", 0, "--if-older", "--yes")
+        assert client.dbsize() == count
+
+
+def test_a_restore_that_no_longer_fits_succeeds_with_the_advised_memory() -> None:
+    with one_node("24MiB") as cluster:
+        fill(cluster, 70)
+        count = connect(cluster).dbsize()
+        cluster.run("backup", cluster.folder / "backup")
+        connect(cluster).flushdb()
+        other = connect(cluster, db=1)
+        for number in range(90):
+            other.set(str(number), bytes(100_000))
+        restore = ("restore", cluster.folder / "backup", "--yes")
+        cluster.nodes["n1"].options["max_memory"] = advice(cluster, r"--max-memory (\w+)", *restore)
+        cluster.stop("n1")
+        cluster.start()
+        cluster.wait_ready()
+        cluster.run(*restore)
+        assert connect(cluster).dbsize() == count

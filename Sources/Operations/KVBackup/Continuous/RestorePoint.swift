@@ -122,7 +122,7 @@ struct RestorePoint {
         guard clusters.count > 1 else { return }
         let choices = clusters.map { cluster in
             let option = latestOption(for: entries.filter { $0.cluster == cluster && !$0.isDoubtful }, incrementals)
-            return "\(option ?? "--at with a time from shardkv log check") for the last state of \(cluster)"
+            return "\(option ?? "--at with a time from shardkv log check FOLDER") for the last state of \(cluster)"
         }
         throw CommandFailure("\(path) has backups of several clusters: add \(choices.joined(separator: ", or "))")
     }
