@@ -125,7 +125,8 @@ def test_a_drain_answers_all_that_it_has_executed(own: Cluster) -> None:
 
 def test_a_drain_closes_an_idle_connection_with_its_next_reply(own: Cluster) -> None:
     with ThreadPoolExecutor() as pool, Wire(own, "n1") as subscriber, Wire(own, "n1") as idle:
-        subscriber.ask("SUBSCRIBE news")
+        # A former Sentinel subscriber must not make the node close its connections early.
+        subscriber.ask("SUBSCRIBE news", "SUBSCRIBE +switch-master", "UNSUBSCRIBE +switch-master")
         stopping = pool.submit(own.stop, "n1")
         assert subscriber.read() == ""
         for command, reply in ("PING", "+PONG"), ("MULTI", "+OK"), ("INCR count", "+QUEUED"), ("EXEC", "[:1]"):
