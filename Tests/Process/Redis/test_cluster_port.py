@@ -313,6 +313,9 @@ def test_the_ports_are_announced_only_while_all_nodes_have_one(own: Cluster) -> 
         client.count()
         assert list(client.slots) == [range(16384)]
         assert client.slots[range(16384)] in {each.redis_port for each in own.nodes.values()}
+        # When ioredis loses the master, it picks one of the other listed servers at random for each command.
+        with Wire(own) as standalone:
+            assert standalone.ask("CLUSTER SLOTS")[0].count(node.host) == 2
     own.stop("n3")
     node.environment = environment
     own.start("n3")

@@ -31,10 +31,13 @@ struct ClusterDescription {
         // A node that is not among the known ones still names itself, by its ordinary port.
         myself = (port.isForCluster ? known.own.map(Self.clusterPort) : nil) ?? topology.server(topology.node)
         guard known.isAnnounced else {
-            // The replicas of database 0 serve all slots, at their ordinary ports.
+            // The primary of database 0 serves all slots at its standalone port. Clients need one replica, to refresh
+            // the topology when the master is down. With more, ioredis would spread its commands over them
+            // indefinitely, because no standalone port replies MOVED.
             let servers = try port.discovery.servers(in: topology)
-            shards = [Shard(slots: .all, master: servers[0], replicas: Array(servers.dropFirst()))]
-            others = topology.lost.subtracting(topology.members).sorted().compactMap(topology.server)
+            let replicas = servers.dropFirst().filter { !topology.lost.contains($0.name) }
+            shards = [Shard(slots: .all, master: servers[0], replicas: Array(replicas.prefix(1)))]
+            others = topology.lost.subtracting([servers[0].name]).sorted().compactMap(topology.server)
             failed = topology.lost
             return
         }
@@ -86,7 +89,7 @@ struct ClusterDescription {
     private var slotRanges: [Reply] {
         var ranges: [(slots: Range<Int>, servers: [Reply])] = []
         for shard in shards {
-            let servers = [shard.master] + shard.replicas.filter { !failed.contains($0.name) }
+            let servers = [shard.master] + shard.replicas
             let replies: [Reply] = servers.map { [.text($0.address.host), .integer($0.address.port), .text($0.id)] }
             ranges += shard.slots.ranges.map { ($0, replies) }
         }
