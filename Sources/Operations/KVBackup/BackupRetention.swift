@@ -158,10 +158,15 @@ final class BackupRetention: Sendable {
     /// - Parameter withIncrementals: whether to delete the chain's incremental backups even if an older chain stays.
     private func delete(_ entry: BackupSeries.Entry, withIncrementals: Bool) throws(CommandFailure) {
         let entries = entries
-        if withIncrementals, entry.name != entries.first?.name, let start = entry.label?.endedAt?.milliseconds,
+        if withIncrementals, let older = entries.last(where: { $0.name < entry.name }), let label = entry.label,
             let next = entries.lazy.filter({ $0.name > entry.name }).compactMap(\.label).first
         {
-            deleteIncrementals { $0 > start && $0 < next.takenAt.milliseconds }
+            let start = label.takenAt.milliseconds - 1
+            // A loss may have happened during this backup, so the older chain keeps the files up to the one after it.
+            let end = incrementals.times.first { $0 > (label.endedAt ?? label.takenAt).milliseconds } ?? .max
+            let olderStart = older.label?.takenAt.milliseconds ?? older.time
+            let needed = incrementals.unbrokenTimes(of: cluster, from: olderStart, through: end)
+            deleteIncrementals { $0 > max(needed.last ?? 0, start) && $0 < next.takenAt.milliseconds }
         }
         if copier?.isWaiting(entry) == true || UncopiedMarker(of: entry.path).exists {
             log("warning: deleting \(entry.name), which was not yet copied off site")

@@ -29,6 +29,8 @@ package struct BackupChain: Sendable {
     package private(set) var shards: [Shard]
     /// The files that are missing or damaged.
     private(set) var fileFaults: [String] = []
+    /// Those of them that precede the first gap. After a loss, `BackupRetention` may have deleted later files.
+    private(set) var fileFaultsBeforeGap: [String] = []
     /// When the last file that continues any shard ended.
     private(set) var end: UInt64
     /// The latest time that `--at` can restore without a fault.
@@ -145,5 +147,6 @@ package struct BackupChain: Sendable {
     private mutating func noteFault(_ text: String) {
         reachAtFirstFault = undamagedReach
         fileFaults.append(text)
+        if broken.isEmpty { fileFaultsBeforeGap.append(text) }
     }
 }

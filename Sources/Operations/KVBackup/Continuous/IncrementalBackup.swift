@@ -98,6 +98,18 @@ package struct IncrementalBackupFolder: Sendable {
         times.dropLast().filter { isObsolete($0) && (try? incremental($0))?.cluster ?? cluster == cluster }
     }
 
+    /// The times of a cluster's files within a period, up to the first one whose predecessor is missing.
+    func unbrokenTimes(of cluster: String, from start: UInt64, through end: UInt64) -> [UInt64] {
+        let period = times.filter { $0 >= start && $0 <= end }
+        let present = Set(period)
+        return Array(
+            period.prefix { time in
+                guard let file = try? incremental(time), file.cluster == cluster else { return true }
+                return file.previous < start || present.contains(file.previous)
+            }
+        )
+    }
+
     private func first(of cluster: String, among times: [UInt64]) -> IncrementalBackup? {
         for time in times {
             if let incremental = try? incremental(time), incremental.cluster == cluster { return incremental }

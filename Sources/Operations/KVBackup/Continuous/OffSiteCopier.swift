@@ -47,6 +47,11 @@ final class OffSiteCopier: Sendable {
             progress = Progress(firstFull: newest.time, lastIncremental: label.takenAt.milliseconds - 1)
         }
         state = Mutex(progress)
+        if saved[0] != fingerprint {
+            // Otherwise a restart before the first successful copy would forget the files that are waiting.
+            try? series.folder.remove(Self.fileName)
+            save { _ in }
+        }
     }
 
     var progress: Progress { state.withLock { $0 } }

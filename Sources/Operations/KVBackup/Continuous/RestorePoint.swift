@@ -53,7 +53,7 @@ struct RestorePoint {
             self.entry = entry
             chain = BackupChain(label, in: incrementals, through: limit, verifies: true)
             // A loss always leaves a gap, and the repair needs everything up to that gap.
-            faults = isRepair ? chain.fileFaults : chain.faults
+            faults = isRepair ? chain.fileFaultsBeforeGap : chain.faults
             if let skipped { warnings.append(skipped) }
             // The rounds replace a full backup whose upload was cut short.
             for (time, message) in damaged {
