@@ -48,6 +48,7 @@ backups:
   every: ""
   # How many of those stay on the claim RELEASE-backups. docs/backups.md says how much room that needs.
   keep: 7
+  # At least two full backups must fit. If the history does not, the oldest backups are deleted early.
   storage: 16Gi
   # A shell command that copies each file off the site: rclone copyto "$BACKUP" "offsite:kv/$BACKUP_NAME"
   copy: ""
