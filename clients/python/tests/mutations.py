@@ -89,7 +89,7 @@ MUTATIONS = [
         "backoff",
         "asked n1 set 2..100",
         "retries.py",
-        "return uniform(0, FIRST_WAIT * 2 ** min(attempt, DOUBLINGS))",
+        "return uniform(0, limit)",
         "return 0.0",
     ),
     Mutation(

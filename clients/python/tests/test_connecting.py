@@ -10,6 +10,7 @@ from fakes import FakeCluster, Refusal, always, eventually, hello, patient
 from programs import play
 
 from shardkv import AsyncClient, Client, IndeterminateWriteError, ShardKVError, StatusCode, kv_pb2
+from shardkv.connection import Connection
 from shardkv.frames import Frame, FrameType, Method
 from shardkv.map_sources import MapServers
 from shardkv.sessions import PRIVATE_LINKS
@@ -151,3 +152,23 @@ async def test_a_connection_whose_token_a_busy_node_dropped_is_replaced(cluster:
         cluster["n1"].script = always(Refusal(StatusCode.DEADLINE_EXCEEDED), Refusal(StatusCode.UNAUTHENTICATED), b"")
         assert await client.get("key") is None
     assert cluster["n1"].greetings == 2
+
+
+async def test_the_pause_between_spare_handshakes_doubles(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    dials: list[int] = []
+    hello_is_late = Connection._hello_is_late
+
+    def record(connection: Connection) -> None:
+        hello_is_late(connection)
+        dials.append(connection._dials)
+
+    monkeypatch.setattr(Connection, "_hello_is_late", record)
+    await cluster.start(1)
+    cluster["n1"].hello = None
+    async with cluster, cluster.client(options=patient(connect_timeout=0.02)) as client:
+        read = asyncio.create_task(client.get("key"))
+        await eventually(lambda: len(dials) >= 8)
+        read.cancel()
+    assert dials[:8] == [2, 2, 3, 3, 3, 3, 4, 4]

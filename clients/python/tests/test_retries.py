@@ -23,6 +23,12 @@ def test_the_servers_wish_is_the_least() -> None:
     assert all(0.2 <= retry_wait(error, 0) <= 0.25 for _ in range(100))
 
 
+def test_hinted_waits_back_off_to_at_most_100_ms() -> None:
+    error = ReplicaError(StatusCode.UNAVAILABLE, "", Reason.NOT_READY, retry_after_ms=10)
+    assert [retry_wait(error, attempt, min) for attempt in range(6)] == [0.01, 0.01, 0.02, 0.04, 0.05, 0.05]
+    assert retry_wait(error, 1000, max) == 0.1
+
+
 def test_a_tenth_of_the_requests_and_a_floor_a_second() -> None:
     now = 0.0
     budget = RetryBudget(monotonic=lambda: now)

@@ -92,8 +92,9 @@ class Connection:
     """Requests leave after HELLO only, so that a node which says none has certainly executed nothing.
 
     A slow server needs more time for its handshake, but only a new socket escapes a hung one behind a load balancer or
-    a DNS name. So while the first handshake is late, a spare one runs beside it, and is replaced after each
-    `connect_timeout`. The first on which the server speaks wins.
+    a DNS name. So while the first handshake is late, a spare one runs beside it, and the first on which the server
+    speaks wins. The first spare starts after `connect_timeout`. The pause before each replacement doubles, because
+    handshakes add load to a server that is already slow.
 
     `changed` is called after HELLO, when the connection takes no more requests, and when it is closed.
     """
@@ -120,6 +121,7 @@ class Connection:
         self._certificates = cluster.credentials.certificates
         self._hello_timer = loop.call_later(cluster.options.connect_timeout, self._hello_is_late)
         self._dials = 0
+        self._timeouts_until_spare = 1
         self._stream = self._dial(max(HANDSHAKE_SECONDS, cluster.options.connect_timeout))
         self._spare: Stream | None = None
 
@@ -238,9 +240,11 @@ class Connection:
             self._lost(TimeoutError())
             return
         self._hello_timer = self._loop.call_later(seconds, self._hello_is_late)
-        self._close_spare()
-        if self._stream.received != self._read:
-            self._spare = self._dial(seconds)
+        self._timeouts_until_spare -= 1
+        if self._timeouts_until_spare == 0 and self._stream.received != self._read:
+            self._close_spare()
+            self._timeouts_until_spare = 2**self._dials
+            self._spare = self._dial(seconds * self._timeouts_until_spare)
         message = f"no connection to {self.address} in time"
         self._fail_unsent(ReplicaError(StatusCode.UNAVAILABLE, message, is_connecting=True))
 

@@ -147,6 +147,11 @@ class LockTimeoutError(ShardKVError):
         super().__init__(StatusCode.DEADLINE_EXCEEDED, f"the lock {key!r} is held by {owner!r} after {wait:g} s")
         self.owner = owner
 
+    @property
+    def may_pass(self) -> bool:
+        """False, because a busy lock is not a failure of a node or the network."""
+        return False
+
 
 class LockLostError(ShardKVError):
     """A lock expired or was removed while it was held. Another owner may have had it meanwhile."""

@@ -10,18 +10,22 @@ from .replica_errors import ReplicaError
 
 FIRST_WAIT = 0.010
 DOUBLINGS = 4
+MAX_HINTED_WAIT = 0.100
+"""The most seconds that the backoff after a server's hint adds to the pause of a failover."""
 
 
 def retry_wait(
     error: ReplicaError | None, attempt: int, uniform: Callable[[float, float], float] = random.uniform
 ) -> float:
-    """As long as the server asks for, and up to a quarter more; else a random part of 10 ms, 20 ms, … up to 160 ms.
+    """Returns an exponential backoff in seconds, whose limit doubles from 10 ms. `attempt` counts from 0.
 
-    `attempt` counts from 0.
+    Without a hint from the server, it has full jitter and a limit of 160 ms. With a hint, it is in the upper half of a
+    limit of 100 ms, and no shorter than the hint plus up to 25% of jitter.
     """
+    limit: float = FIRST_WAIT * 2 ** min(attempt, DOUBLINGS)
     if error and error.retry_after_ms:
-        return error.retry_after_ms / 1000 * uniform(1, 1.25)
-    return uniform(0, FIRST_WAIT * 2 ** min(attempt, DOUBLINGS))
+        return max(error.retry_after_ms / 1000 * uniform(1, 1.25), min(limit, MAX_HINTED_WAIT) * uniform(0.5, 1))
+    return uniform(0, limit)
 
 
 class RetryBudget:

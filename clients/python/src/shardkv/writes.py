@@ -104,6 +104,8 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         self._direct: list[Attempt] = []
         """The attempts at primaries."""
         self._retry_at = 0.0
+        self._last_retry_at = deadline - min((deadline - now) / 10, 0.1)
+        """A later retry might get no answer in time, which would turn a clear refusal into an unknown outcome."""
         self._retries = 0
         self._last_error: ReplicaError | None = None
         """Says whether the next retry takes from the budget."""
@@ -151,6 +153,8 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         if last.is_in_flight:
             is_silent = last.is_silent
             wait = Wait(looks_for_view=is_silent or self._cluster.health.is_avoided(node))
+        elif now > self._last_retry_at and not self._may_have_happened:
+            return Wait()
         elif now < self._retry_at or not self._pay_for_retry(now):
             is_silent = self._last_error is not None and self._last_error.is_silence
             wait = Wait(self._retry_at, looks_for_view=True)
