@@ -55,11 +55,12 @@ async def count(programs: list[Program]) -> list[str]:
     return [program.name for program, result in zip(programs, results, strict=True) if result]
 
 
-def has_unread_write(cluster: Cluster) -> bool:
+def has_unread_write(cluster: Cluster, client: str) -> bool:
     """Whether a connection of n1 has more unread bytes than a request for the map, or a probe."""
+    other = 0 if client == "C" else 55  # The C client sends nothing but its calls.
     rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
     port = f":{cluster.nodes['n1'].port:04X}"
-    return any(local.endswith(port) and int(queues.split(":")[1], 16) > 55 for _, local, _, _, queues, *_ in rows)
+    return any(local.endswith(port) and int(queues.split(":")[1], 16) > other for _, local, _, _, queues, *_ in rows)
 
 
 def test_clients_go_on_without_repeating_a_write_in_doubt(cluster: Cluster, built: Path) -> None:
@@ -69,7 +70,7 @@ def test_clients_go_on_without_repeating_a_write_in_doubt(cluster: Cluster, buil
             assert all([await program.count() for _ in range(4)]), program.errors
             cluster.send(signal.SIGSTOP)
             in_doubt = asyncio.create_task(program.count())
-            await asyncio.to_thread(eventually, "the write has left", lambda: has_unread_write(cluster))
+            await asyncio.to_thread(eventually, "the write has left", lambda: has_unread_write(cluster, name))
             cluster.kill()
             start(cluster)
             assert not await in_doubt and "UNKNOWN" in program.errors[-1]

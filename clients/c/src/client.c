@@ -7,13 +7,16 @@
 #include <string.h>
 #include <sys/queue.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "channel.h"
 #include "request.h"
 
 enum {
     DEFAULT_ATTEMPT_MS = 1000,
-    PAUSE_MS = 50,
+    FIRST_BACKOFF_MS = 10,
+    MAX_BACKOFF_MS = 100,
+    MAX_DEADLINE_MARGIN_MS = 100,
     /* A failed attempt makes the client leave its node, unless the node has served a call within this time. So one
      * unavailable shard does not disturb the calls to the others. */
     NODE_GRACE_MS = 500
@@ -29,6 +32,10 @@ typedef struct operation {
     void *closure_data;
     /* On the monotonic clock: the next attempt, the end of a Lock's or Watch's wait, and the end of all attempts. */
     int64_t due_ms, wait_end_ms, deadline_ms;
+    /* A later retry might get no answer in time, which would turn a clear refusal into an unknown outcome. */
+    int64_t last_retry_ms;
+    /* The limit of the previous backoff; 0 before the first retry. */
+    int64_t backoff_ms;
     /* The session's id of the attempt in flight. */
     uint32_t attempt;
     int64_t attempt_ms;
@@ -37,8 +44,6 @@ typedef struct operation {
     bool is_in_doubt;
     /* It is a write whose id this library has made. */
     bool has_own_id;
-    /* Its next attempt may reach a local cluster that has just started, and refuses all older ids. */
-    bool may_meet_new_run;
     /* Unless OK, the operation ends with this status instead of another attempt. */
     shardkv_status refusal;
     /* What to report at the deadline. */
@@ -96,6 +101,19 @@ static void finish(operation *ended, const ProtobufCMessage *response, shardkv_s
     free(ended);
 }
 
+/* Returns a random time in the upper half of a limit that doubles, or the server's hint if that is longer. */
+static int64_t next_backoff_ms(operation *tried, int64_t hint_ms) {
+    tried->backoff_ms = tried->backoff_ms == 0 ? FIRST_BACKOFF_MS : least(2 * tried->backoff_ms, MAX_BACKOFF_MS);
+    uint8_t jitter;
+    if (getentropy(&jitter, sizeof(jitter)) != 0) jitter = 0;
+    int64_t wait_ms = tried->backoff_ms - tried->backoff_ms / 2 * jitter / UINT8_MAX;
+    return wait_ms > hint_ms ? wait_ms : hint_ms;
+}
+
+static bool is_too_late_to_retry(const operation *due, int64_t now) {
+    return now > due->last_retry_ms && due->backoff_ms > 0 && !due->is_in_doubt && request_is_write(due->request);
+}
+
 static void end_attempt(const ProtobufCMessage *response, void *data) {
     operation *tried = data;
     shardkv_client *self = tried->client;
@@ -110,7 +128,11 @@ static void end_attempt(const ProtobufCMessage *response, void *data) {
 
     bool is_unserved = status.code == SHARDKV_UNAVAILABLE || status.code == SHARDKV_DEADLINE_EXCEEDED;
     if (is_unserved && now - self->served_ms >= NODE_GRACE_MS) channel_leave(self->channel);
-    if (!is_unserved && status.reason != SHARDKV_REASON_OVERLOADED) {
+    /* With the code UNKNOWN, this reason does not rule out that a forwarding node has written. */
+    bool is_too_old = status.code == SHARDKV_FAILED_PRECONDITION && status.reason == SHARDKV_REASON_TOO_OLD;
+    bool may_renew_id = is_too_old && tried->has_own_id && !tried->is_in_doubt;
+    bool has_new_id = may_renew_id && request_renew_id(tried->request, connection->details);
+    if (!is_unserved && !has_new_id && status.reason != SHARDKV_REASON_OVERLOADED) {
         finish(tried, response, status);
         return;
     }
@@ -121,15 +143,13 @@ static void end_attempt(const ProtobufCMessage *response, void *data) {
         tried->last_error.message = tried->last_message;
         tried->last_error.refused_step = NULL;
     }
-    tried->may_meet_new_run = connection->hello == NULL || connection->hello->lineage != 0;
-    tried->due_ms = least(now + (status.retry_after_ms > 0 ? status.retry_after_ms : PAUSE_MS), tried->deadline_ms);
+    tried->due_ms = least(now + next_backoff_ms(tried, status.retry_after_ms), tried->deadline_ms);
     TAILQ_INSERT_TAIL(&self->waiting, tried, link);
 }
 
 static void begin_attempt(shardkv_client *self, operation *due) {
     if (channel_connect(self->channel, now_ms())) self->served_ms = now_ms();
     int64_t now = now_ms();
-    if (due->may_meet_new_run && due->has_own_id && !due->is_in_doubt) request_renew_id(due->request);
     request_shorten_wait(due->request, due->wait_end_ms - now);
     int64_t timeout = least(request_wait_ms(due->request) + due->attempt_ms, due->deadline_ms - now);
     session *connection = channel_session(self->channel);
@@ -184,6 +204,7 @@ static void invoke(ProtobufCService *service, unsigned method, const ProtobufCMe
         begun->has_own_id = request_is_write(request) && !request_has_id(request);
         begun->wait_end_ms = now_ms() + request_wait_ms(request);
         begun->deadline_ms = self->timeout_ms > 0 ? begun->wait_end_ms + self->timeout_ms : INT64_MAX;
+        begun->last_retry_ms = begun->deadline_ms - least(self->timeout_ms / 10, MAX_DEADLINE_MARGIN_MS);
     }
     TAILQ_INSERT_TAIL(&self->waiting, begun, link);
     self->pending++;
@@ -286,7 +307,7 @@ void shardkv_process(shardkv_client *self) {
         TAILQ_REMOVE(&self->waiting, each, link);
         if (each->refusal.code != SHARDKV_OK) {
             finish(each, NULL, each->refusal);
-        } else if (now >= each->deadline_ms) {
+        } else if (now >= each->deadline_ms || is_too_late_to_retry(each, now)) {
             finish(each, NULL, each->last_error);
         } else {
             begin_attempt(self, each);

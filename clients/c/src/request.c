@@ -1,13 +1,11 @@
 #include "request.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
 
 /* The limits of kv.proto. */
-enum { MAX_LOCK_WAIT_MS = 10000, MAX_WATCH_WAIT_MS = 20000, ID_DIGITS = 32 };
+enum { MAX_LOCK_WAIT_MS = 10000, MAX_WATCH_WAIT_MS = 20000 };
 
 /* NULL if the message has no such field. */
 static void *field(const ProtobufCMessage *message, const char *name) {
@@ -15,31 +13,29 @@ static void *field(const ProtobufCMessage *message, const char *name) {
     return found != NULL ? (char *)message + found->offset : NULL;
 }
 
-static char *draw_id(void) {
-    uint64_t bits[2];
-    char *id = getentropy(bits, sizeof(bits)) == 0 ? malloc(ID_DIGITS + 1) : NULL;
-    if (id == NULL) return NULL;
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    uint64_t milliseconds = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-    snprintf(id, ID_DIGITS + 1, "%016" PRIx64 "%016" PRIx64, milliseconds << 16 | bits[0] >> 48, bits[1]);
-    return id;
-}
-
 bool request_is_write(const ProtobufCMessage *request) { return field(request, "request_id") != NULL; }
 
 bool request_has_id(const ProtobufCMessage *request) {
     char **id = field(request, "request_id");
     Kv__CallId **call = field(request, "call");
-    return (*id != NULL && **id != 0) || (*call != NULL && (*call)->client != 0);
+    return (*id != NULL && **id != 0) || *call != NULL;
 }
 
-void request_renew_id(ProtobufCMessage *request) {
-    char **id = field(request, "request_id");
-    char *drawn = draw_id();
-    if (drawn == NULL) return;
-    free(*id);
-    *id = drawn;
+/* The client does not know the shards, so each write counts as a separate client with a single call. A request_id would
+ * not do, because its refusal does not prove that a forwarding node of release 0.4.0 has written nothing. */
+bool request_renew_id(ProtobufCMessage *request, const Kv__Error *refusal) {
+    uint64_t bits[2];
+    if (getentropy(bits, sizeof(bits)) != 0) return false;
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    Kv__CallId *id = *(Kv__CallId **)field(request, "call");
+    id->client = bits[0] | 1;
+    id->number = (uint32_t)bits[1]; /* Makes a collision even less likely. */
+    id->began_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    if (refusal == NULL) return true;
+    if (refusal->server_time_ms != 0) id->began_ms = refusal->server_time_ms;
+    if (id->began_ms <= refusal->call_floor_ms) id->began_ms = refusal->call_floor_ms + 1;
+    return true;
 }
 
 ProtobufCMessage *request_copy_with_id(const ProtobufCMessage *request) {
@@ -49,9 +45,12 @@ ProtobufCMessage *request_copy_with_id(const ProtobufCMessage *request) {
     ProtobufCMessage *copy = protobuf_c_message_unpack(request->descriptor, NULL, length, bytes);
     free(bytes);
     if (copy == NULL || !request_is_write(copy) || request_has_id(copy)) return copy;
-    char **id = field(copy, "request_id");
-    *id = draw_id();
-    if (*id != NULL) return copy;
+    Kv__CallId **id = field(copy, "call");
+    *id = malloc(sizeof(Kv__CallId));
+    if (*id != NULL) {
+        kv__call_id__init(*id);
+        if (request_renew_id(copy, NULL)) return copy;
+    }
     protobuf_c_message_free_unpacked(copy, NULL);
     return NULL;
 }

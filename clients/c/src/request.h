@@ -4,14 +4,15 @@
 
 #include "shardkv.h"
 
-/* A deep copy, in which a write without an id has a new request_id. NULL if memory or randomness is not available.
+/* A deep copy, in which a write without an id has a new call id. NULL if memory or randomness is not available.
  * To be freed with protobuf_c_message_free_unpacked(copy, NULL). */
 ProtobufCMessage *request_copy_with_id(const ProtobufCMessage *request);
 
 /* Whether a write has a request_id or a call id. */
 bool request_has_id(const ProtobufCMessage *request);
-/* Replaces the request_id that request_copy_with_id has made, if memory and randomness are available. */
-void request_renew_id(ProtobufCMessage *request);
+/* Replaces the call id that request_copy_with_id has made. `refusal` is NULL, or has the clock and the cutoff of a
+ * shard that must accept the new id. Returns false if randomness is not available. */
+bool request_renew_id(ProtobufCMessage *request, const Kv__Error *refusal);
 
 bool request_is_write(const ProtobufCMessage *request);
 

@@ -11,7 +11,7 @@
  * `shardkv_service`). Concurrent calls take effect in any order.
  *
  * RETRIES: the client talks to one node, which routes each request. If that node fails, the client moves to the next
- * address, and retries its calls until their timeout. It gives each write a request_id unless the write has an id, so
+ * address, and retries its calls until their timeout. It gives each write a call id unless the write has an id, so
  * a write takes effect once. A failed write may have taken effect only if its code is SHARDKV_UNKNOWN.
  *
  * THREADS: a client belongs to one thread at a time; the library has no other state, so clients are independent of
@@ -74,7 +74,7 @@ typedef enum {
     SHARDKV_REASON_REFUSED = 13,
     /* The address leads to another node, or to another cluster. Made by clients. */
     SHARDKV_REASON_WRONG_PEER = 14,
-    /* This machine's clock is ahead of the cluster's. */
+    /* The time in the caller's request_id is ahead of the cluster's clock. */
     SHARDKV_REASON_WRONG_CLOCK = 15,
     /* Another request had the same id. */
     SHARDKV_REASON_ID_REUSED = 16,

@@ -153,14 +153,16 @@ static outcome increment_with(void (*script)(int peer)) {
     return result;
 }
 
-/* Reads an Increment, and returns its frame's id. Its request_id must equal `id`, or is stored there at first. */
-static uint32_t read_increment(int peer, char id[33]) {
+/* Reads an Increment, and returns its frame's id. Its call id must equal `id`, or is stored there at first. */
+static uint32_t read_increment(int peer, Kv__CallId *id) {
     buffer payload = {0};
     frame_header header = read_frame(peer, &payload);
     CHECK(header.code == 0x0b && header.flags == FRAME_FLAG_ROUTED);
     Kv__IncrementRequest *request = kv__increment_request__unpack(NULL, payload.count, payload.bytes);
-    CHECK(strlen(request->request_id) == 32 && (id[0] == 0 || strcmp(id, request->request_id) == 0));
-    strcpy(id, request->request_id);
+    CHECK(request->call != NULL && request->call->client != 0);
+    if (id->client == 0) *id = *request->call;
+    CHECK(id->client == request->call->client && id->number == request->call->number);
+    CHECK(id->began_ms == request->call->began_ms);
     kv__increment_request__free_unpacked(request, NULL);
     buffer_free(&payload);
     return header.request_id;
@@ -176,7 +178,7 @@ static void answer(int peer, uint32_t id, shardkv_code code, shardkv_reason reas
 static void await_close(int peer) { CHECK(recv(peer, &(uint8_t){0}, 1, 0) <= 0); }
 
 static void fail_in_every_way(int cut) {
-    char id[33] = "";
+    Kv__CallId *id = &(Kv__CallId)KV__CALL_ID__INIT;
     read_increment(cut, id);
     write_all(cut, "half a", 6);
     shutdown(cut, SHUT_RDWR);
