@@ -1,28 +1,30 @@
 // Package shardkv is a client of ShardKV's gRPC port.
 //
 // A [Client] sends its calls to one node, which routes them, and moves to another node when that one fails. It retries
-// each write with the same request id, so the write takes effect once.
+// each write with the same call id, so the write takes effect once.
 package shardkv
 
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"net"
-	"os"
 	"strconv"
 	"strings"
 	"time"
+
+	"google.golang.org/grpc"
 )
 
-// Config says how to reach a cluster. Only Endpoints is required.
+// Config says how to reach a cluster. Each field overrides the environment variables that it names.
 type Config struct {
-	// Endpoints are the gRPC addresses of some nodes, or of a load balancer, each as HOST:PORT.
+	// Endpoints are the gRPC addresses of some nodes, or of a load balancer, each as HOST:PORT. They default to the
+	// addresses in SHARDKV_URL, where the standard native port 9000 stands for the standard gRPC port 9101.
 	Endpoints []string
-	// TLS defaults to trusting the file SHARDKV_TLS_CA, which is read for each new connection. Without either, the
-	// client uses no TLS.
+	// TLS defaults to SHARDKV_TLS_CA, SHARDKV_TLS_CERTIFICATE, SHARDKV_TLS_KEY and SHARDKV_TLS_SERVER_NAME. The files
+	// are read for each new connection. Without a CA or a certificate, the client uses no TLS.
 	TLS *tls.Config
-	// Token defaults to SHARDKV_TOKEN. It needs TLS, except at a loopback address.
+	// Token defaults to SHARDKV_TOKEN, or else to the file in SHARDKV_TOKEN_FILE, whose changes the client follows.
+	// It needs TLS, except at a loopback address.
 	Token string
 	// TokenSource replaces Token, for a token that changes. It is called for each attempt, from any goroutine.
 	TokenSource func() string
@@ -31,6 +33,10 @@ type Config struct {
 	// AttemptTimeout is how long a call waits before it tries another node. The default is 1 s. It doubles within a
 	// call that keeps timing out.
 	AttemptTimeout time.Duration
+	// DialOptions are added to each connection, such as a stats handler or an interceptor for tracing. An interceptor
+	// must pass on a context derived from the one that it receives. The client's own dialer, transport credentials and
+	// keepalive take precedence, and gRPC's retry policies are disabled.
+	DialOptions []grpc.DialOption
 }
 
 // Client is safe for concurrent use. A program needs only one. Its calls fail with an [*Error].
@@ -44,8 +50,8 @@ type Client struct {
 
 // New returns a client that connects in the background. It fails only with [ErrInvalidArgument].
 func New(config Config) (*Client, error) {
-	if config.Token == "" {
-		config.Token = os.Getenv("SHARDKV_TOKEN")
+	if err := config.applyEnvironment(); err != nil {
+		return nil, err
 	}
 	if config.Timeout == 0 {
 		config.Timeout = 15 * time.Second
@@ -68,7 +74,7 @@ func (c *Client) Close() error {
 
 func (c Config) validate() error {
 	if len(c.Endpoints) == 0 {
-		return invalid("give the gRPC addresses of some nodes in Endpoints, such as 127.0.0.1:9200")
+		return invalid("give the gRPC addresses of some nodes in Endpoints, such as 127.0.0.1:9200, or set SHARDKV_URL")
 	}
 	if c.Timeout < 0 || c.AttemptTimeout < 0 {
 		return invalid("a timeout must not be negative")
@@ -88,22 +94,6 @@ func (c Config) validate() error {
 		}
 	}
 	return nil
-}
-
-func (c Config) loadTLS() (*tls.Config, error) {
-	path := os.Getenv("SHARDKV_TLS_CA")
-	if c.TLS != nil || path == "" {
-		return c.TLS, nil
-	}
-	certificates, err := os.ReadFile(path)
-	if err != nil {
-		return nil, invalid("cannot read SHARDKV_TLS_CA: %v", err)
-	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(certificates) {
-		return nil, invalid("SHARDKV_TLS_CA must name a file of PEM certificates, but %s has none", path)
-	}
-	return &tls.Config{RootCAs: roots}, nil
 }
 
 func (c Config) currentToken() string {

@@ -53,6 +53,7 @@ func failure[T any](_ T, err error) error { return err }
 
 func TestBadInput(t *testing.T) {
 	t.Setenv("SHARDKV_TLS_CA", "")
+	t.Setenv("SHARDKV_URL", "")
 	for _, endpoints := range [][]string{nil, {"localhost"}, {"shardkv://localhost:1"}, {"needs.tls:1"}} {
 		expectError(t, failure(New(Config{Endpoints: endpoints, Token: "secret"})), ErrInvalidArgument)
 	}

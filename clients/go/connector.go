@@ -185,7 +185,11 @@ func (c *connector) dial(ctx context.Context, endpoint string, round int) (*grpc
 		transport = grpc.WithTransportCredentials(credentials.NewTLS(security))
 	}
 	var hasDialed atomic.Bool
-	channel, err := grpc.Dial("passthrough:///"+endpoint, transport,
+	options := append([]grpc.DialOption(nil), c.config.DialOptions...)
+	options = append(options, transport,
+		// A retry by gRPC could hide an attempt that has written.
+		grpc.WithDisableRetry(),
+		grpc.WithChainUnaryInterceptor(recordDelivery),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			// If gRPC reconnected by itself, it could reach a cluster that nobody has verified.
 			if hasDialed.Swap(true) {
@@ -198,6 +202,7 @@ func (c *connector) dial(ctx context.Context, endpoint string, round int) (*grpc
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
 	)
+	channel, err := grpc.Dial("passthrough:///"+endpoint, options...)
 	if err != nil {
 		return nil, err
 	}

@@ -33,7 +33,7 @@ var (
 	ErrUnauthenticated = errors.New("shardkv: unauthenticated")
 	// ErrPermissionDenied says that the token does not allow the call.
 	ErrPermissionDenied = errors.New("shardkv: permission denied")
-	// ErrLocked says that TryLock has found another owner.
+	// ErrLocked says that TryLock has found another owner, or that one kept the lock until the deadline of Lock.
 	ErrLocked = errors.New("shardkv: the lock has another owner")
 	// ErrLockLost says that a lock has expired or vanished before its release.
 	ErrLockLost = errors.New("shardkv: the lock is lost")
@@ -51,6 +51,7 @@ type Error struct {
 
 	inDoubt bool
 	cause   error
+	times   *kvpb.Error // With TOO_OLD: the shard's clock and cutoff, or nil if the node does not report them.
 }
 
 func (e *Error) Error() string {
@@ -75,11 +76,13 @@ func (e *Error) Is(target error) bool {
 	case ErrConditionFailed:
 		return e.Reason == "STEP_REFUSED"
 	case ErrUnavailable:
-		return e.Code == codes.Unavailable || e.Code == codes.DeadlineExceeded
+		return e.Code == codes.Unavailable || e.Code == codes.DeadlineExceeded || e.isTooOld()
 	case ErrOverloaded:
 		return e.Reason == "OVERLOADED"
 	case ErrMemoryFull:
 		return e.Reason == "MEMORY_FULL"
+	case ErrLocked:
+		return e.Reason == "LOCK_BUSY"
 	case ErrLockLost:
 		return e.Reason == "LOCK_LOST"
 	case ErrTooLarge:
@@ -108,10 +111,24 @@ func isOutage(err error) bool {
 	return failure.isTransient() || failure.Is(ErrOverloaded) || failure.Code == codes.Unknown
 }
 
-// isTooOld reports whether a shard has refused the request's id.
-func isTooOld(err error) bool {
-	var failure *Error
-	return errors.As(err, &failure) && failure.Reason == "TOO_OLD"
+// isTooOld reports whether a shard has refused the call id, and the attempt has written nothing. The code matters: a
+// forwarding node that is in doubt answers UNKNOWN, and in release 0.4.0 may keep the reason TOO_OLD.
+func (e *Error) isTooOld() bool { return e.Code == codes.FailedPrecondition && e.Reason == "TOO_OLD" }
+
+// isNotServing reports whether a node has refused the attempt because it cannot serve the shard at the moment.
+func (e *Error) isNotServing() bool { return e.Reason == "NOT_READY" || e.Reason == "DRAINING" }
+
+// mayHaveExecuted reports whether a request that was sent may have taken effect despite this error.
+func (e *Error) mayHaveExecuted() bool {
+	switch e.Code {
+	case codes.Unknown, codes.DeadlineExceeded, codes.Canceled, codes.Internal:
+		return true
+	case codes.Unavailable:
+		return !e.isNotServing()
+	case codes.ResourceExhausted:
+		return e.Reason == "" // gRPC itself has reset the stream or dropped the response.
+	}
+	return false
 }
 
 func errorOfStatus(err error) *Error {
@@ -123,6 +140,8 @@ func errorOfStatus(err error) *Error {
 			failure.Reason = detail.Reason
 		case *errdetails.RetryInfo:
 			failure.RetryAfter = detail.RetryDelay.AsDuration()
+		case *kvpb.Error:
+			failure.times = detail
 		case *kvpb.RefusedStep:
 			failure.Step = detail
 		}

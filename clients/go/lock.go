@@ -2,6 +2,7 @@ package shardkv
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -57,11 +58,11 @@ func (c *Client) WithLock(
 // Lock waits for its turn at a lock, also through an outage that begins meanwhile. The context limits only the wait:
 // the caller must call Unlock. If the owner dies, the lock expires after ttl, which is at least 1 s. A ttl of 10 s
 // outlasts the failure of a node.
+//
+// If another owner keeps the lock until the context's deadline, the error matches [ErrLocked] and
+// [context.DeadlineExceeded].
 func (c *Client) Lock(ctx context.Context, key string, ttl time.Duration) (*Lock, error) {
-	if ttl/4 < maxLockPoll {
-		return c.lock(ctx, key, ttl, ttl/4)
-	}
-	return c.lock(ctx, key, ttl, maxLockPoll)
+	return c.lock(ctx, key, ttl, shorter(ttl/4, maxLockPoll))
 }
 
 // TryLock is like Lock, but fails with [ErrLocked] if the lock has another owner.
@@ -75,7 +76,7 @@ func (c *Client) lock(ctx context.Context, key string, ttl, poll time.Duration) 
 	if ttl < time.Second {
 		return nil, invalid("a lock's TTL must be at least 1s, and not %v; try 10*time.Second", ttl)
 	}
-	lock := &Lock{client: c, key: key, owner: newID(), ttl: ttl}
+	lock := &Lock{client: c, key: key, owner: hex.EncodeToString(randomBytes(16)), ttl: ttl}
 	lock.held, lock.end = context.WithCancel(c.lifetime)
 	if mayBeGranted, err := lock.acquire(ctx, poll); err != nil {
 		lock.end()
@@ -141,34 +142,48 @@ func (l *Lock) failoverTimeout() time.Duration { return 3 * l.client.config.Atte
 func (l *Lock) expiry() time.Time { return l.extended.Load().Add(l.ttl - l.ttl/10) }
 
 func (l *Lock) acquire(ctx context.Context, poll time.Duration) (mayBeGranted bool, err error) {
-	request := &kvpb.LockRequest{
-		Key: []byte(l.key), Owner: []byte(l.owner), TtlMs: milliseconds(l.ttl), WaitMs: uint32(milliseconds(poll)),
-	}
-	wasAnswered, began := false, time.Now()
+	request := &kvpb.LockRequest{Key: []byte(l.key), Owner: []byte(l.owner), TtlMs: milliseconds(l.ttl)}
+	deadline, hasDeadline := ctx.Deadline()
+	lastPoll := lastAttemptTime(deadline)
+	var busyAt time.Time // When a node last reported another owner.
 	for {
+		wait := poll
+		if remaining := time.Until(deadline); hasDeadline && remaining > 0 {
+			// The response must arrive before the deadline, or a busy lock would look like an outage.
+			wait = shorter(poll, remaining/2)
+		}
+		request.WaitMs = uint32(milliseconds(wait))
 		// A new request is safe after any outcome, because an owner gets its own lock again.
 		sent := time.Now()
 		response, err := invoke(ctx, l.client, kvpb.KvClient.Lock, request)
-		if err != nil {
+		switch {
+		case err != nil:
 			mayBeGranted = mayBeGranted || errors.Is(err, ErrOutcomeUnknown)
-			// A shard refuses new ids for some seconds after a crash. If that lasts, the caller's clock is wrong.
-			mayWait := wasAnswered || isTooOld(err) && time.Since(began) < l.client.config.Timeout
-			if !mayWait || !isOutage(err) || errors.Is(err, ctx.Err()) {
+			// A shorter silence than the timeout of an attempt is not an outage.
+			if ctx.Err() == context.DeadlineExceeded && deadline.Sub(busyAt) < l.client.config.AttemptTimeout {
+				return mayBeGranted, lockBusy(ctx.Err())
+			}
+			// Fail fast if no request has reached the cluster, because its address may be wrong.
+			hasReachedCluster := mayBeGranted || !busyAt.IsZero()
+			if !hasReachedCluster || !isOutage(err) || errors.Is(err, ctx.Err()) {
 				return mayBeGranted, err
 			}
 			sleep(ctx, maxBackoff, nil)
-			continue
-		}
-		wasAnswered, mayBeGranted = true, !response.ConditionFailed
-		request.Ticket = response.Ticket
-		if response.ConditionFailed && poll == 0 {
-			return false, causedBy(codes.FailedPrecondition, ErrLocked)
-		}
-		// A late grant leaves too little time for a renewal, so the loop asks again.
-		if !response.ConditionFailed && time.Since(sent) < l.ttl/2 {
+		case response.ConditionFailed && poll == 0:
+			return false, lockBusy(nil)
+		case response.ConditionFailed:
+			mayBeGranted, busyAt = false, time.Now()
+			request.Ticket = response.Ticket
+			if hasDeadline && busyAt.After(lastPoll) {
+				l.client.awaitEnd(ctx)
+				return false, lockBusy(ctx.Err())
+			}
+		case time.Since(sent) < l.ttl/2:
 			l.token = response.Version
 			l.extended.Store(&sent)
 			return true, nil
+		default: // A late grant leaves too little time for a renewal, so the loop asks again.
+			mayBeGranted = true
 		}
 	}
 }
@@ -196,6 +211,11 @@ func (l *Lock) renew() {
 			expiring.Reset(time.Until(l.expiry()))
 		}
 	}
+}
+
+func lockBusy(cause error) error {
+	const message = "the lock has another owner"
+	return &Error{Code: codes.FailedPrecondition, Reason: "LOCK_BUSY", Message: message, cause: cause}
 }
 
 func lockLost(workError error) error {

@@ -51,7 +51,7 @@ func OpTouch(key string, ttl time.Duration, options ...Option) Op {
 	return Op{&operation{Request: &kvpb.TransactRequest_Operation_Touch{Touch: request}}, err}
 }
 
-// encode returns a copy, which can take a request id.
+// encode returns a copy, which can take a call id.
 func (o Op) encode() (*operation, error) {
 	if o.operation == nil {
 		return nil, invalid("the Op is empty; make it with OpGet, OpSet, OpDelete, OpIncrement or OpTouch")

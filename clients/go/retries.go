@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
-	"fmt"
 	"math"
 	"sync"
 	"time"
@@ -12,7 +11,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -23,6 +21,8 @@ import (
 const (
 	minBackoff = 20 * time.Millisecond
 	maxBackoff = 320 * time.Millisecond
+
+	maxDeadlineMargin = 100 * time.Millisecond
 
 	budgetSize       = 100
 	retriesPerCall   = 0.1
@@ -57,25 +57,29 @@ func (b *retryBudget) take(now time.Time) bool {
 // A method is a method expression of the generated stub, such as kvpb.KvClient.Get.
 type method[In, Out any] func(kvpb.KvClient, context.Context, In, ...grpc.CallOption) (Out, error)
 
-// invoke sends a request until it is answered, fails for good, or runs out of time. It gives a write its request id.
+type writeRequest interface {
+	proto.Message
+	GetCall() *kvpb.CallId
+}
+
+// invoke sends a request until it is answered, fails for good, or runs out of time. It gives a write its call id.
 func invoke[In, Out any](ctx context.Context, c *Client, send method[In, Out], request In) (response Out, err error) {
 	call := call{client: c, attemptTimeout: c.config.AttemptTimeout, backoff: minBackoff}
-	_, call.isWrite = any(request).(interface{ GetRequestId() string })
+	if write, ok := any(request).(writeRequest); ok {
+		call.write = write
+		call.assignID(nil)
+	}
 	if poll, ok := any(request).(interface{ GetWaitMs() uint32 }); ok {
 		call.wait = time.Duration(poll.GetWaitMs()) * time.Millisecond
 	}
-	call.send = func(ctx context.Context, stub kvpb.KvClient, option grpc.CallOption) (err error) {
-		// A restarted shard refuses the ids from before its start, so an id must not age while no node can be reached.
-		if call.isWrite && !call.wasSent {
-			setNewID(any(request).(proto.Message))
-		}
-		response, err = send(stub, ctx, request, option)
+	call.send = func(ctx context.Context, stub kvpb.KvClient) (err error) {
+		response, err = send(stub, ctx, request)
 		return err
 	}
 	ctx, cancel := c.withTimeout(ctx, call.wait)
 	defer cancel()
 	if failure := call.run(ctx); failure != nil {
-		// A refused step is the remembered result of the request id, so it speaks for all attempts.
+		// A refused step is the remembered result of the call id, so it speaks for all attempts.
 		failure.inDoubt = call.inDoubt && !failure.Is(ErrConditionFailed)
 		return response, failure
 	}
@@ -90,25 +94,44 @@ func (c *Client) withTimeout(ctx context.Context, wait time.Duration) (context.C
 	return context.WithTimeout(ctx, c.config.Timeout+wait)
 }
 
+// lastAttemptTime returns the time after which a new attempt would risk getting no response before the deadline.
+func lastAttemptTime(deadline time.Time) time.Time {
+	return deadline.Add(-shorter(time.Until(deadline)/10, maxDeadlineMargin))
+}
+
+func shorter(first, second time.Duration) time.Duration {
+	if first < second {
+		return first
+	}
+	return second
+}
+
 // A call is the state of one request through its attempts.
 type call struct {
-	client  *Client
-	send    func(context.Context, kvpb.KvClient, grpc.CallOption) error
-	isWrite bool
-	wait    time.Duration // How long the server may hold a long poll.
+	client *Client
+	send   func(context.Context, kvpb.KvClient) error
+	write  writeRequest  // Nil for a read.
+	wait   time.Duration // How long the server may hold a long poll.
 
 	attemptTimeout time.Duration
 	backoff        time.Duration
 	timeouts       int
 	hasMoved       bool
-	wasSent        bool // An attempt has left, so the request id must stay.
-	inDoubt        bool
+	hasRenewedID   bool
+	inDoubt        bool // An attempt may have written, so the call id must stay.
 }
 
 func (c *call) run(ctx context.Context) *Error {
 	c.client.budget.noteCall()
+	deadline, _ := ctx.Deadline()
+	lastRetry := lastAttemptTime(deadline)
 	var last *Error
 	for ctx.Err() == nil && c.client.lifetime.Err() == nil {
+		if last != nil && c.write != nil && !c.inDoubt && time.Now().After(lastRetry) {
+			// An unanswered retry would turn a clear refusal into an unknown outcome.
+			c.client.awaitEnd(ctx)
+			break
+		}
 		connection, wasSent, failure := c.attempt(ctx)
 		if failure == nil {
 			return nil
@@ -118,6 +141,15 @@ func (c *call) run(ctx context.Context) *Error {
 			last = failure
 		}
 		switch {
+		case failure.isTooOld():
+			if c.inDoubt || c.write == nil {
+				return failure
+			}
+			if c.hasRenewedID {
+				c.backOff(ctx, 0)
+			}
+			c.hasRenewedID = true
+			c.assignID(failure.times)
 		case failure.Is(ErrOverloaded) && c.client.budget.take(time.Now()):
 			c.backOff(ctx, failure.RetryAfter)
 		case !failure.isTransient():
@@ -152,25 +184,43 @@ func (c *call) attempt(ctx context.Context) (used *connection, wasSent bool, fai
 	if token := c.client.config.currentToken(); token != "" {
 		headers.Set("authorization", "Bearer "+token)
 	}
-	var node peer.Peer
-	err = c.send(metadata.NewOutgoingContext(ctx, headers), kvpb.NewKvClient(used.channel), grpc.Peer(&node))
-	if err == nil {
+	var record delivery
+	ctx = context.WithValue(metadata.NewOutgoingContext(ctx, headers), deliveryKey{}, &record)
+	if err = c.send(ctx, kvpb.NewKvClient(used.channel)); err == nil {
 		return used, true, nil
 	}
-	// gRPC names the peer as soon as it has opened a stream.
-	if wasSent = node.Addr != nil; !wasSent {
+	if wasSent = record.wasSent.Load(); !wasSent {
 		err = c.client.connector.explain(err)
 	}
-	failure = errorOfStatus(err)
-	c.wasSent = c.wasSent || wasSent
-	if c.isWrite && wasSent && (failure.isTransient() || failure.Code == codes.Unknown) {
+	if c.write != nil && record.mayHaveExecuted.Load() {
 		c.inDoubt = true
 	}
-	return used, wasSent, failure
+	return used, wasSent, errorOfStatus(err)
+}
+
+// assignID gives the write a new call id. If times is not nil, the shard that has reported them accepts the id.
+//
+// The client does not know the shards, so each write counts as a separate client with a single call. A request id would
+// not do, because its refusal does not prove that a forwarding node of release 0.4.0 has written nothing.
+func (c *call) assignID(times *kvpb.Error) {
+	id := &kvpb.CallId{
+		Client:  1 + randomBelow(math.MaxUint64),
+		Number:  randomBelow(1 << 28), // Makes a collision even less likely.
+		BeganMs: times.GetServerTimeMs(),
+	}
+	if id.BeganMs == 0 {
+		id.BeganMs = uint64(time.Now().UnixMilli())
+	}
+	if id.BeganMs <= times.GetCallFloorMs() {
+		id.BeganMs = times.GetCallFloorMs() + 1
+	}
+	message := c.write.ProtoReflect()
+	message.Set(message.Descriptor().Fields().ByName("call"), protoreflect.ValueOfMessage(id.ProtoReflect()))
 }
 
 // failOver asks for another connection, and waits until the next attempt is due.
 func (c *call) failOver(ctx context.Context, failed *connection, wasSent bool, failure *Error) {
+	failedAt := time.Now()
 	failed.suspect()
 	isReplaced := sleep(ctx, 2*minDialInterval, failed.replaced)
 	if !wasSent {
@@ -181,6 +231,11 @@ func (c *call) failOver(ctx context.Context, failed *connection, wasSent bool, f
 		if c.timeouts++; c.timeouts > 1 {
 			c.attemptTimeout *= 2
 		}
+	}
+	if failure.isNotServing() {
+		// The wait for the connection counts towards the backoff. A refusal does not use the retry budget.
+		c.backOff(ctx, failure.RetryAfter-time.Since(failedAt))
+		return
 	}
 	// The first move is free, because a node's failure hits all calls in flight, however many there are.
 	if isReplaced && !c.hasMoved {
@@ -213,12 +268,13 @@ func sleep(ctx context.Context, duration time.Duration, wake <-chan struct{}) bo
 	return false
 }
 
-func setNewID(write proto.Message) {
-	message := write.ProtoReflect()
-	message.Set(message.Descriptor().Fields().ByName("request_id"), protoreflect.ValueOfString(newID()))
+// awaitEnd waits until the context ends or the client is closed.
+func (c *Client) awaitEnd(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+	case <-c.lifetime.Done():
+	}
 }
-
-func newID() string { return fmt.Sprintf("%012x%x", time.Now().UnixMilli(), randomBytes(10)) }
 
 func randomBelow(limit uint64) uint64 { return binary.BigEndian.Uint64(randomBytes(8)) % limit }
 

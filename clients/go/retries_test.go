@@ -27,11 +27,12 @@ type fakeNode struct {
 }
 
 func (n *fakeNode) Increment(ctx context.Context, request *kvpb.IncrementRequest) (*kvpb.WriteResponse, error) {
-	return &kvpb.WriteResponse{}, n.answer(ctx, request.RequestId)
+	return &kvpb.WriteResponse{}, n.answer(ctx, request.Call.String())
 }
 
 func (n *fakeNode) Lock(ctx context.Context, request *kvpb.LockRequest) (*kvpb.WriteResponse, error) {
-	return &kvpb.WriteResponse{Version: 1}, n.answer(ctx, request.RequestId)
+	isBusy := string(request.Key) == "busy"
+	return &kvpb.WriteResponse{Version: 1, ConditionFailed: isBusy}, n.answer(ctx, request.Call.String())
 }
 
 func (n *fakeNode) Touch(ctx context.Context, _ *kvpb.TouchRequest) (*kvpb.WriteResponse, error) {
@@ -123,25 +124,59 @@ func TestRetriesKeepTheIDAndTheDoubt(t *testing.T) {
 	}
 }
 
-func TestAnIDIsNewUntilItHasBeenSent(t *testing.T) {
-	client := fakeClient(t, func(context.Context, string) error { return nil })
-	var ids []string
-	send := func(
-		stub kvpb.KvClient, ctx context.Context, request *kvpb.IncrementRequest, options ...grpc.CallOption,
-	) (*kvpb.WriteResponse, error) {
-		ids = append(ids, request.RequestId)
-		switch len(ids) {
-		case 2: // Only the answer is lost.
-			must(stub.Increment(ctx, request, options...))
-		case 4:
-			return stub.Increment(ctx, request, options...)
+func TestAnInterceptorThatRetriesCannotHideDoubt(t *testing.T) {
+	var requests atomic.Int32
+	config := fakeClient(t, func(context.Context, string) error {
+		if requests.Add(1) == 1 {
+			return refusal(codes.Unavailable, "INDETERMINATE")
 		}
-		return nil, refusal(codes.Unavailable, "")
+		return refusal(codes.FailedPrecondition, "TOO_OLD")
+	}).config
+	var intercepted atomic.Int32
+	retryOnce := func(
+		ctx context.Context, method string, request, response any,
+		channel *grpc.ClientConn, invoker grpc.UnaryInvoker, _ ...grpc.CallOption,
+	) error {
+		if invoker(ctx, method, request, response, channel) == nil {
+			return nil
+		}
+		intercepted.Add(1)
+		return invoker(ctx, method, request, response, channel)
 	}
-	must(invoke(background, client, send, &kvpb.IncrementRequest{}))
-	expect(t, ids[0] == ids[1], false)
-	expect(t, ids[2], ids[1])
-	expect(t, ids[3], ids[1])
+	config.DialOptions = []grpc.DialOption{grpc.WithUnaryInterceptor(retryOnce)}
+	expectError(t, failure(newClient(t, config).Increment(background, "k", 1)), ErrOutcomeUnknown)
+	expect(t, intercepted.Load() > 0, true)
+	expect(t, requests.Load(), 2)
+}
+
+func TestRefusalsAreRetriedWithoutBudget(t *testing.T) {
+	notReady, tooOld := refusal(codes.Unavailable, "NOT_READY"), refusal(codes.FailedPrecondition, "TOO_OLD")
+	answers := []error{notReady, notReady, tooOld, tooOld, nil}
+	var attempts atomic.Int32
+	client := fakeClient(t, func(context.Context, string) error { return answers[attempts.Add(1)-1] })
+	client.budget.spent, client.budget.updated = 1e9, time.Now()
+	expectError(t, failure(client.Increment(background, "k", 1)), nil)
+}
+
+func TestALockWaitThatEndsDuringAPollIsBusyUnlessTheNodeHangs(t *testing.T) {
+	for attemptTimeout, isBusy := range map[time.Duration]bool{time.Hour: true, 100 * time.Millisecond: false} {
+		var requests atomic.Int32
+		client := fakeClient(t, func(context.Context, string) error {
+			if requests.Add(1) > 2 {
+				time.Sleep(time.Minute)
+			}
+			return nil
+		})
+		must(client.Increment(background, "connect", 1))
+		client.config.AttemptTimeout = attemptTimeout
+		ctx, cancel := context.WithTimeout(background, 2*time.Second)
+		_, err := client.Lock(ctx, "busy", time.Hour)
+		cancel()
+		expectError(t, err, context.DeadlineExceeded)
+		expect(t, errors.Is(err, ErrLocked), isBusy)
+		expect(t, errors.Is(err, ErrUnavailable), !isBusy)
+		expect(t, errors.Is(err, ErrOutcomeUnknown), !isBusy)
+	}
 }
 
 func TestACancelledWriteIsInDoubtOnlyIfItWasSent(t *testing.T) {
