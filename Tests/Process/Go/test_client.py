@@ -73,6 +73,24 @@ def test_the_readme_and_the_tour(single: Cluster) -> None:
     assert re.fullmatch(r"session: ada\nvisits: 1\nfencing token: \d+\n.* still held\nwatch: logged out\n", output)
 
 
+def test_credentials_come_from_the_environment(single: Cluster) -> None:
+    def increment(seconds: int = 60, **variables: object) -> str:
+        environment = single.environment | {"SHARDKV_URL": f"shardkv://{endpoints(single)[0]}", "SHARDKV_TOKEN": ""}
+        environment |= {f"SHARDKV_{name}": str(value) for name, value in variables.items()}
+        return call(GO_PROGRAMS / "shell", seconds, given="incr k\n", environment=environment).strip()
+
+    assert single.credentials
+    folder = single.credentials.folder
+    (folder / "token").write_text(single.credentials.token + "\n")
+    single.credentials.add_certificate("app", "read,write")
+    single.kill()
+    single.start()
+    assert increment(TOKEN_FILE=folder / "token", TLS_SERVER_NAME="n1") == "1"
+    assert increment(TLS_CERTIFICATE=folder / "app.pem", TLS_KEY=folder / "app.key") == "2"
+    assert "Unauthenticated" in increment()
+    assert "cannot connect" in increment(1, TOKEN_FILE=folder / "token", TLS_SERVER_NAME="other")
+
+
 @pytest.mark.parametrize("keeps_registry", [False, True])
 def test_a_lock_and_a_watch_learn_that_their_state_is_gone(single: Cluster, keeps_registry: bool) -> None:
     if keeps_registry:

@@ -57,10 +57,14 @@ class Program:
         self.keys[key] = await self._call(f"incr {key}")
         return self.keys[key] and await self._call(f"get {key}")
 
-    async def _call(self, command: str) -> bool:
+    async def ask(self, command: str) -> str:
+        """Sends a command, and returns the reply."""
         assert self._process.stdin and self._process.stdout
         self._process.stdin.write(f"{command}\n".encode())
-        reply = (await self._process.stdout.readline()).decode().strip()
+        return (await self._process.stdout.readline()).decode().strip()
+
+    async def _call(self, command: str) -> bool:
+        reply = await self.ask(command)
         if reply.startswith("ERROR"):
             self.errors.append(reply)
             return False

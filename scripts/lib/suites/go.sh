@@ -1,5 +1,6 @@
 # Tests the Go client with `go vet` and the race detector, on real servers and under faults. The Python recipe for gRPC
-# meets the same table of network faults, and those for Ruby and C++ a hung node. It installs Go.
+# meets the same table of network faults, and those for Ruby and C++ a hung node. The Swift, Python, Go and C clients
+# run the scenarios of docs/errors.md. It installs Go.
 #
 #   scripts/test.sh go [OPTION OF PYTEST…]
 #
@@ -31,5 +32,5 @@ protoc -I proto --ruby_out=$stubs --grpc_out=$stubs --plugin=protoc-gen-grpc="$(
 
 step "Go and the recipes, on real servers"
 export GORACE=halt_on_error=1 no_grpc_proxy=kv.example,127.0.0.1
-check "${pytest[@]}" Tests/Process/Go -o "pythonpath=../Support Recovery" "$@"
+check "${pytest[@]}" Tests/Process/Go -o "pythonpath=../Support Recovery ../../clients/python/tests" "$@"
 finish

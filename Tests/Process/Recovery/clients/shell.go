@@ -1,39 +1,74 @@
-// The commands `incr KEY` and `get KEY` of `shardkv shell`, by the Go client. SHARDKV_URL has the gRPC ports.
+// The commands `incr KEY` and `get KEY` of `shardkv shell`, by the Go client: shell [TIMEOUT_SECONDS]
+//
+// `lock KEY` waits briefly for a lock. `hold TTL` and `release` take and release the lock "held". SHARDKV_URL has the
+// gRPC ports.
 package main
 
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
 	"strings"
+	"time"
 
 	"shardkv"
 )
 
-func perform(client *shardkv.Client, line string) (any, error) {
-	command, key, _ := strings.Cut(line, " ")
-	if command == "get" {
-		result, err := client.Get(context.Background(), key)
-		return string(result.Value), err
+var held *shardkv.Lock
+
+func duration(text string) time.Duration {
+	parsed, err := time.ParseDuration(text)
+	if err != nil {
+		log.Fatal(err)
 	}
-	result, err := client.Increment(context.Background(), key, 1)
+	return parsed
+}
+
+func perform(ctx context.Context, client *shardkv.Client, line string) (reply any, err error) {
+	command, argument, _ := strings.Cut(line, " ")
+	switch command {
+	case "get":
+		result, err := client.Get(ctx, argument)
+		return string(result.Value), err
+	case "lock":
+		ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+		defer cancel()
+		_, err = client.Lock(ctx, argument, time.Second)
+		return "OK", err
+	case "hold":
+		held, err = client.Lock(ctx, "held", duration(argument))
+		return "OK", err
+	case "release":
+		return "OK", held.Unlock(ctx)
+	}
+	result, err := client.Increment(ctx, argument, 1)
 	return result.Counter, err
 }
 
 func main() {
+	var config shardkv.Config
+	if len(os.Args) > 1 {
+		config.Timeout = duration(os.Args[1] + "s")
+		config.AttemptTimeout = config.Timeout
+	}
 	lines := bufio.NewScanner(os.Stdin)
 	hasLine := lines.Scan() // A new client must not connect before the fault.
-	endpoints := strings.Split(strings.TrimPrefix(os.Getenv("SHARDKV_URL"), "shardkv://"), ",")
-	client, err := shardkv.New(shardkv.Config{Endpoints: endpoints})
+	client, err := shardkv.New(config)
 	if err != nil {
 		log.Fatal(err)
 	}
 	for ; hasLine; hasLine = lines.Scan() {
-		if reply, err := perform(client, lines.Text()); err != nil {
+		switch reply, err := perform(context.Background(), client, lines.Text()); {
+		case errors.Is(err, shardkv.ErrOutcomeUnknown):
+			fmt.Printf("ERROR UNKNOWN %q\n", err)
+		case errors.Is(err, shardkv.ErrLocked) && !errors.Is(err, shardkv.ErrUnavailable):
+			fmt.Println("BUSY")
+		case err != nil:
 			fmt.Printf("ERROR %q\n", err)
-		} else {
+		default:
 			fmt.Println(reply)
 		}
 	}
