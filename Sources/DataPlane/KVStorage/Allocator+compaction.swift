@@ -9,11 +9,15 @@ extension Allocator {
     func planCompaction() {
         let limit = state.pointee.limitBytes.load(ordering: .relaxed)
         let isShort = limit > 0 && allocatedBytes > limit - limit / 16
+        // Transactions and replicated writes are refused by `allocatedBytes`, so they cannot use a full pool's free
+        // blocks.
+        let isFull = limit > 0 && allocatedBytes > limit - limit / 32
+        if isFull { releaseSpareSlabs() }
         var hasWork = false
         for index in 0..<SizeClass.count {
             let list = list(SizeClass(index: index))
             list.pointee.lock.lock()
-            if list.pointee.planCompaction(isShort: isShort) { hasWork = true }
+            if list.pointee.planCompaction(isShort: isShort, isFull: isFull) { hasWork = true }
             list.pointee.lock.unlock()
         }
         state.pointee.isCompacting.store(hasWork, ordering: .relaxed)

@@ -126,6 +126,12 @@ struct Allocator {
     /// Charges `bytes` against the limit, releasing cached empty slabs if necessary. Returns false if they do not fit.
     private func reserve(_ bytes: Int, _ headroom: Headroom) -> Bool {
         if tryReserve(bytes, headroom) { return true }
+        releaseSpareSlabs()
+        return tryReserve(bytes, headroom)
+    }
+
+    /// Returns the cached empty slab of each size class to the system.
+    func releaseSpareSlabs() {
         for index in 0..<SizeClass.count {
             let list = list(SizeClass(index: index))
             list.pointee.lock.lock()
@@ -133,7 +139,6 @@ struct Allocator {
             list.pointee.lock.unlock()
             if let spare { giveSlab(spare, SizeClass(index: index)) }
         }
-        return tryReserve(bytes, headroom)
     }
 
     private func tryReserve(_ bytes: Int, _ headroom: Headroom) -> Bool {

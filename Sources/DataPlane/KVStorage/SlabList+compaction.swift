@@ -7,11 +7,14 @@ extension SlabList {
     /// Decides how many slabs to empty. If more than an eighth of the blocks, and more than two slabs' worth, are free,
     /// it plans to empty all surplus slabs. Returns whether any blocks are to be moved. The caller holds the lock.
     /// - Parameter isShort: whether the pool is close to its limit, so that a sixteenth of the blocks is worth it.
-    mutating func planCompaction(isShort: Bool) -> Bool {
+    /// - Parameter isFull: whether writes are about to be refused, so that one slab and 1% of the blocks are worth it.
+    mutating func planCompaction(isShort: Bool, isFull: Bool) -> Bool {
         let capacity = slabCount * Int(blocksPerSlab)
         let free = capacity - usedCount
         evacuationQuota = 0
-        if free * (isShort ? 16 : 8) > capacity, free > 2 * Int(blocksPerSlab) {
+        if isFull, free * 100 > capacity {
+            evacuationQuota = max(0, slabCount - (usedCount / Int(blocksPerSlab) + 1) - evacuatingCount)
+        } else if free * (isShort ? 16 : 8) > capacity, free > 2 * Int(blocksPerSlab) {
             // A few free blocks stay, so that the class can grow without a new slab.
             let needed = (usedCount + usedCount >> 5) / Int(blocksPerSlab) + 1
             evacuationQuota = max(0, slabCount - needed - evacuatingCount)

@@ -135,16 +135,16 @@ def advice(cluster: Cluster, pattern: str, *command: object) -> str:
 
 def fill(cluster: Cluster, percent: int, value_bytes: int = 2000, *, hashes: bool = False) -> None:
     """Adds keys to database 0 until the records of n1 take this share of their memory."""
-    client, count = connect(cluster), 40_000 // (value_bytes + 100)
-    for batch in itertools.count(client.dbsize()):
-        node = cluster.nodes["n1"]
-        if 100 * node.metric("memory_limited_bytes") >= percent * node.metric("memory_limit_bytes"):
-            return
-        values: dict[Any, bytes] = {f"session:{batch:020}:{number:010}": bytes(value_bytes) for number in range(count)}
-        if hashes:
-            client.hset(f"hash:{batch // 8}", mapping=values)
-        else:
-            client.mset(values)
+    client, node, key_bytes = connect(cluster), cluster.nodes["n1"], 40 if hashes else 300
+    goal, batches = node.metric("memory_limit_bytes") * percent / 100, itertools.count(client.dbsize())
+    numbers = range(40_000 // (key_bytes + value_bytes + 50))
+    while (missing := int(goal - node.metric("memory_limited_bytes"))) > 0:
+        for batch in itertools.islice(batches, 1 + missing // 100_000):
+            values: dict[Any, bytes] = {f"{batch}:{number}".zfill(key_bytes): bytes(value_bytes) for number in numbers}
+            if hashes:
+                client.hset(f"hash:{batch // 8}", mapping=values)
+            else:
+                client.mset(values)
 
 
 def test_sharding_still_fits_some_time_after_status_suggests_it() -> None:
