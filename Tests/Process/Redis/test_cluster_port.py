@@ -100,7 +100,9 @@ def first(cluster: Cluster, client: redis.Redis) -> Iterator[Wire]:
 @pytest.mark.core
 def test_a_library_finds_three_masters(cluster: Cluster, first: Wire, protocol: int) -> None:
     seed = cluster.nodes["n2"]
-    with redis.RedisCluster(seed.host, seed.redis_port, protocol=protocol, **client_options(cluster)) as client:
+    # redis-py needs only CLUSTER SLOTS, so either port works as its seed.
+    port = seed.redis_cluster_port if protocol == 3 else seed.redis_port
+    with redis.RedisCluster(seed.host, port, protocol=protocol, **client_options(cluster)) as client:
         assert {node.port for node in client.get_primaries()} == set(read_slots(first).values())
         assert {node.port for node in client.get_replicas()} == {node.redis_port for node in cluster.nodes.values()}
         assert len({node["node_id"] for node in client.cluster_nodes().values()}) == 6

@@ -32,6 +32,7 @@ spec:
     - {name: native, port: 9000}
     - {name: grpc, port: 9101}
     - {name: redis, port: 6379}
+    - {name: redis-cluster, port: 6380}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
