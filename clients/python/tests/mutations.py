@@ -103,7 +103,7 @@ MUTATIONS = [
     Mutation(
         "reads have no retry budget",
         "retry-budget",
-        "asked n1 get 2..210",
+        "asked * get 2..210",
         "reads.py",
         "not self._pay_for_retry(candidate)",
         "False",
@@ -111,7 +111,7 @@ MUTATIONS = [
     Mutation(
         "writes have no retry budget",
         "retry-budget",
-        "asked n1 set 1..50",
+        "asked * set 1..25",
         "writes.py",
         "error.is_unsent or self.budget.withdraw()",
         "True",
