@@ -73,6 +73,7 @@ def test_tracking_pauses_while_the_source_is_short_of_memory(target: Cluster, po
     running.wait_for("ready")
     leave_free(old, mebibytes=4)
     eventually("tracking stops", lambda: not old.client_list("pubsub"))
+    eventually("the import warns", lambda: any("use a dump" in text for text in running.messages("warning")))
     old.set("untracked", 1, ex=HOUR)
     running.ask_to_switch()
     assert "raise its maxmemory" in running.wait_for("switch_refused")
@@ -113,3 +114,23 @@ def test_a_value_larger_than_the_free_memory_is_not_read(port: int, command: str
     leave_free(old, mebibytes=8)
     assert "to buffer replies" in dry_run(f"redis://127.0.0.1:{port}", exit_code=2)
     assert old.dbsize() == 251
+
+
+@pytest.mark.parametrize(
+    ("script", "permission"),
+    [
+        ("for i = 1, 2200 do redis.call('ZADD', 'z', i, i .. ('v'):rep(i > 2000 and 1e5 or 1)) end", "+memory"),
+        ("for i = 1, 1000 do redis.call('SET', i .. ('k'):rep(2e4), 1) end", "+memory"),
+        ("for i = 1, 40 do redis.call('HSET', i, 'field', ('v'):rep(5e5)) end", "-memory"),
+    ],
+    ids=["uneven items", "long names", "no MEMORY command"],
+)
+def test_replies_of_unknown_size_evict_nothing(port: int, script: str, permission: str) -> None:
+    old = redis.Redis(port=port)
+    old.config_set("maxmemory", 0)
+    old.eval(script, 0)
+    old.script_flush("SYNC")
+    old.execute_command("ACL", "SETUSER", "default", permission)
+    leave_free(old, mebibytes=8)
+    assert "checked:" in dry_run(f"redis://127.0.0.1:{port}", exit_code=1)
+    assert old.info()["evicted_keys"] == 0

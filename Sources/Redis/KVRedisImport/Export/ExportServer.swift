@@ -102,7 +102,7 @@ final class ExportServer {
         let info = try info()
         let tableBytes = info.keyCounts.values.reduce(0) { $0 + $1.all + $1.expiring } * Self.rehashBytes
         if let risk = info.evictionRisk(ofUsing: bytes + tableBytes, to: "store the next batch of keys") {
-            throw CommandFailure("\(address) \(risk)")
+            throw CommandFailure("\(address) \(risk): raise its maxmemory so that all exported keys fit")
         }
     }
 

@@ -116,6 +116,7 @@ final class Primary {
             ? "could evict keys, because it does not limit a subscriber's buffer: run CONFIG SET "
                 + "client-output-buffer-limit \"pubsub 32mb 8mb 60\" there"
             : server.info.evictionRisk(ofUsing: subscriberLimit + KeyReader.bufferBytes, to: "buffer changes")
+                .map { "\($0): \(RedisImport.memoryAdvice)" }
         guard let problem else { return }
         tracker = nil
         throw Interruption("\(server.name) \(problem)", refusesSwitch: true)

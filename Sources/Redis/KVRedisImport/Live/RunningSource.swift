@@ -114,6 +114,8 @@ final class RunningSource: KeySource {
                 cause = nil
                 return try await body()
             } catch let interruption as Interruption {
+                // The operator may have to act, and a terminal shows only the start of the progress line.
+                if cause == nil, interruption.refusesSwitch { monitor.report(.warning, "waiting: \(interruption)") }
                 cause = cause ?? interruption
                 monitor.begin("waiting: \(interruption)")
                 if interruption.refusesSwitch, monitor.isSwitchRequested { monitor.refuseSwitch("\(interruption)") }

@@ -25,6 +25,8 @@ struct KeyReader {
     private static let replyBytes = 512 << 10
     /// The memory that the server needs for the commands and replies of one pipeline, apart from its largest value.
     static let bufferBytes = 2 * replyBytes
+    /// The sizes that are assumed where the server cannot report them, in bytes.
+    private static let assumedBytes = (name: 64 << 10, item: 1 << 20, page: 32 << 20)
 
     private let server: SourceServer
     private let database: Int
@@ -37,7 +39,8 @@ struct KeyReader {
     /// The first cursor is "0", and so is the one after the last page.
     func names(at cursor: String) throws -> (names: [[UInt8]], next: String) {
         try requireMemory(in: server.info)
-        let page = try ask([command("SCAN", cursor, "COUNT", "\(Self.pageSize)")])[0].elements
+        let count = Self.count(of: Self.assumedBytes.name, fitting: server.info)
+        let page = try ask([command("SCAN", cursor, "COUNT", "\(count)")])[0].elements
         guard page.count == 2 else { throw CommandFailure("\(server.name): its reply to SCAN is malformed") }
         return (page[1].elements.map(\.bytes), page[0].text)
     }
@@ -54,7 +57,7 @@ struct KeyReader {
         let info = ServerInfo(Array(kinds[names.count...]))
         let hasFieldTTLs = info.hasFieldTTLs(in: database)
         let types = kinds[..<names.count].map { Value.types[$0.bytes] }
-        var plans = try plan(names, types: types)[...]
+        var plans = try plan(names, types: types, info: info)[...]
         try requireMemory(in: info, forValueBytes: plans.map(\.bytes).max() ?? 0)
         var replies = try firstPages(of: plans)[...]
         return try names.indices.map { index in
@@ -78,15 +81,29 @@ struct KeyReader {
         guard let risk = info.evictionRisk(ofUsing: Self.bufferBytes + bytes * 5 / 4, to: "buffer replies") else {
             return
         }
-        throw CommandFailure("\(server.name) \(risk)")
+        throw CommandFailure("\(server.name) \(risk): \(RedisImport.memoryAdvice)")
     }
 
-    private func plan(_ names: [[UInt8]], types: [ValueType?]) throws -> [Plan] {
+    /// How many replies of this size the server can buffer without evicting keys, from 1 to `pageSize`.
+    private static func count(of bytes: Int, fitting info: ServerInfo) -> Int {
+        max(1, min(pageSize, info.headroom / bytes))
+    }
+
+    private func plan(_ names: [[UInt8]], types: [ValueType?], info: ServerInfo) throws -> [Plan] {
         var plans = zip(names, types).compactMap { name, type in type.map { Plan(name: name, type: $0) } }
-        let questions = plans.map { ($0.type == .string ? command("STRLEN") : command("MEMORY", "USAGE")) + [$0.name] }
+        // The default of five samples misjudges a collection whose items differ in size.
+        let samples = info.mayEvict ? command("SAMPLES", "\(Self.pageSize)") : []
+        let questions: [Command] = plans.map { plan in
+            if plan.type == .string { return RedisKey.command("STRLEN", plan.name) }
+            return command("MEMORY", "USAGE") + [plan.name] + samples
+        }
+        let safePageSize = Self.count(of: Self.assumedBytes.item, fitting: info)
+        let unknownBytes = max(16 << 10, Self.replyBytes / Self.count(of: Self.assumedBytes.page, fitting: info))
         for (index, size) in try server.ask(all: questions).enumerated() {
             // A hosted service may refuse MEMORY.
-            plans[index].bytes = size.integer ?? 16 << 10
+            plans[index].bytes = size.integer ?? unknownBytes
+            // Samples can miss the large items, and those may all be in one page.
+            plans[index].pageSize = safePageSize
             let plan = plans[index]
             guard plan.type != .string, plan.bytes > Self.replyBytes else { continue }
             let counter =
@@ -97,7 +114,7 @@ struct KeyReader {
                 default: "ZCARD"
                 }
             let count = try ask([RedisKey.command(counter, plan.name)])[0].integer ?? 0
-            plans[index].pageSize = max(1, min(Self.pageSize, count / (plan.bytes / Self.replyBytes + 1)))
+            plans[index].pageSize = max(1, min(safePageSize, count / (plan.bytes / Self.replyBytes + 1)))
             plans[index].bytes = max(Self.replyBytes, plan.bytes / max(1, count))
         }
         return plans

@@ -59,15 +59,18 @@ struct ServerInfo {
     /// Whether the server evicts keys when its memory is full.
     var mayEvict: Bool { number("maxmemory") > 0 && self["maxmemory_policy"] != "noeviction" }
 
+    /// How many more bytes the server can allocate before it evicts keys, or `Int.max` if it never does.
+    var headroom: Int {
+        mayEvict ? number("maxmemory") - number("used_memory") + number("mem_not_counted_for_evict") : .max
+    }
+
     /// Returns an explanation that follows the server's name, if allocating `bytes` more could make it evict keys.
     func evictionRisk(ofUsing bytes: Int, to purpose: String) -> String? {
         // The margin covers connections, and the server's own small allocations.
         let needed = bytes + (1 << 20)
-        let free = number("maxmemory") - number("used_memory") + number("mem_not_counted_for_evict")
-        guard mayEvict, free < needed else { return nil }
-        return
-            "could evict keys, because it has \(max(0, free) >> 20) MiB free and needs \((needed - 1) >> 20 + 1) MiB "
-            + "to \(purpose): raise its maxmemory, or set its maxmemory-policy to noeviction"
+        guard headroom < needed else { return nil }
+        return "could evict keys, because it has \(max(0, headroom) >> 20) MiB free and needs "
+            + "\((needed - 1) >> 20 + 1) MiB to \(purpose)"
     }
 
     func hasFieldTTLs(in database: Int) -> Bool {
