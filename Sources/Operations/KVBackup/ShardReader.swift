@@ -63,7 +63,7 @@ package struct ShardReader: Sendable {
     ///
     /// If a node fails midway, the next one begins again. Its records then replace the earlier ones of the same keys.
     /// - Returns: the new position, and whether no node could tell all changes up to it.
-    func changes(of shard: Int, since: Version, _ take: ([ShardValue]) -> Void) async throws(CommandFailure)
+    package func changes(of shard: Int, since: Version, _ take: ([ShardValue]) -> Void) async throws(CommandFailure)
         -> (position: Version, isGap: Bool)
     {
         var gap: Version?
@@ -101,7 +101,7 @@ package struct ShardReader: Sendable {
         throw last
     }
 
-    func position(of shard: Int) async throws(CommandFailure) -> Version {
+    package func position(of shard: Int) async throws(CommandFailure) -> Version {
         try await changes(of: shard, since: Self.beginning) { _ in }.position
     }
 

@@ -1,19 +1,20 @@
 import KVOperations
 import KVRedisCommands
-import ShardKV
 
 /// Compares the chosen keys of the source with those of the cluster: their types, values and expiry times.
 ///
-/// The first pass reads all keys. Later passes list the cluster's keys, and read only those that are missing or have a
-/// new version.
+/// The first pass reads all keys. Later passes read only those that differed, or have changed in the cluster since.
 final class Comparison {
     private let keys: ChosenKeys
     private let targets: Targets
     private let monitor: ImportMonitor
-    /// The versions that the cluster's keys had before the last complete pass read them, by the source's database.
-    private var versions: [Int: [Name: Entry.Version]]?
+    /// By the source's database.
+    private var targetChanges: [Int: TargetChanges] = [:]
+    /// The keys that must be compared again, by the source's database. They outlast an interrupted pass.
+    private var pending: [Int: Set<Name>] = [:]
+    private var hasReadAllKeys = false
     /// What is wrong with each key that differs. A key that has changed at the source meanwhile may be among them.
-    private var differences: [SourceKey: String] = [:]
+    private(set) var differences: [SourceKey: String] = [:]
 
     init(of keys: ChosenKeys, with targets: Targets, _ monitor: ImportMonitor) {
         self.keys = keys
@@ -21,34 +22,30 @@ final class Comparison {
         self.monitor = monitor
     }
 
-    /// The number of keys that the last pass found in the cluster.
-    var keyCount: Int { versions?.values.reduce(0) { $0 + $1.count } ?? 0 }
-
     /// Runs one pass.
     /// - Parameter ledger: the keys that the import has written.
     func run(expecting ledger: Ledger) async throws {
-        // Differences that were excused must be compared again.
-        for key in exchange(&differences, with: [:]).keys { versions?[key.database]?[Name(bytes: key.name)] = nil }
-        monitor.begin("verifying the cluster's keys")
-        var listings: [Int: [Name: Entry.Version]] = [:]
+        for key in exchange(&differences, with: [:]).keys {
+            pending[key.database, default: []].insert(Name(bytes: key.name))
+        }
         for database in targets.claimed {
             guard let target = try await targets.claim(database) else { continue }
-            let listing = try await target.versions()
-            listings[database] = listing
-            let previous = versions?[database] ?? [:]
-            let changed = listing.compactMap { previous[$0.key] == $0.value ? nil : $0.key.bytes }
-            try await findExtraKeys(among: changed, of: database, in: target)
-            if versions == nil { continue }
-            let missing = ledger.names(in: database).filter { listing[Name(bytes: $0)] == nil }
-            try await keys.read(changed + missing, in: database) { try await compare($0, of: database, with: target) }
+            let changes = targetChanges[database] ?? TargetChanges(of: target)
+            targetChanges[database] = changes
+            let changed = try await changes.take { ledger.names(in: database) }
+            pending[database, default: []].formUnion(changed)
+            let names = Array(pending[database] ?? [])
+            try await findExtraKeys(among: names.filter(changes.mayExist).map(\.bytes), of: database, in: target)
+            guard hasReadAllKeys else { continue }
+            try await keys.read(names.map(\.bytes), in: database) { try await compare($0, of: database, with: target) }
         }
-        if versions == nil {
-            try await keys.scan("comparing", monitor) { database, names in
-                guard let target = try await targets.claim(database) else { return }
-                try await keys.read(names, in: database) { try await compare($0, of: database, with: target) }
-            }
+        pending = [:]
+        if hasReadAllKeys { return }
+        try await keys.scan("comparing", monitor) { database, names in
+            guard let target = try await targets.claim(database) else { return }
+            try await keys.read(names, in: database) { try await compare($0, of: database, with: target) }
         }
-        versions = listings
+        hasReadAllKeys = true
     }
 
     /// Names the keys that differ without an excuse, and throws if there are any.

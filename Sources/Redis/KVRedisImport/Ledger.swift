@@ -23,6 +23,11 @@ struct Ledger {
         entries[key.database]?[Name(bytes: key.name)].map { $0.deadline < 0 || $0.deadline >= time } ?? false
     }
 
+    /// The number of keys that have not expired at `time`, in milliseconds since 1970.
+    func count(at time: Int) -> Int {
+        entries.values.reduce(0) { sum, keys in sum + keys.values.count { $0.deadline < 0 || $0.deadline > time } }
+    }
+
     func countWithoutTTL(in database: Int) -> Int { entries[database]?.values.count { $0.deadline < 0 } ?? 0 }
 
     /// - Parameter entry: nil if the key is absent.

@@ -45,6 +45,9 @@ final class Mirror {
 
     deinit { for write in writes.values { write.cancel() } }
 
+    /// The number of copied keys that have not expired.
+    var keyCount: Int { ledger.count(at: Int(CalendarTime.now.milliseconds)) }
+
     /// Performs one round: copies the keys that have changed.
     func copy(_ changes: Changes) async throws {
         // If the import's own read makes a key expire, the source reports that in the next round.

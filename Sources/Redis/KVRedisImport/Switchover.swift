@@ -8,6 +8,8 @@ struct Switchover {
     private static let pause = Duration.milliseconds(50)
     /// How often the import asks whether its servers are still the primaries.
     private static let confirmationInterval = Duration.seconds(2)
+    /// The least time between two passes of a comparison while the writers run.
+    private static let comparisonInterval = Duration.seconds(1)
     private static let emptySource =
         "the source is empty, or none of its keys is selected: check that it is the right source and has not lost its "
         + "data, and check --database and --prefix"
@@ -28,7 +30,7 @@ struct Switchover {
             try await comparison.run(expecting: mirror.ledger)
             try comparison.judge { _ in false }
         }
-        let count = comparison.keyCount
+        let count = mirror.keyCount
         if count == 0 { throw CommandFailure(Self.emptySource) }
         try await finish(
             "the \(count) keys of \(keys.source.names.joined(separator: ", ")) were compared, and are equal; start the "
@@ -46,7 +48,7 @@ struct Switchover {
             if comparesFirst, comparison == nil { comparison = try await compare(with: source, since: nil) }
             var isAnnounced = false
             while true {
-                try await followUntilRequest(source, isAnnounced: &isAnnounced)
+                try await followUntilRequest(source, updating: comparison, isAnnounced: &isAnnounced)
                 if !mirror.obstacles.isEmpty {
                     assessment.limits = try await readLimits() ?? assessment.limits
                     try await mirror.retryObstacles()
@@ -57,10 +59,20 @@ struct Switchover {
         }
     }
 
-    private func followUntilRequest(_ source: RunningSource, isAnnounced: inout Bool) async throws {
+    /// - Parameter comparison: is kept up to date, so that few keys are left to compare while the writers pause.
+    private func followUntilRequest(_ source: RunningSource, updating comparison: Comparison?, isAnnounced: inout Bool)
+        async throws
+    {
         var previousLag = Duration?.none
         var confirmedAt = ContinuousClock.now
+        var nextPass = ContinuousClock.now
         while true {
+            if let comparison, nextPass <= .now, !monitor.isSwitchRequested {
+                try await catchUp(with: source)
+                let start = ContinuousClock.now
+                try await comparison.run(expecting: mirror.ledger)
+                nextPass = .now + max(Self.comparisonInterval, start.duration(to: .now))
+            }
             let began = ContinuousClock.now
             try await catchUp(with: source)
             let lag = began.duration(to: .now)
@@ -113,8 +125,13 @@ struct Switchover {
             earlier = try await compare(with: source, since: nil)
         }
         // Another client may have changed or flushed the cluster's keys since they were compared.
-        let keyCount = try await compare(with: source, since: earlier).keyCount
+        let comparison = try await compare(with: source, since: earlier)
         if let refusal = try await refusal() { return refusal }
+        // The change that excused this difference may have been to a key of the same name in another database.
+        if let (key, difference) = comparison.differences.first {
+            return "\(key) differs (\(difference)): stop all writers and ask again, or see \(RedisImport.restartGuide)"
+        }
+        let keyCount = mirror.keyCount
         if keyCount == 0 { return Self.emptySource }
         try await finish("\(keyCount) keys were compared, and are equal; start the writers at the cluster")
         return nil
@@ -135,6 +152,7 @@ struct Switchover {
     private func compare(with source: RunningSource, since earlier: Comparison?) async throws -> Comparison {
         while true {
             let comparison = earlier ?? Comparison(of: keys, with: targets, monitor)
+            monitor.begin("verifying the cluster's keys")
             try await mirror.setWithheldDeadlines()
             try await comparison.run(expecting: mirror.ledger)
             try source.verify()

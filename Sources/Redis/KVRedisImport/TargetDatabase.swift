@@ -54,15 +54,22 @@ struct TargetDatabase: Sendable {
         expiry == -1 || expiry >= clusterTime(Int(CalendarTime.now.milliseconds)) + Self.tolerance
     }
 
+    /// The prefix of the records of this database's keys.
+    var keyPrefix: [UInt8] { RedisDatabase(number, in: session).keyPrefix(isSharded: isSharded) }
+
+    /// Returns nil if the record is not a Redis key, as for a page of a collection.
+    static func name(ofRecord key: [UInt8]) -> Name? {
+        guard key.withUnsafeBytes(RecordGroup.init(ofRecord:))?.kind == .key else { return nil }
+        return Name(bytes: Array(key.drop { $0 != UInt8(ascii: "}") }.dropFirst(2)))
+    }
+
     /// Lists up to `limit` keys with their versions. Every write, including a change of the TTL, changes the version.
     func versions(limit: Int = .max) async throws -> [Name: Entry.Version] {
-        let prefix = RedisDatabase(number, in: session).keyPrefix(isSharded: isSharded)
-        return try await transfer.retry {
+        try await transfer.retry {
             var versions: [Name: Entry.Version] = [:]
-            for try await item in try KeyValueAccess(session).keys(withPrefix: prefix) {
-                guard item.key.withUnsafeBytes(RecordGroup.init(ofRecord:))?.kind == .key else { continue }
-                let name = Array(item.key.drop { $0 != UInt8(ascii: "}") }.dropFirst(2))
-                versions[Name(bytes: name)] = item.entry.version
+            for try await item in try KeyValueAccess(session).keys(withPrefix: keyPrefix) {
+                guard let name = Self.name(ofRecord: item.key) else { continue }
+                versions[name] = item.entry.version
                 if versions.count == limit { break }
                 if versions.count.isMultiple(of: 4096) { transfer.advance() }
             }

@@ -344,6 +344,34 @@ def test_the_cutover_refuses_an_empty_source(target: Cluster, port: int, options
     assert "2 keys were compared" in running.wait_for("switched")
 
 
+def test_a_write_in_another_database_excuses_no_difference(target: Cluster, port: int) -> None:
+    redis.Redis(port=port).mset({"counter": 1, "other": 2})
+    running = Import(target, port, "--database", 0)
+    running.wait_for("ready")
+    connect(target).delete("counter")
+    unselected = redis.Redis(port=port, db=2)
+    running.ask_to_switch()
+    while running.process.is_running and not running.messages("switch_refused"):
+        unselected.incr("counter")
+    assert any("counter" in text for text in running.messages("switch_refused") + running.messages("differs"))
+
+
+def test_compare_first_compares_renewed_keys_before_the_pause(target: Cluster, port: int) -> None:
+    old = redis.Redis(port=port)
+    old.set("session", 1)
+    running = Import(target, port, "--compare-first")
+    running.wait_for("ready")
+
+    def reads() -> int:
+        return int(old.info("commandstats")["cmdstat_get"]["calls"])
+
+    before = reads()
+    old.expire("session", HOUR)
+    eventually("the key is copied and compared", lambda: reads() == before + 2)
+    running.switch()
+    assert reads() == before + 2
+
+
 def test_an_empty_dump_is_refused(target: Cluster, port: int, tmp_path: Path) -> None:
     redis.Redis(port=port).save()
     assert "nothing was changed: the source is empty" in Import(target, tmp_path / "dump.rdb").failure()
