@@ -237,7 +237,28 @@ def test_service_waits_for_its_cluster_and_exits_if_it_is_replaced(site: Cluster
     site.start()
     assert service.finish(120) == 2
     assert "was replaced by another cluster" in service.errors
+    site.wait_ready()
+    restarted = follow(site, tmp_path)
+    assert restarted.finish(120) == 2 and "was replaced by another cluster" in restarted.errors
+    eventually("the status reports it", lambda: site.problems("backups_behind"), pause=0.2)
     assert restorable_generation(site, tmp_path) == 0
+
+    (old,) = full_backups(tmp_path)
+    site.run("backup", tmp_path, "--keep", 1)
+    follow(site, tmp_path)
+    eventually("the backups continue", lambda: not site.problems("backups_behind"), pause=0.2)
+    assert restorable_generation(site, old) == 0
+
+
+def test_service_exits_if_the_new_cluster_has_other_credentials(site: Cluster, tmp_path: Path) -> None:
+    service = follow(site, tmp_path)
+    eventually("a full backup", lambda: full_backups(tmp_path))
+    site.kill()
+    with one_node(start=False) as successor:
+        successor.nodes["n1"].options["address"] = site.nodes["n1"].options["address"]
+        successor.start()
+        assert service.finish(120) == 2
+    assert "was replaced, or its credentials have changed" in service.errors
 
 
 def test_word_that_looks_like_a_subcommand_is_refused(

@@ -44,8 +44,8 @@ package final class ContinuousBackups: Sendable {
         var incrementals = IncrementalState.running
         /// Whether the last attempt at a full backup failed for lack of space.
         var isVolumeTooSmall = false
-        /// The cluster that answers in place of ours.
-        var replacement: String?
+        /// Why the service must exit.
+        var fatalFailure: CommandFailure?
         /// The last failure of each job that has not succeeded since.
         var failures: [Job: String] = [:]
         /// The jobs that are to run before their next turn.
@@ -125,8 +125,9 @@ package final class ContinuousBackups: Sendable {
     }
 
     /// Runs until the task is cancelled.
-    /// - Throws: if the folder or the cluster is replaced. A new process can continue with the new one.
+    /// - Throws: if the folder or the cluster is replaced, or the cluster refuses the credentials.
     package func run() async throws(CommandFailure) {
+        try await requireOwnSeries()
         log("following cluster \(cluster) into \(series.path)")
         for other in Set(BackupSeries.entries(in: series.path).compactMap(\.cluster)).subtracting([cluster]) {
             log(
@@ -145,12 +146,64 @@ package final class ContinuousBackups: Sendable {
         defer { for task in tasks { task.cancel() } }
         while (try? await Task.sleep(for: .seconds(1))) != nil {
             try series.requireSameFolder()
-            guard let replacement = state.withLock({ $0.replacement }) else { continue }
-            throw CommandFailure(
-                "cluster \(cluster) was replaced by another cluster, \(replacement). Its backups stay in "
-                    + "\(series.path): restore them if you need them, and start the backups again"
+            if let failure = state.withLock({ $0.fatalFailure }) { throw failure }
+        }
+    }
+
+    // MARK: A replaced cluster
+
+    /// Refuses to continue another cluster's series, so that an automatic restart cannot hide a replacement.
+    private func requireOwnSeries() async throws(CommandFailure) {
+        guard series.entries(of: cluster).isEmpty,
+            let former = BackupSeries.entries(in: series.path).compactMap(\.cluster).last,
+            IncrementalBackupFolder(series.folder).newest(of: former) != nil
+        else { return }
+        // The new cluster raises its alert only if it expects continuous backups.
+        if let map = try? await session.shardMap(), let settings = await session.status(of: map).settings,
+            !settings.continuousBackups
+        {
+            var request = ChangeSettingsRequest(lastBackupMilliseconds: settings.lastBackupMilliseconds)
+            request.continuousBackups = true
+            try? await record(request)
+        }
+        throw replacement(of: former, by: cluster)
+    }
+
+    private func requireSameCluster() async throws(CommandFailure) {
+        var answer = await Self.clusterName(session)
+        if case .failure = answer {
+            // A session rejects the nodes of other clusters, so only a new one can tell a replacement from an outage.
+            answer = try await connector.withSession { _ in
+            } _: { session throws(CommandFailure) in
+                await Self.clusterName(session)
+            }
+        }
+        let failure: CommandFailure
+        switch answer {
+        case .success(let name):
+            if name.isEmpty || name == cluster { return }
+            failure = replacement(of: cluster, by: name)
+        case .failure(let error):
+            if error.isTransient { return }
+            failure = CommandFailure(
+                "cluster \(cluster) was replaced, or its credentials have changed: \(error.message)"
             )
         }
+        state.withLock { $0.fatalFailure = failure }
+        throw failure
+    }
+
+    private static func clusterName(_ session: any TransferSession) async -> Result<String, CommandFailure> {
+        do throws(CommandFailure) { return .success(try await ShardReader(session).clusterName()) } catch {
+            return .failure(error)
+        }
+    }
+
+    private func replacement(of former: String, by new: String) -> CommandFailure {
+        CommandFailure(
+            "cluster \(former) was replaced by another cluster, \(new), which is not backed up. Restore the backups "
+                + "in \(series.path) if you need them. Then move them out of that folder, and start the backups again"
+        )
     }
 
     // MARK: Jobs
@@ -211,20 +264,6 @@ package final class ContinuousBackups: Sendable {
     }
 
     // MARK: Incremental backups
-
-    private func requireSameCluster() async throws(CommandFailure) {
-        var name = try? await ShardReader(session).clusterName()
-        if name == nil {
-            // A session rejects the nodes of other clusters, so only a new one can tell a replacement from an outage.
-            name = try? await connector.withSession { _ in
-            } _: { session throws(CommandFailure) in
-                try await ShardReader(session).clusterName()
-            }
-        }
-        guard let name, !name.isEmpty, name != cluster else { return }
-        state.withLock { $0.replacement = name }
-        throw CommandFailure("cluster \(name) answers in place of \(cluster)")
-    }
 
     /// The incremental backup that the next one continues. After a lack of space, the changes that the newest full
     /// backup contains are skipped, because they might never fit.
@@ -348,6 +387,10 @@ package final class ContinuousBackups: Sendable {
             request.recoveryWindowShort = isShort && window / options.every < Double(options.keep - 1)
         }
         request.backupPath = series.path.absolutePath
+        try await record(request)
+    }
+
+    private func record(_ request: ChangeSettingsRequest) async throws {
         var failure = "the shard map has no node"
         for node in try await session.shardMap().nodeNames {
             do throws(ShardKVError) {
