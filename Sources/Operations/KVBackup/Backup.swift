@@ -130,8 +130,14 @@ package struct Backup {
         async throws(CommandFailure) -> FinishedBackup.Doubt?
     {
         if stale { return .staleReads }
-        let status = await session.status(of: map)
-        if !status.statuses.isEmpty, !status.statuses.contains(where: { $0.cluster == label.cluster }) {
+        let status = try await transfer.persist { _ throws(CommandFailure) -> ClusterStatus in
+            let status = await session.status(of: map)
+            guard status.statuses.isEmpty else { return status }
+            var failure = CommandFailure("UNAVAILABLE: no node reports whether the cluster has lost records")
+            failure.isTransient = true
+            throw failure
+        }
+        if !status.statuses.contains(where: { $0.cluster == label.cluster }) {
             throw CommandFailure("cluster \(label.cluster) was replaced during the backup: run it again")
         }
         return statusBefore.reportsLoss || status.reportsLoss ? .reportedLoss : nil

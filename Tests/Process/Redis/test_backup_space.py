@@ -172,6 +172,22 @@ def test_backups_after_a_loss_keep_the_last_good_chain(site: Cluster) -> None:
     assert first_doubtful.name.endswith("-doubtful") and not first_doubtful.exists()
     assert restorable_generation(site, folder, "--at", before_loss) == 1
     site.run("restore", folder, "--if-older", "--dry-run")
+    assert "can replace the last backup from before the loss" in site.run("recover", "--acknowledge", "--yes")
+
+
+def test_newest_good_backup_is_copied_first(site: Cluster, tmp_path: Path) -> None:
+    folder, copied = tmp_path / "series", tmp_path / "offsite" / "names"
+    copy = ("--copy", f'test -f "$BACKUP" || echo "$BACKUP_NAME" >>{copied}')
+    with follow(site, folder, *copy) as service:
+        eventually("a copy fails", lambda: "was not copied" in service.errors)
+    back_up(site, folder)
+    back_up(site, folder, "--stale")
+    copied.parent.mkdir()
+    copied.touch()
+    follow(site, folder, *copy)
+    eventually("all are copied", lambda: len(copied.read_text().split()) == 3)
+    oldest, newest, doubtful = (backup.name for backup in full_backups(folder))
+    assert copied.read_text().split() == [newest, oldest, doubtful]
 
 
 def test_series_prunes_only_its_own_verified_backups(site: Cluster) -> None:
@@ -179,6 +195,8 @@ def test_series_prunes_only_its_own_verified_backups(site: Cluster) -> None:
     with one_node() as other:
         back_up(other, folder)
     (foreign,) = full_backups(folder)
+    (unreadable := folder / "2001-01-01T00-00-00.000Z.round").touch()
+    (folder / "2001-01-01T00-00-10.000Z.round").touch()
     renew_sessions(site, 0)
     back_up(site, folder, "--copy", "false", code=2)
     log = "".join(back_up(site, folder, "--copy", "true") for _ in range(4))
@@ -186,7 +204,7 @@ def test_series_prunes_only_its_own_verified_backups(site: Cluster) -> None:
     eventually("the status warns", lambda: site.problems("recovery_window_short"), pause=0.2)
 
     kept = full_backups(folder)
-    assert kept[0] == foreign and len(kept) > 2
+    assert kept[0] == foreign and len(kept) > 2 and unreadable.exists()
     for backup in kept[2:]:
         largest = max(backup.iterdir(), key=lambda file: file.stat().st_size)
         largest.write_bytes(largest.read_bytes().replace(b" " * 100, b"!" * 100, 1))

@@ -93,9 +93,9 @@ package struct IncrementalBackupFolder: Sendable {
 
     func oldest(of cluster: String) -> IncrementalBackup? { first(of: cluster, among: times) }
 
-    /// Leaves out the files of other clusters, and the newest file, from which the next incremental backup continues.
+    /// Leaves out files that may belong to another cluster, and the newest file, which the next one continues.
     func removableTimes(of cluster: String, where isObsolete: (UInt64) -> Bool) -> [UInt64] {
-        times.dropLast().filter { isObsolete($0) && (try? incremental($0))?.cluster ?? cluster == cluster }
+        times.dropLast().filter { isObsolete($0) && (try? incremental($0))?.cluster == cluster }
     }
 
     /// The times of a cluster's files within a period, up to the first one whose predecessor is missing.

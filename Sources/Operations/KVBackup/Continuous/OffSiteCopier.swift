@@ -5,8 +5,8 @@ import KVOperations
 import KVReplica
 import Synchronization
 
-/// Runs the command of `--copy` for each file of a series. Rounds are copied in their order, and so are full backups,
-/// but neither waits for the other. A small file remembers the progress, so that a restart copies nothing twice.
+/// Runs the command of `--copy` for each file of a series. Rounds are copied in their order, and do not wait for full
+/// backups. A small file remembers the progress, so that a restart copies nothing twice.
 final class OffSiteCopier: Sendable {
     /// Times in the files' names, in milliseconds since 1970.
     struct Progress {
@@ -69,10 +69,12 @@ final class OffSiteCopier: Sendable {
         }
     }
 
-    /// Copies the next full backup, and returns whether there was one.
+    /// Copies the newest waiting full backup, and returns whether there was one. If a slow copy began with the oldest,
+    /// each backup could be deleted before its copy is complete.
     func copyFullBackup() throws(CommandFailure) -> Bool {
         let entries = BackupSeries.entries(in: series.path)
-        guard let entry = entries.first(where: { isWaiting($0) && $0.cluster == cluster }) else { return false }
+        let waiting = entries.filter { isWaiting($0) && $0.cluster == cluster }
+        guard let entry = waiting.last(where: { $0.kind != .doubtful }) ?? waiting.last else { return false }
         try copy(entry.name, timeoutSeconds: Self.fullTimeoutSeconds)
         save { $0.fullBackups = $0.fullBackups.intersection(entries.map(\.time)).union([entry.time]) }
         return true
