@@ -179,7 +179,7 @@ func (c *connector) dial(ctx context.Context, endpoint string, round int) (*grpc
 	if err != nil {
 		return nil, err
 	}
-	// Dial and WithInsecure are supported throughout gRPC 1.x, while Debian's gRPC lacks their successors.
+	// DialContext and WithInsecure are supported throughout gRPC 1.x, while Debian's gRPC lacks their successors.
 	transport := grpc.WithInsecure()
 	if security != nil {
 		transport = grpc.WithTransportCredentials(credentials.NewTLS(security))
@@ -200,14 +200,14 @@ func (c *connector) dial(ctx context.Context, endpoint string, round int) (*grpc
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time: 10 * time.Second, Timeout: 5 * time.Second, PermitWithoutStream: true,
 		}),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.WaitForReady(false)),
 	)
-	channel, err := grpc.Dial("passthrough:///"+endpoint, options...)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	channel, err := grpc.DialContext(ctx, "passthrough:///"+endpoint, options...)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
-	defer cancel()
 	if token := c.config.currentToken(); token != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
 	}

@@ -198,7 +198,7 @@ func (l *Lock) renew() {
 			return
 		}
 		sent := time.Now()
-		ctx, cancel := context.WithTimeout(l.held, l.failoverTimeout())
+		ctx, cancel := context.WithTimeout(context.WithValue(l.held, idempotentKey{}, true), l.failoverTimeout())
 		_, err := l.client.Touch(ctx, l.key, l.ttl, If(ValueIs(l.owner)))
 		cancel()
 		switch {

@@ -62,6 +62,9 @@ type writeRequest interface {
 	GetCall() *kvpb.CallId
 }
 
+// idempotentKey marks the context of a write that may be applied twice, and so can always take a new call id.
+type idempotentKey struct{}
+
 // invoke sends a request until it is answered, fails for good, or runs out of time. It gives a write its call id.
 func invoke[In, Out any](ctx context.Context, c *Client, send method[In, Out], request In) (response Out, err error) {
 	call := call{client: c, attemptTimeout: c.config.AttemptTimeout, backoff: minBackoff}
@@ -142,8 +145,12 @@ func (c *call) run(ctx context.Context) *Error {
 		}
 		switch {
 		case failure.isTooOld():
+			failure.Message = "the shard refuses the write's id; if this lasts for over 10 s, check the client's clock"
 			if c.inDoubt || c.write == nil {
 				return failure
+			}
+			if failure.times == nil {
+				connection.suspect() // A node of release 0.4.0 does not report the times, but another node may.
 			}
 			if c.hasRenewedID {
 				c.backOff(ctx, 0)
@@ -192,7 +199,7 @@ func (c *call) attempt(ctx context.Context) (used *connection, wasSent bool, fai
 	if wasSent = record.wasSent.Load(); !wasSent {
 		err = c.client.connector.explain(err)
 	}
-	if c.write != nil && record.mayHaveExecuted.Load() {
+	if c.write != nil && record.unrefused.Load() > 0 && ctx.Value(idempotentKey{}) == nil {
 		c.inDoubt = true
 	}
 	return used, wasSent, errorOfStatus(err)

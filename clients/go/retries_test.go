@@ -12,6 +12,7 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -20,7 +21,7 @@ import (
 	"shardkv/kvpb"
 )
 
-// A fakeNode renews no lock, and answers locks and increments as a test says.
+// A fakeNode answers locks, increments and the renewals of the lock "renewed" as a test says. Other renewals hang.
 type fakeNode struct {
 	kvpb.UnimplementedKvServer
 	answer func(ctx context.Context, id string) error
@@ -35,7 +36,10 @@ func (n *fakeNode) Lock(ctx context.Context, request *kvpb.LockRequest) (*kvpb.W
 	return &kvpb.WriteResponse{Version: 1, ConditionFailed: isBusy}, n.answer(ctx, request.Call.String())
 }
 
-func (n *fakeNode) Touch(ctx context.Context, _ *kvpb.TouchRequest) (*kvpb.WriteResponse, error) {
+func (n *fakeNode) Touch(ctx context.Context, request *kvpb.TouchRequest) (*kvpb.WriteResponse, error) {
+	if string(request.Key) == "renewed" {
+		return &kvpb.WriteResponse{}, n.answer(ctx, request.Call.String())
+	}
 	<-ctx.Done()
 	return nil, refusal(codes.DeadlineExceeded, "")
 }
@@ -147,6 +151,84 @@ func TestAnInterceptorThatRetriesCannotHideDoubt(t *testing.T) {
 	expectError(t, failure(newClient(t, config).Increment(background, "k", 1)), ErrOutcomeUnknown)
 	expect(t, intercepted.Load() > 0, true)
 	expect(t, requests.Load(), 2)
+}
+
+func TestAnInterceptorCannotDetachAWrite(t *testing.T) {
+	arrived := make(chan struct{}, 2)
+	config := fakeClient(t, func(ctx context.Context, _ string) error {
+		arrived <- struct{}{}
+		<-ctx.Done()
+		return nil
+	}).config
+	// The interceptor reports a refusal while a request is in flight, as one that hedges may do.
+	for keepsContext, expected := range map[bool]error{true: ErrOutcomeUnknown, false: ErrInvalidArgument} {
+		keepsContext := keepsContext
+		config.DialOptions = []grpc.DialOption{grpc.WithUnaryInterceptor(func(
+			ctx context.Context, method string, request, response any,
+			channel *grpc.ClientConn, invoker grpc.UnaryInvoker, _ ...grpc.CallOption,
+		) error {
+			if _, isWrite := request.(writeRequest); !isWrite || !keepsContext {
+				return invoker(background, method, request, response, channel)
+			}
+			go invoker(ctx, method, request, response, channel)
+			<-arrived
+			return refusal(codes.ResourceExhausted, "MEMORY_FULL")
+		})}
+		expectError(t, failure(newClient(t, config).Increment(background, "k", 1)), expected)
+	}
+}
+
+func TestARefusalThroughAProxyKeepsTheID(t *testing.T) {
+	tooOld := refusal(codes.FailedPrecondition, "TOO_OLD")
+	for header, first := range map[string]error{
+		"server": tooOld,
+		"via":    refusal(codes.Unavailable, "NOT_READY"),
+		"date":   refusal(codes.ResourceExhausted, "OVERLOADED"),
+	} {
+		for _, set := range []func(context.Context, metadata.MD) error{grpc.SetHeader, grpc.SetTrailer} {
+			header, first, set := header, first, set
+			var firstID atomic.Value
+			client := fakeClient(t, func(ctx context.Context, id string) error {
+				if firstID.CompareAndSwap(nil, id) {
+					set(ctx, metadata.Pairs(header, "proxy"))
+					return first
+				}
+				if firstID.Load() == id {
+					return tooOld
+				}
+				return nil
+			})
+			expectError(t, failure(client.Increment(background, "k", 1)), ErrOutcomeUnknown)
+		}
+	}
+}
+
+func TestARenewalTakesANewIDThroughAProxy(t *testing.T) {
+	ids := make(chan string, 2)
+	tooOld := status.Convert(refusal(codes.FailedPrecondition, "TOO_OLD"))
+	client := fakeClient(t, func(ctx context.Context, id string) error {
+		ids <- id
+		grpc.SetTrailer(ctx, metadata.Pairs("server", "proxy"))
+		return must(tooOld.WithDetails(&kvpb.Error{CallFloorMs: 7777777777776})).Err()
+	})
+	lock, due := &Lock{client: client, key: "renewed", owner: "me", ttl: 4 * time.Hour}, time.Now().Add(-time.Hour)
+	lock.held, lock.end = context.WithCancel(client.lifetime)
+	lock.extended.Store(&due)
+	go lock.renew()
+	<-ids
+	expect(t, strings.Contains(<-ids, "7777777777777"), true)
+}
+
+func TestAWriteLeavesANodeThatReportsNoCutoff(t *testing.T) {
+	var first atomic.Value
+	client := fakeClient(t, func(ctx context.Context, _ string) error {
+		caller, _ := peer.FromContext(ctx)
+		if first.CompareAndSwap(nil, caller.Addr.String()); first.Load() == caller.Addr.String() {
+			return refusal(codes.FailedPrecondition, "TOO_OLD")
+		}
+		return nil
+	})
+	expectError(t, failure(client.Increment(background, "k", 1)), nil)
 }
 
 func TestRefusalsAreRetriedWithoutBudget(t *testing.T) {
