@@ -37,6 +37,8 @@ type Config struct {
 	// must pass on a context derived from the one that it receives. The client's own dialer, transport credentials and
 	// keepalive take precedence, and gRPC's retry policies are disabled.
 	DialOptions []grpc.DialOption
+
+	usesURL bool // Endpoints came from SHARDKV_URL.
 }
 
 // Client is safe for concurrent use. A program needs only one. Its calls fail with an [*Error].

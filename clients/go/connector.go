@@ -85,10 +85,13 @@ func (c *connector) acquire() (*connection, error) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 	c.current.calls.Add(1)
-	if c.current.channel == nil {
-		return c.current, c.dialError
+	if c.current.channel != nil {
+		return c.current, nil
 	}
-	return c.current, nil
+	if failure := status.Convert(c.dialError); c.config.usesURL && failure.Code() == codes.Unavailable {
+		return c.current, status.Errorf(codes.Unavailable, "%s; note that %s", failure.Message(), portAdvice)
+	}
+	return c.current, c.dialError
 }
 
 // explain replaces the error of a broken channel by the reason why there is no new one, if that is known.

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"net"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"sync"
@@ -17,6 +18,10 @@ const (
 	standardGRPCPort   = "9101"
 )
 
+const portAdvice = "the Go client needs the ports of --grpc-listen, and derives them from SHARDKV_URL only if all " +
+	"nodes use the standard ports (" + standardNativePort + ", and " + standardGRPCPort + " for gRPC); " +
+	"otherwise list the gRPC ports in SHARDKV_URL or Config.Endpoints"
+
 const tokenFileInterval = time.Second
 
 var urlPattern = regexp.MustCompile(`^(?i:shardkv)://([^/?@#\s]+)/?(\?routed=(true|false))?$`)
@@ -27,11 +32,15 @@ func (c *Config) applyEnvironment() (err error) {
 		if c.Endpoints, err = endpointsOfURL(url); err != nil {
 			return err
 		}
+		c.usesURL = true
 	}
 	if c.Token == "" {
 		c.Token = os.Getenv("SHARDKV_TOKEN")
 	}
 	if path := os.Getenv("SHARDKV_TOKEN_FILE"); path != "" && c.Token == "" && c.TokenSource == nil {
+		if absolute, err := filepath.Abs(path); err == nil {
+			path = absolute // The process may change its directory.
+		}
 		file := &tokenFile{path: path}
 		c.TokenSource = file.current
 		return file.read()
@@ -40,17 +49,22 @@ func (c *Config) applyEnvironment() (err error) {
 }
 
 // endpointsOfURL returns the URL's addresses. The other clients share the URL, so the standard native port stands for
-// the standard gRPC port.
+// the standard gRPC port. Next to other ports it shows a custom layout, whose gRPC ports are unknown.
 func endpointsOfURL(url string) (endpoints []string, err error) {
 	match := urlPattern.FindStringSubmatch(url)
 	if match == nil {
 		return nil, invalid("SHARDKV_URL must have the form shardkv://HOST:PORT,HOST:PORT")
 	}
+	standardCount := 0
 	for _, address := range strings.Split(match[1], ",") {
 		if _, port, err := net.SplitHostPort(address); err != nil || port == standardNativePort {
 			address = strings.TrimSuffix(address, ":"+standardNativePort) + ":" + standardGRPCPort
+			standardCount++
 		}
 		endpoints = append(endpoints, address)
+	}
+	if standardCount > 0 && standardCount < len(endpoints) {
+		return nil, invalid("cannot use %s: %s", url, portAdvice)
 	}
 	return endpoints, nil
 }
@@ -73,6 +87,9 @@ func (c Config) loadTLS() (*tls.Config, error) {
 		}
 	}
 	if key := os.Getenv("SHARDKV_TLS_KEY"); certificate != "" || key != "" {
+		if key == "" {
+			key = certificate // One file may contain both.
+		}
 		pair, err := tls.LoadX509KeyPair(certificate, key)
 		if err != nil {
 			return nil, invalid("SHARDKV_TLS_CERTIFICATE and SHARDKV_TLS_KEY must name a matching PEM pair: %v", err)

@@ -87,6 +87,8 @@ def test_credentials_come_from_the_environment(single: Cluster) -> None:
     single.start()
     assert increment(TOKEN_FILE=folder / "token", TLS_SERVER_NAME="n1") == "1"
     assert increment(TLS_CERTIFICATE=folder / "app.pem", TLS_KEY=folder / "app.key") == "2"
+    (folder / "both.pem").write_text((folder / "app.pem").read_text() + (folder / "app.key").read_text())
+    assert increment(TLS_CERTIFICATE=folder / "both.pem") == "3"
     assert "Unauthenticated" in increment()
     assert "cannot connect" in increment(1, TOKEN_FILE=folder / "token", TLS_SERVER_NAME="other")
 
