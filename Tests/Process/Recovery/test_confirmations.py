@@ -118,6 +118,20 @@ def test_reducing_the_redundancy_of_a_planned_cluster_asks() -> None:
         assert json.loads(planned.run("policy", "--replicas", 1, "--yes", "--json"))["replicas"] == 1
 
 
+def test_removing_a_host_asks_even_if_no_node_answers() -> None:
+    policy, zones = {"shards": 2, "replicas": 2}, {"n1": "a", "n2": "a", "n3": "a"}
+    with Cluster(policy=policy, zones=zones, etcd_members=0, secure=False, disks=False, start=False) as planned:
+        node = planned.nodes["n3"]
+        node.host = "127.0.0.2"
+        node.options["address"] = node.address
+        planned.start()
+        planned.wait_ready()
+        loss, remove = "reduce the hosts of each shard from 2 to 1", ("node", "remove", "n3", "--wait", 0)
+        assert_asks(planned, loss, *remove)
+        planned.kill()
+        assert_asks(planned, loss, *remove, "--registry", node.options["registry"])
+
+
 def test_init_refuses_to_reduce_the_redundancy_of_an_existing_cluster(tmp_path: Path) -> None:
     registry = tmp_path / "registry"
     with Cluster(2, shard_map=[BOTH], etcd_members=0, secure=False, options={"registry": registry}) as existing:

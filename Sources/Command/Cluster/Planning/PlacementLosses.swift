@@ -58,17 +58,25 @@ enum PlacementLosses {
     }
 
     /// Returns the losses of removing nodes from a planned cluster. The planner keeps the number of replicas, but may
-    /// have to place them in fewer zones. Removing an unreachable node gives up nothing.
+    /// have to place them on fewer hosts or in fewer zones. Removing a node that is down gives up nothing.
     static func ofRemoving(_ names: [String], _ admin: Admin) async throws -> [String] {
         guard !names.isEmpty, let status = try? await admin.nodes.status(of: nil) else { return [] }
         let policy = try await admin.call(GetPolicyRequest())
         let nodes = status.map.nodeNames.filter { !policy.removed.contains($0) }
         let staying = nodes.filter { !names.contains($0) }
         guard staying.count >= policy.replicas else { return [] }
-        let running = status.statuses.map(\.node).filter { nodes.contains($0) }
-        let old = min(policy.replicas, Set((staying + running).map { status.map.zone(of: $0) }).count)
-        let new = Set(staying.map { status.map.zone(of: $0) }).count
-        return new < old ? ["reduce the zones of each shard from \(old) to \(new)"] : []
+        // If no node answers, the cluster is stopped or out of this command's reach, so every node counts.
+        let down = status.statuses.isEmpty ? [] : status.nodes.filter(\.isSilent).map(\.name)
+        let present = staying + nodes.filter { !down.contains($0) }
+
+        func reduction(of quantity: String, _ domain: (String) -> String?) -> [String] {
+            let old = min(policy.replicas, Set(present.map(domain)).count)
+            let new = Set(staying.map(domain)).count
+            return new < old ? ["reduce the \(quantity) of each shard from \(old) to \(new)"] : []
+        }
+
+        let hosts = reduction(of: "hosts") { status.map.nodes[$0]?.host }
+        return status.map.zones.isEmpty ? hosts : hosts + reduction(of: "zones") { status.map.zone(of: $0) }
     }
 
     /// Returns a text such as `20 keys, 1.5 KiB`.
