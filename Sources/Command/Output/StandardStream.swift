@@ -9,6 +9,12 @@ enum StandardStream: Int32 {
 
     var isTerminal: Bool { isatty(rawValue) == 1 }
 
+    /// Whether the stream is an empty regular file, as after a shell's `>` redirection.
+    var isEmptyFile: Bool {
+        var file = stat()
+        return fstat(rawValue, &file) == 0 && file.st_mode & S_IFMT == S_IFREG && file.st_size == 0
+    }
+
     /// Opens placeholders for the standard descriptors that are closed at the start. Otherwise the next file or
     /// connection would get one of them, and receive output. Reads and writes of a placeholder fail.
     static func fillClosed() {

@@ -202,6 +202,27 @@ def test_replacing_a_token_asks_at_a_terminal(tmp_path: Path) -> None:
     assert before[1] not in file.read_text()
 
 
+def test_a_token_prompt_blocks_nobody_and_confirms_only_what_it_showed(tmp_path: Path) -> None:
+    file = tmp_path / "tokens"
+    command = [str(server_program()), "token", "app", "--allow", "read", "--file", str(file)]
+    call(*command)
+    call(*command)
+    keyboard, terminal = os.openpty()
+    with (
+        open(terminal, "rb") as stdin,
+        (tmp_path / "app.token").open("w") as output,
+        subprocess.Popen(command, stdin=stdin, stdout=output, stderr=subprocess.PIPE, text=True) as asking,
+        open(keyboard, "wb", buffering=0) as typing,
+    ):
+        assert asking.stderr
+        warning = asking.stderr.readline()
+        call(*command, "--yes")
+        rotated = file.read_text()
+        typing.write(b"yes\n")
+        assert asking.wait(60) == 2 and file.read_text() == rotated
+        assert "the shell has already erased it" in warning
+
+
 def test_the_manual_lists_every_command_that_asks() -> None:
     def asking(command: Any) -> Iterator[str]:
         if any(argument.get("preferredName", {}).get("name") == "yes" for argument in command.get("arguments", [])):

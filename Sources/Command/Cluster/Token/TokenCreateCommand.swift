@@ -18,6 +18,7 @@ struct TokenCreateCommand: ParsableCommand {
             EXAMPLES
               shardkv token web --allow read,write --file tokens > web.token
               shardkv token shop --allow read,write --prefix shop: --prefix '{shop:' --file tokens > shop.token
+              shardkv token web --file tokens > web.new && mv web.new web.token     # begins a rotation
               shardkv get color --token-file web.token
             """
     )
@@ -59,17 +60,33 @@ struct TokenCreateCommand: ParsableCommand {
 
     func run() throws {
         let token = AccessToken.random()
+        let prefixes = prefix.isEmpty && !allKeys ? nil : prefix
+        // Ask before taking the lock, so that an unanswered prompt cannot block a revocation.
+        var preview = try TokenFile(path: file)
+        let confirmed = entries(in: preview)
+        if try preview.add(token.digest, for: name, allow: allow, prefixes: prefixes) { try confirmRevocation() }
         try FollowedFile.withLock(file) {
             var list = try TokenFile(path: file)
-            let prefixes = prefix.isEmpty && !allKeys ? nil : prefix
-            let hasRevoked = try list.add(token.digest, for: name, allow: allow, prefixes: prefixes)
-            if hasRevoked {
-                let loss = "revoke the older of the two tokens of \(name), and lock out the clients that still use it"
-                try confirmation.require(toAccept: [loss], isJSON: json.isOn)
+            let mayRevoke = confirmation.isGiven || entries(in: list) == confirmed
+            if try list.add(token.digest, for: name, allow: allow, prefixes: prefixes), !mayRevoke {
+                throw CommandFailure("nothing was changed: another command has just changed the tokens of \(name)")
             }
             try list.write()
         }
         try json.print(["name": name, "token": token.text], or: "\(token.text)\n")
+    }
+
+    private func entries(in list: TokenFile) -> [String] { list.credentials.filter { $0.name == name }.map(\.line) }
+
+    private func confirmRevocation() throws(CommandFailure) {
+        if !confirmation.isGiven, StandardStream.output.isEmptyFile {
+            StandardStream.note(
+                "warning: if the output file held a token, the shell has already erased it; "
+                    + "unless you confirm, the file stays empty, and clients cannot start with it"
+            )
+        }
+        let loss = "revoke the older of the two tokens of \(name), and lock out the clients that still use it"
+        try confirmation.require(toAccept: [loss], isJSON: json.isOn)
     }
 }
 
