@@ -262,10 +262,12 @@ package struct Restore: Sendable {
             counts.failed = (counts.failed ?? 0) + 1
         }
         if let deletes { try await apply(deletes, with: isDryRun ? nil : writer, to: &counts) }
+        var hasSavedDeletes = false
         var batches = archive.batches()
         while let batch = try await batches.next() {
+            if batch.records.contains(where: \.isDeleted) { hasSavedDeletes = true }
             var records: [RecordArchive.Record] = []
-            for var record in batch.records where rule != .ifOlder || !record.isDeleted {
+            for var record in batch.records where !record.isDeleted {
                 switch layout.place(record) {
                 // `LostDeletes` has treated this value as a delete.
                 case .key where record.hasExpired(at: deletes?.now ?? 0): counts.add(.leftOut)
@@ -294,6 +296,9 @@ package struct Restore: Sendable {
             }
             batch.faults.forEach(fail)
             transfer.reach(batch.fraction)
+        }
+        if hasSavedDeletes, rule != .ifOlder {
+            onWarning("the saved writes include deletes, which only a restore with --if-older applies")
         }
         return counts
     }

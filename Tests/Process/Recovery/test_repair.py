@@ -112,6 +112,10 @@ def test_a_disk_that_returns_after_a_rollback_gives_its_writes_back() -> None:
         saved = list(cluster.nodes["n2"].data.glob(pattern[1]))
         cluster.run("restore", "--if-older", "--yes", *saved)
         assert read_all(cluster, "n1", [b"untouched", b"lock", *keys]) == [b"newer", None] + [b"paid"] * len(keys)
+        write_all(cluster, "n1", [b"lock"], b"taken again")
+        overwriting = cluster.launch("restore", "--yes", *saved)
+        assert overwriting.finish() == 0 and read_all(cluster, "n1", [b"lock"]) == [b"taken again"]
+        assert "only a restore with --if-older applies" in overwriting.errors
         for folder in saved:
             shutil.rmtree(folder)
         cluster.run("recover", "--acknowledge", "--yes")
