@@ -53,7 +53,7 @@ final class Mirror {
         // If the import's own read makes a key expire, the source reports that in the next round.
         let expiredBefore = exchange(&expired, with: [])
         if exchange(&isAllStale, with: false) || changes.affectAll {
-            try await copyAll()
+            try await copyAll(reported: changes.names)
             writeCount += 1
         } else if !changes.names.isEmpty {
             let names = changes.names.map(\.bytes)
@@ -96,13 +96,23 @@ final class Mirror {
         }
     }
 
-    private func copyAll() async throws {
+    /// - Parameter reported: the keys whose changes the source has reported by name.
+    private func copyAll(reported: Set<Name>) async throws {
         // Remove the keys that the source no longer has first, to make room.
         monitor.begin("looking for deleted keys")
         for database in ledger.databases {
-            for names in ledger.names(in: database).batches(of: 16384) {
-                try await write(keys.absent(of: names, in: database), of: database, haveChanged: false)
+            let copied = ledger.names(in: database)
+            let absent = try copied.batches(of: 16384).map { try keys.absent(of: $0, in: database) }
+            let soon = Int(CalendarTime.now.milliseconds) + TargetDatabase.tolerance
+            let vanishedCount = absent.joined().count {
+                !reported.contains(Name(bytes: $0))
+                    && ledger.lasts(SourceKey(database: database, name: $0), until: soon)
             }
+            // The source does not say which database was flushed, and a few deletes may not have been reported yet.
+            if vanishedCount > copied.count / 10 {
+                try await targets.requireUnprotected(database, toDelete: vanishedCount)
+            }
+            for names in absent { try await write(names, of: database, haveChanged: false) }
         }
         try await keys.scan("copying", monitor) { database, names in
             try await write(names, of: database, haveChanged: false)

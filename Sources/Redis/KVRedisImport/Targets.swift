@@ -1,6 +1,8 @@
 import KVBackup
+import KVMetadata
 import KVOperations
 import KVShardMap
+import KVStatus
 import KVWire
 import ShardKV
 
@@ -90,6 +92,23 @@ final class Targets {
     /// Throws if another run has claimed the database since.
     func checkClaim(on database: Int) async throws {
         if try await state(of: database)?.version != claims[database]?.version { throw takenOver(database) }
+    }
+
+    /// Throws if `shardkv redis protect` forbids repeating a bulk deletion of `count` keys of the source's database.
+    func requireUnprotected(_ database: Int, toDelete count: Int) async throws {
+        let protected = try await transfer.retry { () async throws -> [Int] in
+            let status = await session.status(of: try await session.shardMap())
+            if let settings = status.settings { return settings.protectedDatabases }
+            var failure = CommandFailure("UNAVAILABLE: no node reports its settings")
+            failure.isTransient = true
+            throw failure
+        }
+        guard protected.contains(number(of: database)) else { return }
+        throw CommandFailure(
+            "the source has lost \(count) keys at once, as in a flush, but database \(number(of: database)) is "
+                + "protected against bulk deletions; the import has stopped, and the cluster may now have the only "
+                + "copy of those keys. If the deletion was intended, see \(RedisImport.restartGuide)"
+        )
     }
 
     func markSwitched() async throws { try await mark("switched") }

@@ -344,6 +344,23 @@ def test_the_cutover_refuses_an_empty_source(target: Cluster, port: int, options
     assert "2 keys were compared" in running.wait_for("switched")
 
 
+def test_a_flush_of_the_source_does_not_empty_a_protected_database(target: Cluster, port: int) -> None:
+    old, new = redis.Redis(port=port), connect(target)
+    old.mset({"first": 1, "second": 2, "ended": 3} | {f"key{number}": number for number in range(20)})
+    running = Import(target, port)
+    running.wait_for("ready")
+    target.run("redis", "protect", 0)
+    try:
+        old.pipeline().delete("ended").select(1).flushdb().select(0).execute()
+        eventually("the delete arrives", lambda: not new.exists("ended"))
+        old.flushall()
+        eventually("the import reacts", lambda: not running.process.is_running or not new.exists("first"))
+        assert new.mget("first", "second") == [b"1", b"2"]
+        assert "database 0 is protected" in running.failure()
+    finally:
+        target.run("redis", "protect", 0, "--off")
+
+
 def test_a_write_in_another_database_excuses_no_difference(target: Cluster, port: int) -> None:
     redis.Redis(port=port).mset({"counter": 1, "other": 2})
     running = Import(target, port, "--database", 0)
