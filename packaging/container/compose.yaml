@@ -10,6 +10,8 @@ x-node: &node
     SHARDKV_SERVER_GRPC_LISTEN: 0.0.0.0:9101
     SHARDKV_SERVER_REDIS_LISTEN: 0.0.0.0:6379
     SHARDKV_REDIS_CLUSTER_LISTEN: 0.0.0.0:6380
+    # shardkv restore needs temporary files, and the root file system is read-only.
+    TMPDIR: /data
   # A node takes three quarters of this limit as its --max-memory.
   mem_limit: 512m
   read_only: true

@@ -128,16 +128,21 @@ spec:
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: data, mountPath: /data}
+            # shardkv restore needs temporary files for large quarantined copies.
+            - {name: tmp, mountPath: /tmp}
             {{- if $isSecure }}
             - {name: tls, mountPath: /tls, readOnly: true}
             - {name: tokens, mountPath: /tokens, readOnly: true}
+            {{- end }}
       volumes:
+        - {name: tmp, emptyDir: {}}
+        {{- if $isSecure }}
         - {name: tls, secret: {secretName: {{ include "shardkv.tlsSecret" . | quote }}, defaultMode: 288}}
         - name: tokens
           secret:
             secretName: {{ include "shardkv.tokensSecret" . | quote }}
             defaultMode: 288
             items: [{key: tokens, path: tokens}]
-            {{- end }}
+        {{- end }}
   volumeClaimTemplates:
     {{- include "shardkv.claim" (list . .Values.storage) | nindent 4 }}
