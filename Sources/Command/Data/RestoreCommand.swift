@@ -22,7 +22,8 @@ struct RestoreCommand: AsyncParsableCommand {
             is more than a minute beyond the backups is refused.
 
             With --if-older, the command also deletes keys whose deletes the cluster has lost, if versions prove that. \
-            It lists the keys that it cannot decide, and deletes nothing in a protected Redis database.
+            It lists the keys that it cannot decide, and deletes nothing in a protected Redis database. If lost \
+            deletes remain there, it exits with 2.
 
             Large backups need temporary files, in TMPDIR or /var/tmp.
 
@@ -65,7 +66,7 @@ struct RestoreCommand: AsyncParsableCommand {
     )
     var ifOlder = false
 
-    @Flag(help: "With --if-older: list all newer and all deleted keys, and not only the first \(listedByDefault).")
+    @Flag(help: "With --if-older: list all newer, deleted and recreated keys.")
     var listNewer = false
 
     @Flag(help: "Skip keys that already have a value.")
@@ -123,6 +124,7 @@ struct RestoreCommand: AsyncParsableCommand {
             let listedCounts = Mutex<[Restore.KeyNotice: Int]>([:])
             restore.onWarning = { StandardStream.note("warning: \($0)") }
             restore.onKey = { [listNewer, dryRun] notice, key in
+                if notice == .recreated, !listNewer { return }
                 let count = listedCounts.withLock { counts in
                     counts[notice, default: 0] += 1
                     return counts[notice, default: 0]
@@ -130,7 +132,12 @@ struct RestoreCommand: AsyncParsableCommand {
                 if !listNewer, notice == .newer || notice == .deleted, count > Self.listedByDefault { return }
                 let redisKey = RedisKey(record: key)
                 let name = String(decoding: Quoting.quoted(redisKey?.name ?? key), as: UTF8.self)
-                let label = dryRun && notice == .deleted ? "would delete" : notice.rawValue
+                let label =
+                    switch notice {
+                    case .deleted where dryRun: "would delete"
+                    case .recreated where dryRun: "would recreate"
+                    default: notice.rawValue
+                    }
                 StandardStream.note(
                     "\(label): \(name)" + (redisKey.map { " of database \($0.partition.database)" } ?? "")
                 )
@@ -145,6 +152,11 @@ struct RestoreCommand: AsyncParsableCommand {
         try json.print(counts, or: summary(counts) + "\n")
         if let failed = counts.failed {
             throw CommandFailure("\(failed) keys, which are listed above, cannot be restored")
+        }
+        if let count = counts.protected, !dryRun {
+            throw CommandFailure(
+                "the values are restored, but \(count) lost deletes remain in protected databases: see above"
+            )
         }
     }
 

@@ -20,6 +20,8 @@ final class LostDeletes {
         case newer
         /// The archive lacks the key, but that proves nothing.
         case undecided
+        /// The cluster has lost a change that follows a gap in the backups.
+        case changedBeyondGap
     }
 
     struct Finding {
@@ -30,7 +32,7 @@ final class LostDeletes {
     }
 
     private struct Archived: BitwiseCopyable {
-        enum Kind: BitwiseCopyable { case live, expired, deleted }
+        enum Kind: BitwiseCopyable { case live, expired, deleted, beyondGap }
 
         let key: KeyDigest
         let version: Version
@@ -74,7 +76,8 @@ final class LostDeletes {
         protectedDatabases = status.settings?.protectedDatabases ?? []
         completePositions = archive.completePositions(for: map.routing)
         let keyCount = status.statuses.flatMap(\.shards).reduce(0) { $0 + Int($1.keys) }
-        let bucketCount = (keyCount + archive.survey.recordCount) / NewestRecords.bucketSize + 1
+        let entryCount = keyCount + archive.survey.recordCount + archive.deleteCountBeyondGap
+        let bucketCount = entryCount / NewestRecords.bucketSize + 1
         clusterKeys = SpillBuckets(count: bucketCount)
         archivedKeys = SpillBuckets(count: bucketCount)
     }
@@ -98,18 +101,23 @@ final class LostDeletes {
     /// - Throws: if a temporary file has failed.
     func findings(in bucket: Int) throws(CommandFailure) -> [Finding] {
         var archived: [KeyDigest: Archived] = [:]
+        var beyondGap: [KeyDigest: Version] = [:]
         try archivedKeys.drain(bucket) { entry, _ in
-            // A value from the other layout takes precedence over a tombstone.
-            if archived[entry.key]?.kind != .live { archived[entry.key] = entry }
+            if entry.kind == .beyondGap {
+                beyondGap[entry.key] = entry.version
+            } else if archived[entry.key]?.kind != .live {
+                // A value from the other layout takes precedence over a tombstone.
+                archived[entry.key] = entry
+            }
         }
         var findings: [Finding] = []
         // A scan repeats keys after a failover.
         var found: Set<KeyDigest> = []
         try clusterKeys.drain(bucket) { version, key in
             let digest = KeyDigest(key)
-            guard let verdict = verdict(on: key, version, archived[digest]), found.insert(digest).inserted else {
-                return
-            }
+            var verdict = self.verdict(on: key, version, archived[digest])
+            if verdict != .delete, let later = beyondGap[digest], version < later { verdict = .changedBeyondGap }
+            guard let verdict, found.insert(digest).inserted else { return }
             findings.append(Finding(key: Array(key), version: version, verdict: verdict))
         }
         return findings
@@ -138,6 +146,8 @@ final class LostDeletes {
         if archive.survey.directories.allSatisfy(\.hasSavedWrites) { return nil }
         guard let horizon = horizons[shard] else { return archive.backups.isEmpty ? nil : .undecided }
         if version <= horizon { return .undecided }
+        // A quarantined copy has no position, and the deletes that followed its newest record have left no trace.
+        if archive.backups.isEmpty, version.view == horizon.view { return .undecided }
         // A recovery starts a new view, so nothing was lost between two versions of the same view.
         return version.view == horizon.view && completePositions != nil ? nil : .newer
     }
@@ -199,5 +209,11 @@ final class LostDeletes {
             }
             transfer.advance()
         }
+        guard isSameCluster else { return }
+        archive.readBeyondGaps { key, version in
+            let entry = Archived(key: KeyDigest(key), version: version, kind: .beyondGap)
+            archivedKeys.append(entry, to: entry.key.bucket(of: bucketCount))
+        }
+        transfer.advance()
     }
 }

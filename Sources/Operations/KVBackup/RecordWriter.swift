@@ -17,7 +17,7 @@ struct RecordWriter: Sendable {
     /// What happens to a record, or would happen in a dry run.
     enum Fate: Equatable {
         case written
-        /// Only a dry run tells this from `written`.
+        /// The key had a value. With `RestoreRule.overwrite`, only a dry run tells this from `written`.
         case overwrites
         case leftOut
         /// The key was written after the record.
@@ -130,7 +130,7 @@ struct RecordWriter: Sendable {
             open.removeAll { fates[$0] != .written }
         }
         transfer.advance(records: batch.count, bytes: bytes)
-        return fates
+        return zip(fates, versions).map { $0 == .written && !$1.isNone ? .overwrites : $0 }
     }
 
     private func operation(for record: Record, now: UInt64) -> TransactRequest.Operation {
@@ -149,7 +149,7 @@ struct RecordWriter: Sendable {
             let isWritten = try await restore.run(replacing: version) {
                 record.deadline == 0 ? nil : record.deadline - min(record.deadline, time.milliseconds)
             }
-            if isWritten { return .written }
+            if isWritten { return version?.isNone == false ? .overwrites : .written }
         }
     }
 

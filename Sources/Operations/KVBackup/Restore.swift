@@ -35,6 +35,7 @@ package struct Restore: Sendable {
             case .deleted: deleted = (deleted ?? 0) + 1
             case .protected: protected = (protected ?? 0) + 1
             case .undecided: undecided = (undecided ?? 0) + 1
+            case .recreated: restored += 1
             }
         }
 
@@ -49,10 +50,14 @@ package struct Restore: Sendable {
     }
 
     /// Why `RestoreRule.ifOlder` reports a key. `Counts` describes the cases.
-    package enum KeyNotice: String, Sendable { case newer, deleted, protected, undecided }
+    package enum KeyNotice: String, Sendable {
+        case newer, deleted, protected, undecided
+        /// The key was absent. Versions cannot tell whether it was lost, or deleted after the backup.
+        case recreated
+    }
 
     package var rule: RestoreRule
-    /// Is told of each key that `RestoreRule.ifOlder` keeps or deletes, by the name under which `--prefix` knows it.
+    /// Is told of each key that `RestoreRule.ifOlder` keeps, deletes or recreates, by its qualified name.
     package var onKey: @Sendable (KeyNotice, [UInt8]) -> Void = { _, _ in }
     /// Is told why some lost deletes are not applied, and what to do about it.
     package var onWarning: @Sendable (String) -> Void = { _ in }
@@ -213,12 +218,16 @@ package struct Restore: Sendable {
             if case .key(let userKey) = RecordRole(ofRecord: key) { onKey(notice, userKey.qualifiedName) }
         }
         var protectedDatabases: Set<Int> = []
+        var hasLossBeyondGap = false
         for bucket in 0..<deletes.bucketCount {
             var tombstones: [RecordArchive.Record] = []
             for finding in try deletes.findings(in: bucket) {
                 switch finding.verdict {
                 case .newer: note(.newer, finding.key)
                 case .undecided: note(.undecided, finding.key)
+                case .changedBeyondGap:
+                    hasLossBeyondGap = true
+                    note(.undecided, finding.key)
                 case .protected(let database):
                     protectedDatabases.insert(database)
                     note(.protected, finding.key)
@@ -240,6 +249,12 @@ package struct Restore: Sendable {
                     counts.failed = (counts.failed ?? 0) + 1
                 }
             }
+        }
+        if hasLossBeyondGap {
+            onWarning(
+                "the backups have a gap before the loss, and the changes after that gap cannot be restored: check "
+                    + "the undecided keys; keys that were created after the gap may be missing"
+            )
         }
         for number in protectedDatabases.sorted() {
             onWarning(
@@ -291,6 +306,9 @@ package struct Restore: Sendable {
                     }
                     onKey(.newer, userKey.qualifiedName)
                     counts.add(.newer)
+                case .success(.written) where rule == .ifOlder:
+                    if case .key(let userKey) = RecordRole(ofRecord: key) { onKey(.recreated, userKey.qualifiedName) }
+                    counts.count(.recreated)
                 case .success(let fate): counts.add(fate)
                 }
             }

@@ -17,7 +17,7 @@ import redis
 from harness import Cluster, HarnessError, call, eventually
 from imports import contents
 from servers import connect
-from test_following import Follower, monitored, one_node, show
+from test_following import Follower, monitored, one_node, show, token_options
 
 GUIDE = Path(__file__).parents[3] / "docs/backups.md"
 LARGE_HASH = {str(number): "x" * 100 for number in range(200)}
@@ -119,6 +119,38 @@ def test_the_advised_restore_repairs_a_random_history(own: Cluster, tmp_path: Pa
         deleted = damaged[database].keys() - restored.keys()
         assert deleted and deleted == named(output, "deleted", database) == named(forecast, "would delete", database)
         assert named(output, "newer", database) == later.keys()
+        recreated = restored.keys() - damaged[database].keys()
+        assert recreated == named(output, "recreated", database) == named(forecast, "would recreate", database)
+        assert not named(output, "undecided", database)
+
+
+def test_lost_changes_that_follow_an_earlier_gap_are_named(tmp_path: Path) -> None:
+    with one_node() as site:
+        data = site.nodes["n1"].data
+        connect(site).mset({"session": 1, "payment": 1, "stays": 1, "later": 1})
+        follower = Follower(site, tmp_path / "backups", "--every", "1000d")
+        follower.process.kill()
+        # The restart discards the tombstone, which causes the gap.
+        connect(site).delete("later")
+        site.stop("n1")
+        shutil.copytree(data, tmp_path / "snapshot")
+        site.start()
+        site.wait_ready()
+        follower.take_round()
+        connect(site).delete("session")
+        connect(site).set("payment", 2)
+        follower.take_round()
+        site.stop("n1")
+        shutil.rmtree(data)
+        shutil.move(tmp_path / "snapshot", data)
+        site.start()
+        accept_loss(site)
+        follower.take_round()
+        connect(site).set("later", 2)
+        follower.take_round()
+        output = restore(site, follower.folder)
+        assert named(output, "undecided") == {b"session", b"payment"} and "gap before the loss" in output
+        assert connect(site).mget("stays", "later") == [b"1", b"2"]
 
 
 @pytest.fixture(scope="module")
@@ -132,6 +164,7 @@ def rolled_back() -> Iterator[Cluster]:
         data = site.nodes["n1"].data
         for database in range(5):
             connect(site, db=database).mset({"a:gone": 1, "b:gone": 1, "stays": 1})
+        token_options(site, "weak", "write")
         site.run("set", "native", 1)
         site.run("redis", "shard", 1, "--yes")
         site.stop("n1")
@@ -185,7 +218,10 @@ def test_absence_from_an_untrusted_backup_deletes_nothing(rolled_back: Cluster, 
 
 def test_a_protected_database_keeps_and_names_its_keys(rolled_back: Cluster) -> None:
     rolled_back.run("redis", "protect", 3)
-    output = restore(rolled_back, "good", "--database", 3)
+    command = ("restore", rolled_back.folder / "good", "--if-older", "--yes", "--database", 3)
+    incomplete = rolled_back.launch(*command, "--token-file", rolled_back.folder / "weak.token")
+    assert incomplete.finish() == 2
+    output = incomplete.errors
     assert named(output, "protected", 3) == {b"a:gone", b"b:gone"}
     assert connect(rolled_back, db=3).dbsize() == 3
     (advice,) = re.findall(r"run shardkv (.*), repeat this command", output)
@@ -274,3 +310,27 @@ def test_the_number_of_passes_does_not_grow_with_the_data(tmp_path: Path) -> Non
                 read_bytes = int(Path(f"/proc/{export.pid}/io").read_text().split()[1])
             passes.append(read_bytes / sum(each.stat().st_size for each in follower.folder.rglob("*")))
     assert passes[1] < passes[0] + 2.5
+
+
+def test_a_restore_of_a_quarantined_copy_names_the_keys_that_it_lacks(own: Cluster, tmp_path: Path) -> None:
+    sessions = {b"session:%d" % number for number in range(50)}
+    connect(own).set("first", 1)
+    connect(own).mset(dict.fromkeys(sessions, 1))
+    own.stop("n3")
+    connect(own).delete(*sessions)
+    own.kill("n1", "n2")
+    data = own.nodes["n2"].data
+    shutil.move(data, tmp_path / "away")
+    shutil.rmtree(own.nodes["n1"].data)
+    own.start()
+    accept_loss(own)
+    own.stop("n2")
+    shutil.rmtree(data)
+    shutil.move(tmp_path / "away", data)
+    own.start("n2")
+    own.wait_ready(90)
+    eventually("n2 quarantines its copy", lambda: list(data.glob("set-aside-*")))
+
+    restore = own.launch("restore", "--if-older", "--yes", *data.glob("set-aside-*"))
+    restore.finish()
+    assert named(restore.errors + restore.output, "undecided") == sessions

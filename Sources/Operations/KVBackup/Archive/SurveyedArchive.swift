@@ -91,6 +91,25 @@ package struct SurveyedArchive: Sendable {
         return positions
     }
 
+    /// The number of deletes in the incremental backups that follow a gap.
+    var deleteCountBeyondGap: Int { archive.incrementals?.chain.beyondGap.deleteCount ?? 0 }
+
+    /// Passes `body` the selected changes that follow a gap in their shard, and therefore cannot be restored.
+    func readBeyondGaps(_ body: (_ key: UnsafeRawBufferPointer, Version) -> Void) {
+        guard let (chain, folder) = archive.incrementals, let routing = survey.directories.first?.routing,
+            routing.shardCount == chain.shards.count
+        else { return }
+        for time in chain.beyondGap.times {
+            // These files were verified, but `BackupRetention` may delete them at any time.
+            try? folder.open(time).read { record in
+                let position = chain.shards[routing.shard(of: record.key) - 1].position
+                if record.version > position, selection.includes(record: record.key) {
+                    body(record.key, record.version)
+                }
+            }
+        }
+    }
+
     /// Starts reading the selected keys and tombstones in the background, without their values.
     func keys() -> RecordArchive.Batches { archive.batches(survey, keysOnly: true) }
 

@@ -35,6 +35,8 @@ package struct BackupChain: Sendable {
     private(set) var end: UInt64
     /// The latest time that `--at` can restore without a fault.
     private(set) var latestUsableTime: UInt64
+    /// The files from the first gap on, by their times, and how many deletes they contain.
+    private(set) var beyondGap: (times: [UInt64], deleteCount: Int) = ([], 0)
     private let label: BackupLabel
     private let ablations: Ablations
     private var links: [Link] = []
@@ -78,6 +80,10 @@ package struct BackupChain: Sendable {
                 }
                 if time <= limit { append(incremental) }
                 if time <= limit || isLate { noteGaps(before: incremental) }
+                if time <= limit, !broken.isEmpty {
+                    beyondGap.times.append(time)
+                    beyondGap.deleteCount += Int(clamping: incremental.deleteCount)
+                }
                 if fileFaults.isEmpty, broken.isEmpty, end <= reach + Self.usualLagMilliseconds {
                     latestUsableTime = end
                 }
