@@ -32,11 +32,14 @@ final class RedisSession: PortSession {
     /// Whether the client has yet to read earlier replies, for which its new commands then wait.
     @exclusivity(unchecked) private var hasUnsentOutput = false
     @exclusivity(unchecked) private var receivedBytes = 0
+    @exclusivity(unchecked) private var receivedAt: MonotonicTime
     /// The progress required of an incomplete command: the connection is closed at the deadline unless it has received
     /// this many bytes in total.
     @exclusivity(unchecked) private var stall: (deadline: MonotonicTime, receivedBytes: Int)?
     /// Delays the announcement of a new master while this connection may still execute a command.
     private var fenceRegistration: SentinelFence.Registration?
+    /// When this connection found the fence closing, or nil if it has not.
+    @exclusivity(unchecked) private var fencedAt: MonotonicTime?
     /// Whether a stopping node keeps this connection open only to send `+switch-master`.
     @exclusivity(unchecked) private var awaitsAnnouncement = false
 
@@ -45,6 +48,7 @@ final class RedisSession: PortSession {
         self.configuration = configuration
         pipeline = Pipeline(client)
         dispatcher = Dispatcher(client)
+        receivedAt = client.port.host.now
         client.port.statistics.connections.add(1, ordering: .relaxed)
         client.port.clients.add(client.listing)
         guard !client.port.isForCluster else { return }
@@ -68,6 +72,7 @@ final class RedisSession: PortSession {
 
     func receive(_ bytes: Bytes, _ arrival: Arrival, now: MonotonicTime) {
         receivedBytes += bytes.count
+        receivedAt = now
         hasMoved = true
         if !hasInputEnded { client.queue.append(bytes, arrival) }
         if hasUnsentOutput { client.meter.noteProgress() }
@@ -218,12 +223,12 @@ final class RedisSession: PortSession {
     }
 
     var needsTimer: Bool {
-        client.calls.hasDelayed || awaitsAnnouncement || !isPlain && dispatcher.subscriptions.followsPrimaries
+        client.calls.hasDelayed || fencedAt != nil || !isPlain && dispatcher.subscriptions.followsPrimaries
     }
 
     func endStalledCalls(now: MonotonicTime) -> MonotonicTime {
         client.calls.retryDelayed()
-        awaitsAnnouncement ? announceIfQuiesced() : dispatcher.subscriptions.announceNewPrimaries()
+        fencedAt == nil ? dispatcher.subscriptions.announceNewPrimaries() : advanceFence(now: now)
         let period = max(1, configuration.frameTimeoutMilliseconds)
         if let stall, now >= stall.deadline, receivedBytes < stall.receivedBytes {
             client.close(with: ErrorReply("ERR the rest of the command did not arrive in time"))
@@ -246,19 +251,28 @@ final class RedisSession: PortSession {
 
     /// The protocol has no GOAWAY, and closing an idle connection can cross the client's next command, whose outcome
     /// is then unknown. So such a connection is closed together with its next reply, or when the server exits.
-    /// Sentinel subscribers cannot wait that long, so if the node has any, the standalone port stops immediately.
+    /// Sentinel subscribers cannot wait that long, so if the node has any, `SentinelFence` limits the wait.
     func beginDraining() {
         client.isDraining = true
         if hasOpenCalls { endInputOutsideTransaction() }
         if !dispatcher.subscriptions.isEmpty { hasInputEnded = true }
         guard !client.port.isForCluster, client.port.fence.closeIfSubscribed() else { return }
-        hasInputEnded = true
+        let now = client.port.host.now
+        fencedAt = now
         awaitsAnnouncement = dispatcher.subscriptions.followsPrimaries
-        announceIfQuiesced()
+        advanceFence(now: now)
     }
 
-    private func announceIfQuiesced() {
-        if !hasOpenCalls { fenceRegistration = nil }
+    /// Stops this connection once it is idle or overdue, and announces the new masters once all have stopped.
+    private func advanceFence(now: MonotonicTime) {
+        guard let fencedAt else { return }
+        if !isBusy, now >= receivedAt + SentinelFence.idleMilliseconds { endInputOutsideTransaction() }
+        if now >= fencedAt + SentinelFence.graceMilliseconds {
+            hasInputEnded = true
+            // Queued commands would otherwise wait for as long as the client does not read its replies.
+            if hasUnsentOutput, !pipeline.isUnderWay, !client.calls.isCommandUnderWay { client.close() }
+        }
+        if client.isClosing || hasInputEnded && !hasOpenCalls { fenceRegistration = nil }
         guard client.port.fence.isQuiesced else { return }
         dispatcher.subscriptions.announceNewPrimaries()
         awaitsAnnouncement = false

@@ -85,6 +85,9 @@ def test_a_stopping_master_announces_its_successor_after_its_last_write(own: Clu
         lettuce.ask("HELLO 3", "PSUBSCRIBE *")
         assert transaction.ask("MULTI", "INCR late") == ["+OK", "+QUEUED"]
         waiter.send("BLPOP jobs 0")
+        client.set("large", b"x" * 200_000)
+        stalled = stack.enter_context(Wire(own, primary))
+        stalled.send(*["GET large"] * 200, "INCR late")
 
         def count() -> int:
             """Keeps 50 writes queued. Each PING makes the port wait for the write before it."""
@@ -104,6 +107,8 @@ def test_a_stopping_master_announces_its_successor_after_its_last_write(own: Clu
         for wire, command in (idle, "INCR late"), (transaction, "EXEC"):
             with suppress(OSError):
                 assert wire.ask(command) == [""]
+        with suppress(OSError):
+            assert ":1" not in iter(stalled.read, "")
         assert read_new_master(lettuce, "db0") != own.nodes[primary].redis_port
         stopping.result()
         assert counting.result() == count_at_announcement

@@ -37,10 +37,12 @@ final class SessionDriver {
 
     let configuration = ServerConfiguration(listeners: [], threadCount: 1)
     private let host = Host()
-    private let session: any PortSession
+    let session: any PortSession
+    let fence: SentinelFence
 
     init(isForCluster: Bool = true) {
         let port = RedisPort(host: host)
+        fence = port.fence
         port.layouts.markSharded(0)
         let context = SessionContext(connection: 1, address: "test", authenticator: nil, meter: CallMeter { .zero })
         session = (isForCluster ? port.forClusterClients : port).makeSession(context, configuration: configuration)
