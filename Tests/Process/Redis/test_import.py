@@ -361,6 +361,20 @@ def test_a_flush_of_the_source_does_not_empty_a_protected_database(target: Clust
         target.run("redis", "protect", 0, "--off")
 
 
+def test_a_token_with_prefixes_verifies_the_target(target: Cluster, port: int, tmp_path: Path) -> None:
+    assert target.credentials
+    token = tmp_path / "token"
+    token.touch(0o600)
+    token.write_text(target.credentials.add_token("mover", "read,write", "{db"))
+    eventually("the token works", lambda: target.run("keys", "--prefix", "{db", "--token-file", token) is not None)
+    redis.Redis(port=port).mset({"deleted": 1, "changed": 2, "kept": 3})
+    running = Import(target, port, "--compare-first", "--token-file", token)
+    running.wait_for("ready")
+    connect(target).pipeline().delete("deleted").mset({"changed": 0, "extra": 0}).execute()
+    running.ask_to_switch()
+    assert "3 keys differ" in running.failure()
+
+
 def test_a_write_in_another_database_excuses_no_difference(target: Cluster, port: int) -> None:
     redis.Redis(port=port).mset({"counter": 1, "other": 2})
     running = Import(target, port, "--database", 0)
