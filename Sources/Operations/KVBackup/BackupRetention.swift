@@ -59,8 +59,9 @@ final class BackupRetention: Sendable {
 
     /// The earliest time that these backups can restore without a doubt.
     func windowStart(of entries: [BackupSeries.Entry]) -> UInt64? {
-        for entry in entries where !entry.isDoubtful {
-            if let label = verifier.label(of: entry) { return (label.endedAt ?? label.takenAt).milliseconds }
+        for entry in entries where entry.kind != .doubtful {
+            guard let label = verifier.label(of: entry), !label.isDoubtful else { continue }
+            return (label.endedAt ?? label.takenAt).milliseconds
         }
         return nil
     }
@@ -68,10 +69,16 @@ final class BackupRetention: Sendable {
     // MARK: Space
 
     /// An estimate of the space that the next full backup needs while it is written.
-    var nextFullBytes: Int {
-        let bytes = max(volume.dataBytes, entries.last?.bytes ?? 0)
-        return bytes + bytes / 16 + 2 * volume.segmentBytes
+    var nextFullBytes: Int { withOverhead(max(volume.dataBytes, entries.last?.bytes ?? 0)) }
+
+    /// The space to reserve while the next full backup does not fit, because the data may shrink to its earlier size.
+    /// If not even that fits, recent changes get all the space.
+    var reducedReservation: Int {
+        let earlierBytes = entries.last?.bytes ?? 0
+        return obtainableBytes < earlierBytes ? 0 : withOverhead(earlierBytes)
     }
+
+    private func withOverhead(_ bytes: Int) -> Int { bytes + bytes / 16 + 2 * volume.segmentBytes }
 
     /// The space that would be available if only the newest good chain and the newest chain remained.
     var obtainableBytes: Int {
@@ -89,7 +96,10 @@ final class BackupRetention: Sendable {
     /// those that are written during the next full backup, and for the growth of the data.
     var needsNewChain: Bool {
         guard let last = entries.last else { return false }
-        return incrementalBytes { $0 >= last.time } > max(1 << 20, obtainableBytes - nextFullBytes)
+        let bytes = incrementalBytes { $0 >= last.time }
+        let needed = bytes + nextFullBytes
+        // `obtainableBytes` comes last, because it examines every file.
+        return bytes > 1 << 20 && needed > volume.availableBytes && needed > obtainableBytes
     }
 
     /// Says how much space is missing for the next full backup, next to the last one.

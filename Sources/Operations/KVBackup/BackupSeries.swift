@@ -116,6 +116,12 @@ struct BackupSeries: Sendable {
         return entries.sorted { $0.name < $1.name }
     }
 
+    /// Whether the name is that of a full or incremental backup, including one that is being written or deleted.
+    static func isBackupName(_ name: String) -> Bool {
+        name.hasPrefix(unfinishedName) || name == deletedName
+            || CalendarTime(parsing: "\(name.prefix(namePattern.count - 1))Z") != nil
+    }
+
     func entries(of cluster: String) -> [Entry] { Self.entries(in: path).filter { $0.cluster == cluster } }
 
     /// Gives the finished backup at `unfinishedPath` its name.

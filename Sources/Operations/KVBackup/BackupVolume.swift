@@ -9,7 +9,7 @@ import Synchronization
 /// The file system that holds a backup directory, and how much of it backups may use. All sizes are in bytes.
 final class BackupVolume: Sendable {
     private struct State {
-        /// The free space that each node needs, for the nodes that may share the volume.
+        /// The free space that each node needs, or 0 if it uses another volume.
         var nodeBytes: [String: Int] = [:]
         var reservedForNodes = 0
         /// The memory that the records of each shard use.
@@ -37,28 +37,42 @@ final class BackupVolume: Sendable {
     /// The size of a full backup's files. They are preallocated, so a small volume gets small ones.
     var segmentBytes: Int { min(Self.nodeSegmentBytes, max(1, usage.total >> 26) << 20) }
 
-    /// Recalculates the size of the data and the needs of the nodes. A node that is down keeps its reservation.
+    /// Recalculates the size of the data and the needs of the nodes. A node that is down keeps its reservation, and
+    /// one that has never answered gets the largest reservation of the others.
     ///
     /// Paths and host names differ between containers. So a node is assumed to share the volume if its file system has
     /// the same size, and the volume holds enough other data to contain a log.
     func update(from status: ClusterStatus, _ map: ShardMap) {
-        let (total, free) = usage
-        let hasOtherData = total - free - Self.bytes(at: path) >= Self.nodeSegmentBytes
+        let total = usage.total
+        let known = state.withLock { $0.nodeBytes }
+        let candidates = status.statuses.filter { node in
+            // A node that has just started has not measured its disk yet.
+            let size = Int(clamping: node.host?.diskBytes ?? 0)
+            return node.hasDisk && (size == 0 ? known[node.node] != 0 : abs(size - total) <= total / 100)
+        }
+        let sharing = candidates.isEmpty || otherBytes < Self.nodeSegmentBytes ? [] : candidates
         let shards = status.statuses.flatMap(\.shards).map { ($0.shard, Int(clamping: $0.bytes)) }
         state.withLock { state in
             state.shardBytes.merge(Dictionary(shards, uniquingKeysWith: max)) { $1 }
-            for node in status.statuses {
-                // A node that has just started has not measured its disk yet.
-                let size = Int(clamping: node.host?.diskBytes ?? 0)
-                let isShared = node.hasDisk && hasOtherData && (size == 0 || abs(size - total) <= total / 100)
+            for node in status.statuses { state.nodeBytes[node.node] = 0 }
+            for node in sharing {
                 // Besides its last checkpoint, it needs the next one and a log of the same size (see `DiskPressure`).
-                let needed = 2 * Int(clamping: node.memoryBytes) + 5 * Self.nodeSegmentBytes
-                state.nodeBytes[node.node] = isShared ? needed : nil
+                state.nodeBytes[node.node] = 2 * Int(clamping: node.memoryBytes) + 5 * Self.nodeSegmentBytes
             }
+            let largest = state.nodeBytes.values.max() ?? 0
             var hostBytes: [String: Int] = [:]
-            for (node, address) in map.nodes { hostBytes[address.host, default: 0] += state.nodeBytes[node] ?? 0 }
+            for (node, address) in map.nodes { hostBytes[address.host, default: 0] += state.nodeBytes[node] ?? largest }
             state.reservedForNodes = hostBytes.values.max() ?? 0
         }
+    }
+
+    /// The used space that does not belong to the series. A node's data directory may be inside the series' folder.
+    private var otherBytes: Int {
+        let before = usage
+        let names = ((try? FileDisk(reading: path).names()) ?? []).filter(BackupSeries.isBackupName)
+        let backupBytes = names.reduce(0) { $0 + Self.bytes(at: "\(path)/\($1)") }
+        // A backup may have been deleted meanwhile.
+        return before.total - max(before.free, usage.free) - backupBytes
     }
 
     /// Says how much space is needed, and what to do.

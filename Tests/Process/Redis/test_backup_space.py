@@ -11,6 +11,7 @@ import random
 import re
 import shutil
 import signal
+import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -153,6 +154,33 @@ def test_running_service_recovers_from_a_volume_that_was_too_small(site: Cluster
     assert not first.exists()
 
 
+@pytest.mark.long
+def test_reservation_grows_with_the_data(site: Cluster) -> None:
+    folder = small_volume(site, 13)
+    follow(site, folder)
+    eventually("a backup of the empty cluster", lambda: full_backups(folder))
+    for generation in range(5):
+        renew_sessions(site, generation)
+        connect(site).set("marker", marker := f"saved {generation}")
+        export = (site.program, "export", folder, "--database", 0, "--prefix", "marker")
+        eventually("the write is saved", lambda marker=marker, export=export: marker in call(*export), pause=2)
+
+
+@pytest.mark.long
+def test_full_backups_resume_after_the_data_has_shrunk(site: Cluster) -> None:
+    folder = small_volume(site, 20)
+    start_series(site, folder)
+    (first,) = full_backups(folder)
+    client, keys = connect(site), [f"large:{number}" for number in range(130)]
+    for key in keys:
+        client.set(key, bytes(SESSION_BYTES))
+    service = site.launch("backup", folder, "--follow", "--every", "10s")
+    eventually("a full backup fails", lambda: "no room for two full backups" in service.errors)
+    time.sleep(25)  # Incremental backups get two chances to take the space.
+    client.delete(*keys)
+    eventually("a new full backup", lambda: full_backups(folder) != [first])
+
+
 def test_backups_after_a_loss_keep_the_last_good_chain(site: Cluster) -> None:
     folder = small_volume(site, 26)
     start_series(site, folder)
@@ -235,6 +263,7 @@ def test_backups_leave_the_space_that_a_node_needs() -> None:
         with (volume / "other").open("wb") as file:
             os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(volume).free - 300 * MIB)
         assert "stay free for the node" in back_up(site, volume / "series", code=2)
+        assert "stay free for the node" in back_up(site, volume, code=2)
         with pytest.raises(HarnessError, match="stay free for the node"):
             site.run("backup", volume / "single")
 

@@ -42,8 +42,8 @@ package final class ContinuousBackups: Sendable {
         var lastIncremental: IncrementalBackup?
         var reportsLoss = false
         var incrementals = IncrementalState.running
-        /// Whether the last attempt at a full backup failed for lack of space.
-        var isVolumeTooSmall = false
+        /// The bytes to reserve if the last full backup did not fit. They are calculated between attempts.
+        var reducedReservation: Int?
         /// Why the service must exit.
         var fatalFailure: CommandFailure?
         /// The last failure of each job that has not succeeded since.
@@ -276,11 +276,22 @@ package final class ContinuousBackups: Sendable {
         return previous
     }
 
+    /// With an outdated size, incremental backups could take the space that the next full backup needs.
+    private func measureData() async throws {
+        var session = session
+        let map = try await session.shardMap()
+        // A node that hangs must not delay the incremental backup for long.
+        session.timeouts.chosen = .seconds(2)
+        retention.volume.update(from: await session.status(of: map), map)
+    }
+
     private func takeIncremental() async throws {
         try await requireSameCluster()
+        try await measureData()
         var reserved = retention.nextFullBytes
-        // If a full backup cannot fit anyway, its space is better used for recent changes.
-        if state.withLock({ $0.isVolumeTooSmall }), retention.obtainableBytes < reserved { reserved = 0 }
+        if let reduced = state.withLock({ $0.reducedReservation }), retention.obtainableBytes < reserved {
+            reserved = reduced
+        }
         // The first file only records the positions, which the first full backup needs.
         let previous = incrementalToContinue()
         if previous == nil { reserved = 0 }
@@ -299,6 +310,7 @@ package final class ContinuousBackups: Sendable {
             state.incrementals = .running
         }
         wake(.incrementalCopy)
+        if retention.needsNewChain { requestFullBackup() }
         let gapCount = zip(previous?.pieces ?? [], incremental.pieces).count { $1.since > $0.position }
         if gapCount > 0 { log("warning: \(gapCount) shards have a gap, which the next full backup ends") }
         if let first = failures.first {
@@ -309,10 +321,8 @@ package final class ContinuousBackups: Sendable {
     private func requireRoom(for bytes: Int, reservedForFullBackup reserved: Int) throws(CommandFailure) {
         let remaining = max(0, reserved - BackupVolume.bytes(at: series.unfinishedPath))
         if try retention.makeRoom(for: bytes + remaining) { return }
-        state.withLock { state in
-            state.incrementals = .blocked
-            if state.failures[.fullBackup] == nil { state.due.insert(.fullBackup) }
-        }
+        state.withLock { $0.incrementals = .blocked }
+        requestFullBackup()
         throw CommandFailure(
             "\(series.path) has no room for incremental backups until the next full backup is complete"
         )
@@ -320,17 +330,23 @@ package final class ContinuousBackups: Sendable {
 
     // MARK: Full backups
 
+    /// After a failed attempt, the next one still waits for its backoff.
+    private func requestFullBackup() {
+        if state.withLock({ $0.failures[.fullBackup] == nil }) { wake(.fullBackup) }
+    }
+
     private func takeFullBackupIfDue() async throws {
         guard let (kind, reason) = try await offload({ self.dueFullBackup() }) else { return }
         var backup = Backup(session, Transfer(giveUpAfter: giveUpAfter), staleAllowed: false)
         backup.earlierPositions = { self.state.withLock { $0.lastIncremental?.pieces.map(\.position) ?? [] } }
         let finished: FinishedBackup
         do throws(CommandFailure) { finished = try await backup.add(to: retention, as: kind) } catch {
-            state.withLock { $0.isVolumeTooSmall = error.isVolumeFull }
+            let reduced = error.isVolumeFull ? retention.reducedReservation : nil
+            state.withLock { $0.reducedReservation = reduced }
             throw error
         }
         state.withLock { state in
-            state.isVolumeTooSmall = false
+            state.reducedReservation = nil
             if state.incrementals == .blocked { state.incrementals = .resuming }
         }
         log("\(finished.recordCount) records in \(finished.path) (\(reason))")
@@ -356,7 +372,7 @@ package final class ContinuousBackups: Sendable {
     // MARK: The monitored time
 
     private var copiedEntries: [BackupSeries.Entry] {
-        retention.entries.filter { !$0.isDoubtful && copier?.progress.fullBackups.contains($0.time) ?? true }
+        retention.entries.filter { $0.kind != .doubtful && copier?.progress.fullBackups.contains($0.time) ?? true }
     }
 
     /// The time up to which all shards can be restored from copied files. It is read from the folder, as a restore
@@ -364,7 +380,7 @@ package final class ContinuousBackups: Sendable {
     private func restorableTime() -> UInt64? {
         let lastIncremental = copier?.progress.lastIncremental ?? .max
         for entry in copiedEntries.reversed() {
-            guard let label = verifier.label(of: entry) else { continue }
+            guard let label = verifier.label(of: entry), !label.isDoubtful else { continue }
             let reach = verifier.chain(of: label, through: lastIncremental).undamagedReach
             return reach < retention.horizon ? reach : label.takenAt.milliseconds
         }
