@@ -342,6 +342,12 @@ package struct MembershipStatus: Sendable {
     /// Unlike `isStaying`, this holds through a brief silence, which may be this node's own stall.
     private func mayStay(_ name: String) -> Bool { name != known.node && !links.isLost(name) && !links.isAway(name) }
 
+    /// Whether this node needs peers to commit writes, and all of them are lost, stopped or shutting down.
+    package var isStranded: Bool {
+        links.calledNodes.allSatisfy(links.isAway)
+            && replicas.contains { $0.member != nil && (roster.map?.minMembers(of: $0.shard) ?? 1) > 1 }
+    }
+
     /// The shards that will have no reachable in-sync replica once this process exits.
     package var lastHeldShards: [Int] {
         replicas.filter { $0.member != nil && $0.view?.members.map(\.node).contains(where: known.isStaying) != true }

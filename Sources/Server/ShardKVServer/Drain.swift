@@ -40,8 +40,8 @@ struct Drain {
         }
         logger.reportLastHolder(of: node.lastHeldShards, node: node.name, hasDisk: hasDisk)
         await redirectClusterClients()
-        await dismissClients()
-        await finishRunningCalls()
+        let isStranded = await dismissClients()
+        await finishRunningCalls(within: isStranded ? Self.gracePeriod : Self.longestCommand)
         return node.lastCopies
     }
 
@@ -61,24 +61,29 @@ struct Drain {
         }
     }
 
-    private func dismissClients() async {
+    /// Returns whether the node was left without peers, as when all nodes stop. Its open writes then cannot commit, and
+    /// waiting for their timeouts would prolong the outage until the clients' locks expire.
+    private func dismissClients() async -> Bool {
         server.beginDraining()
+        var isStranded = false
         let deadline = ContinuousClock.now + timeout
         var graceEnd = ContinuousClock.now + Self.gracePeriod
         while server.connectionCount > 0, ContinuousClock.now < graceEnd {
             let connectionCount = server.connectionCount
             try? await Task.sleep(for: Self.pollInterval)
-            let isInUse = server.owesAnswers || server.connectionCount < connectionCount
+            isStranded = isStranded || node.isStranded
+            let isInUse = server.owesAnswers && !isStranded || server.connectionCount < connectionCount
             if isInUse && ContinuousClock.now < deadline {
                 graceEnd = ContinuousClock.now + Self.gracePeriod
             }
         }
+        return isStranded
     }
 
     /// An idle Redis connection can begin a command at any moment. The exit must not come between that and its reply.
-    private func finishRunningCalls() async {
+    private func finishRunningCalls(within limit: Duration) async {
         server.endInput()
-        let deadline = ContinuousClock.now + min(timeout, Self.longestCommand)
+        let deadline = ContinuousClock.now + min(timeout, limit)
         while server.owesAnswers, ContinuousClock.now < deadline {
             try? await Task.sleep(for: Self.pollInterval)
         }

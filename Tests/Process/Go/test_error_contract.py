@@ -13,6 +13,7 @@ from typing import NamedTuple
 import pytest
 from client_programs import IS_MEASURING, Program, build_c_program, command_of, running
 from harness import ROOT, Cluster, Process, eventually
+from harness.callers import NativeCaller
 from scripted_node import ScriptedNode
 
 from shardkv import Client, IndeterminateWriteError, LockTimeoutError, Options
@@ -140,6 +141,15 @@ def test_new_writes_and_held_locks_survive_a_crash_of_all_nodes(built: Path) -> 
     with Cluster(1, grpc=True, shard_map=[["n1"]], etcd_members=0) as cluster:
         client = python_client(cluster)
         asyncio.run(run())
+
+
+def test_an_open_write_does_not_delay_a_stop_of_all_nodes() -> None:
+    """Otherwise a renewal or a waiter would keep its node from restarting until the lock has expired."""
+    with Cluster(policy={"shards": 1}, etcd_members=0, options={"drain_timeout": "1h"}) as cluster:
+        writer = NativeCaller(cluster, "n1")
+        cluster.kill("n2", "n3")
+        writer.send_set("key", "value", seconds=3600)
+        cluster.stop("n1")
 
 
 @pytest.mark.long

@@ -296,6 +296,9 @@ package final class Node: Sendable {
 
     package var isHandoverPending: Bool { membership.read { $0.isHandoverPending } }
 
+    /// Whether all peers of this node are lost, stopped or shutting down, although it needs them for replication.
+    package var isStranded: Bool { membership.read { $0.isStranded } }
+
     /// The shards that would have no member left if this process exited now.
     package var lastHeldShards: [Int] { membership.read { $0.lastHeldShards } }
 
