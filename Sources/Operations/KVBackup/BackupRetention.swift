@@ -102,9 +102,9 @@ final class BackupRetention: Sendable {
         return bytes > 1 << 20 && needed > volume.availableBytes && needed > obtainableBytes
     }
 
-    /// Says how much space is missing for the next full backup, next to the last one.
+    /// Says how much space is missing for two full backups of the current size. One of them replaces the last one.
     var shortage: CommandFailure {
-        let needed = (entries.isEmpty ? 2 : 1) * nextFullBytes - BackupVolume.bytes(at: series.unfinishedPath)
+        let needed = 2 * nextFullBytes - (entries.last?.bytes ?? 0) - BackupVolume.bytes(at: series.unfinishedPath)
         return volume.shortage(of: needed - obtainableBytes, for: "two full backups")
     }
 

@@ -251,6 +251,16 @@ def test_advised_volume_size_fits_two_full_backups(site: Cluster) -> None:
         assert "no room" not in back_up(site, larger)
 
 
+def test_advised_volume_size_accounts_for_growth(site: Cluster) -> None:
+    folder = small_volume(site, 3)
+    back_up(site, folder)
+    renew_sessions(site, 0)
+    (needed,) = re.findall(r"needs about (\d+) MiB", back_up(site, folder, code=2))
+    larger = small_volume(site, int(needed))
+    for _ in range(3):
+        assert "no room" not in back_up(site, larger)
+
+
 def test_backups_leave_the_space_that_a_node_needs() -> None:
     with one_node(start=False) as site:
         volume = small_volume(site, 600)
