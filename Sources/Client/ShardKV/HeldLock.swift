@@ -225,26 +225,20 @@ private struct LockHolder: Sendable {
     /// - Returns: the reason why the lock was lost, or nil if the task was cancelled.
     func keep(_ lock: LockLease) async -> ShardKVError? {
         var retries = Retries()
-        var isRetry = false
         var cause = Self.notRenewed
         while true {
             do { try await Task.sleep(until: lock.heldUntil - usable + renewalInterval) } catch { return nil }
             let sent = ContinuousClock.now
             guard sent < lock.heldUntil else { return lost(cause) }
-            var timeout = min(lock.heldUntil - sent, Self.longestWait)
-            // A stopping node waits for its open requests, so a long timeout would delay a restart of all nodes.
-            if !isRetry { timeout = min(timeout, max(.seconds(1), timeout / 4)) }
             do {
-                guard try await renew(timeout: timeout) else {
+                guard try await renew(timeout: min(lock.heldUntil - sent, Self.longestWait)) else {
                     lock.giveUp()
                     return lost(Self.notOwner)
                 }
                 lock.extend(until: sent + usable)
                 retries = Retries()
-                isRetry = false
             } catch {
                 // Retry after any error, because the lock stays held until its lease expires.
-                isRetry = true
                 cause = "it could not be renewed: \(error)"
                 try? await retries.pause(after: ShardKVError(.unavailable, cause), until: lock.heldUntil)
             }

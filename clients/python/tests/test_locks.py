@@ -49,23 +49,6 @@ async def test_a_long_wait_is_no_silence_and_is_followed_by_a_renewal(cluster: F
     assert sum(request.message.ticket == 77 for request in cluster.requests(Method.LOCK)) == 1
 
 
-async def test_only_a_repeated_renewal_may_use_the_rest_of_the_lease(cluster: FakeCluster, eager: None) -> None:
-    async def refuse_first_renewal(request: Request) -> Answer:
-        if request.method is Method.TOUCH and lock.is_held:
-            timeouts.append(request.timeout_ms)
-            if len(timeouts) == 1:
-                return Refusal(StatusCode.UNKNOWN, Reason.INDETERMINATE)
-        return await cluster["n1"].store(request)
-
-    timeouts: list[int] = []
-    async with cluster, cluster.client() as client:
-        cluster["n1"].script = refuse_first_renewal
-        lock = client.lock("key", ttl=600)
-        async with lock:
-            await eventually(lambda: len(timeouts) >= 2)
-    assert timeouts[0] < 150_000 < timeouts[1]
-
-
 async def test_a_cancelled_wait_releases_what_it_may_have_got_and_closes_its_call(cluster: FakeCluster) -> None:
     async def unanswered(request: Request) -> Answer:
         answer = cluster["n1"].execute(request)

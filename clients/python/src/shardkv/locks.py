@@ -135,12 +135,8 @@ class _Tenure:
         """Renews the lock, and tries until its time is over. Afterwards `is_held` tells the outcome."""
         failures = 0
         while self.is_held:
-            timeout = self.end - monotonic()
-            if not failures:
-                # A stopping node waits for its open requests, so a long timeout would delay a restart of all nodes.
-                timeout = min(timeout, max(1.0, timeout / 4))
             try:
-                if not await self._renew(timeout):
+                if not await self._renew(self.end - monotonic()):
                     self.is_lost = True
                 return
             except ClientClosedError:
