@@ -106,11 +106,15 @@ extension ProcessTests {
             #expect(uncopied.exitCode == 2 && uncopied.errors.contains("exited with code 7"), "\(uncopied)")
             #expect(try await cluster.run("backup", series, "--keep", "2", "--stale").exitCode == 0)
             #expect(try await cluster.run("status").text.contains("last backup: none recorded\n"))
+            var warnings: [Substring] = []
             for _ in 0..<2 {
                 let copy = #"cp -r "$BACKUP" '\#(copies)'/"$BACKUP_NAME""#
                 let made = try await cluster.run("backup", series, "--keep", "2", "--copy", copy)
-                #expect(made.exitCode == 0 && !made.errors.contains("warning"), "\(made)")
+                #expect(made.exitCode == 0, "\(made.errors)")
+                warnings += made.errors.split(separator: "\n").filter { $0.contains("warning") }
             }
+            // The backup whose copy failed has been pruned.
+            #expect(warnings.map { $0.hasSuffix("which was not yet copied off site") } == [true], "\(warnings)")
             let copied = try names(in: copies)
             try #require(copied.count == 2)
             #expect(try names(in: series) == [foreign] + copied + ["notes"])

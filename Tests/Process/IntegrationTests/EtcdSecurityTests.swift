@@ -24,7 +24,7 @@ extension ProcessTests {
 
             let next = cluster.directory.appendingPathComponent("next.json").path
             try cluster.writeMap([[2]], to: next)
-            let publish = ["shardmap", "publish", next]
+            let publish = ["shardmap", "publish", next, "--yes"]
             for (bad, reason) in [
                 (Array(good.prefix(2)), "--etcd-ca"), (Array(good.prefix(4)), "certificate"),
                 (options(trusts: foreign, shows: files), "unknown CA"),
