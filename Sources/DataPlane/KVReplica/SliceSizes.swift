@@ -12,7 +12,7 @@ package struct SliceSizes: Sendable {
     /// The size of a message with entries for another node. A message with a single entry may exceed it.
     package var messageBytes = 256 << 10
     /// The size of a page of the deduplication table.
-    package var callPageBytes = 4 << 20
+    package var callPageBytes = 256 << 10
     /// How many bytes of changes are read for a watcher.
     package var changeBytes = 256 << 10
     /// How many of a journal's keys are looked up for a watcher.

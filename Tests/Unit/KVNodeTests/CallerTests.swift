@@ -103,7 +103,7 @@ import Testing
         var copy = DeduplicationTable(seed: 2)
         call.owner = CallerID(nameHash: 7)
         source.note(call, version: Version(rawValue: 1), nil)
-        _ = source.part(0, of: 1).withUnsafeBytes { copy.merge($0) }
+        _ = source.page(at: nil, maxBytes: .max).bytes.withUnsafeBytes { copy.merge($0) }
         let isNewForOwner = copy.find(call).isNew
         call.owner = CallerID(nameHash: 8)
         let isNewForOther = copy.find(call).isNew

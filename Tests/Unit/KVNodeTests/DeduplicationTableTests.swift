@@ -31,6 +31,10 @@ extension DeduplicationTable {
     }
 }
 
+extension DeduplicationPage {
+    fileprivate var calls: [CallID] { bytes.withUnsafeBytes { Self.parse($0)?.items.map(\.call) ?? [] } }
+}
+
 @Suite struct DeduplicationTableTests {
     /// The rules of S5, as plainly as they can be written.
     private struct Model {
@@ -145,16 +149,85 @@ extension DeduplicationTable {
         }
         write(count: 500, isStreamed: false)
         source.raiseCutoff(to: traffic.now - 200)
-        let count = source.partCount(partBytes: partBytes)
-        #expect((count > 1) == (partBytes == 100))
-        for index in 0..<count {
-            let part = source.part(index, of: count)
+        var cursor: DeduplicationPage.Cursor?
+        var pageCount = 0
+        repeat {
+            let page = source.page(at: cursor, maxBytes: partBytes)
             write(count: 2, isStreamed: true)
-            let isMerged = part.withUnsafeBytes { copy.merge($0) }
+            let isMerged = page.bytes.withUnsafeBytes { copy.merge($0) }
             #expect(isMerged)
-        }
+            cursor = page.next
+            pageCount += 1
+        } while cursor != nil
+        copy.checkInvariants()
+        #expect((pageCount > 1) == (partBytes == 100))
         let differing = traffic.calls.filter { copy.knowledge(of: $0) != source.knowledge(of: $0) }
         #expect(differing.isEmpty)
+    }
+
+    /// Small tables with many seeds cover the clusters that wrap around the last slot.
+    @Test(arguments: [1, 300])
+    func pagesContainEachCallOnceWhileTheTableGrowsAndShrinks(maxBytes: Int) {
+        for seed in 0..<40 as Range<UInt64> {
+            var random = SeededRandom(seed: seed)
+            var table = DeduplicationTable(seed: random.next())
+            var expected: [CallID] = []
+            for _ in 0..<5 {
+                var call = CallID(client: random.next(), number: 0, firstOpen: 0, began: 1_000_000)
+                for owner in 1...random.number(1...3) {
+                    call.owner = CallerID(nameHash: UInt64(10 - owner))
+                    for number in [0, 7, UInt64.max].suffix(random.number(1...3)) {
+                        call.number = number
+                        table.note(call, (Version(rawValue: 1), []))
+                        expected.append(call)
+                    }
+                }
+            }
+            var copied: [CallID] = []
+            var cursor: DeduplicationPage.Cursor?
+            repeat {
+                let page = table.page(at: cursor, maxBytes: maxBytes)
+                copied += page.calls.filter { $0.began == 1_000_000 }
+                cursor = page.next
+                table.raiseCutoff(to: table.cutoff + 1)
+                for _ in 0..<(random.chance(0.3) ? 40 : 0) {
+                    let call = CallID(client: random.next(), number: 1, firstOpen: 0, began: table.cutoff + 1)
+                    table.note(call, (Version(rawValue: 2), []))
+                }
+            } while cursor != nil
+            #expect(copied.count == expected.count && Set(copied) == Set(expected), "seed \(seed)")
+        }
+    }
+
+    @Test func copyOfBusyClientEndsAndShiftsNoOutcomes() {
+        var source = DeduplicationTable(seed: 1)
+        var copy = DeduplicationTable(seed: 2)
+        var calls: [CallID] = []
+        func write(count: Int, isStreamed: Bool) {
+            for _ in 0..<count {
+                let call = CallID(client: 1, number: UInt64(calls.count), firstOpen: 0, began: 5)
+                let outcome: Outcome = (Version(rawValue: call.number + 1), [])
+                calls.append(call)
+                source.note(call, outcome)
+                if isStreamed { copy.note(call, outcome) }
+            }
+        }
+        write(count: 200, isStreamed: false)
+        write(count: 20, isStreamed: true)
+        var cursor: DeduplicationPage.Cursor?
+        var copiedCount = 0
+        repeat {
+            let page = source.page(at: cursor, maxBytes: 1000)
+            #expect(page.bytes.count <= 1000)
+            write(count: 20, isStreamed: true)
+            _ = page.bytes.withUnsafeBytes { copy.merge($0) }
+            copiedCount += page.calls.count
+            cursor = page.next
+        } while cursor != nil && copiedCount < 1000
+        copy.checkInvariants()
+        let moveCount = copy.moveCount
+        let differing = calls.filter { copy.knowledge(of: $0) != source.knowledge(of: $0) }
+        #expect(copiedCount == 220 && moveCount == 0 && differing.isEmpty)
     }
 
     @Test func aCopyHasTheRefusedSteps() {
@@ -167,7 +240,7 @@ extension DeduplicationTable {
                 source.note(call, version: Version(rawValue: 1), CallResult(response: response, references: mark))
             }
         }
-        _ = source.part(0, of: 1).withUnsafeBytes { copy.merge($0) }
+        _ = source.page(at: nil, maxBytes: .max).bytes.withUnsafeBytes { copy.merge($0) }
         var kept = KeptResponse.forgotten
         if case .known(_, let response) = copy.find(call) { kept = response }
         #expect(kept.refusedStep == step && kept.whole(in: nil) == nil)
@@ -186,7 +259,7 @@ extension DeduplicationTable {
     @Test func bytesThatAreNoPartAreRefused() {
         var source = DeduplicationTable(seed: 1)
         source.note(CallID(client: 1, number: 1, firstOpen: 1, began: 5), (Version(rawValue: 1), []))
-        let part = source.part(0, of: 1)
+        let part = source.page(at: nil, maxBytes: .max).bytes
         for bytes in [[], Array(part.prefix(7)), Array(part.dropLast()), part.map { _ in 0 }] {
             var table = DeduplicationTable(seed: 2)
             let isMerged = bytes.withUnsafeBytes { table.merge($0) }

@@ -131,15 +131,6 @@ struct KeptResponse: BitwiseCopyable {
         deallocate(block, 0, counting: &bytes)
     }
 
-    /// Returns an upper bound on the size of the result of `portable`.
-    func portableBytes(in store: ShardStore?) -> Int {
-        if isRefusal { return CallResult.refusalMark.count + Self.maxShortBytes }
-        let isInTable = loans.allSatisfy { $0.value.record(in: store) != nil }
-        return loans.reduce(block?.pointee.responseBytes ?? Self.maxShortBytes) {
-            $0 + 16 + (isInTable ? $1.value.key.count : $1.value.bytes(in: store)?.count ?? 0)
-        }
-    }
-
     /// The encoded response without the stored values that it refers to.
     private var stripped: [UInt8] {
         guard let block else { return withUnsafeBytes(of: words) { Array($0.prefix(max(0, Int(size)))) } }

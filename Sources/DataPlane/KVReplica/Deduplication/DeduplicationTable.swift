@@ -62,17 +62,6 @@ package struct DeduplicationTable: ~Copyable {
         }
     }
 
-    /// One item of a serialised table. If `version` is `.none`, it holds a client's state. Otherwise it is an outcome,
-    /// and its references and its response follow it.
-    private struct Line: BitwiseCopyable {
-        var call: CallID
-        var digest = RequestDigest.unknown
-        var version = Version.none
-        var referenceBytes: UInt32 = 0
-        /// The size of the response, or `UInt32.max` if it is forgotten.
-        var responseBytes: UInt32 = 0
-    }
-
     /// Limits the cost of keeping outcomes sorted: inserting a call out of order shifts its client's later outcomes.
     /// After this many shifts since the last housekeeping, a call that would shift over 1,024 more is refused.
     private static let maxMoves = 1 << 19
@@ -91,7 +80,8 @@ package struct DeduplicationTable: ~Copyable {
     private var clientCount = 0
     private let seed: UInt64
 
-    /// - Parameter seed: random, so that clients cannot choose numbers that collide.
+    /// - Parameter seed: random, so that clients cannot choose numbers that collide. It must differ between nodes,
+    ///   because a copy arrives in the order of its source's hashes.
     init(seed: UInt64) { self.seed = seed }
 
     deinit {
@@ -128,7 +118,7 @@ package struct DeduplicationTable: ~Copyable {
     @inline(__always)
     func prefetch(_ part: Prefetch, of id: UInt64) {
         guard let base = slots.baseAddress else { return }
-        if part == .slot { return linux_prefetch(base + hash(id) & (slots.count - 1)) }
+        if part == .slot { return linux_prefetch(base + home(of: id)) }
         guard let client = slot(of: id, .unrestricted), let outcomes = client.pointee.outcomes else { return }
         linux_prefetch(outcomes + client.pointee.first)
         linux_prefetch(outcomes + client.pointee.end)
@@ -160,7 +150,20 @@ package struct DeduplicationTable: ~Copyable {
         in store: ShardStore? = nil,
         mayAllocate: () -> Bool = { true }
     ) {
-        let client = close(call, below: min(call.firstOpen, call.number))
+        note(call, of: claimSlot(for: call), digest: digest, version: version, result, in: store, mayAllocate)
+    }
+
+    @inline(__always)
+    private mutating func note(
+        _ call: CallID,
+        of client: UnsafeMutablePointer<Client>,
+        digest: RequestDigest,
+        version: Version,
+        _ result: CallResult?,
+        in store: ShardStore?,
+        _ mayAllocate: () -> Bool
+    ) {
+        close(call, of: client, below: min(call.firstOpen, call.number))
         guard call.number >= client.pointee.firstOpen else { return }
         if client.pointee.end == client.pointee.capacity { makeRoom(client) }
         let outcomes = client.pointee.outcomes.unsafelyUnwrapped
@@ -283,84 +286,138 @@ package struct DeduplicationTable: ~Copyable {
 
     // MARK: Copies
 
-    /// Returns the number of parts into which the serialised table must be split to keep each near or below
-    /// `partBytes`.
-    func partCount(partBytes: Int, in store: ShardStore? = nil) -> Int {
-        let line = MemoryLayout<Line>.size
-        let total = slots.reduce(clientCount * line) { total, client in
-            client.open.reduce(total) { $0 + line + $1.response.portableBytes(in: store) }
+    /// Serializes the page that starts at `cursor`, or the first page. Its cost is independent of the table's size.
+    ///
+    /// The table may change between two pages. Every call that it has from the first page to the last is in one of
+    /// them. The recipient learns of newer calls from the replication log.
+    /// - Parameter maxBytes: the page's approximate size limit. A page with a single call may be much larger.
+    func page(at cursor: DeduplicationPage.Cursor?, maxBytes: Int, in store: ShardStore? = nil) -> DeduplicationPage {
+        var page = DeduplicationPage(cutoff: cutoff, maxBytes: maxBytes)
+        forEachClient(from: cursor) { client in
+            // The end is fixed when the copy reaches the client, so that new calls cannot prolong the copy forever.
+            var start = DeduplicationPage.Cursor(
+                client: client.id,
+                owner: client.owner,
+                lastNumber: client.open.last?.number ?? 0
+            )
+            if let cursor, cursor.client == client.id, cursor.owner == client.owner { start = cursor }
+            page.next = append(client, from: start, to: &page, in: store)
+            return page.next == nil
         }
-        return 1 + total / partBytes
+        return page
     }
 
-    /// Serialises one of `count` parts of the table. The parts may be taken at different times, as long as the
-    /// recipient also receives the shard's new writes.
-    func part(_ part: Int, of count: Int, in store: ShardStore? = nil) -> [UInt8] {
-        var bytes: [UInt8] = []
-        bytes.append(bytesOf: cutoff)
-        func isInPart(_ call: CallID) -> Bool { hash(call.client &+ call.number) % count == part }
-        for client in slots where client.id != 0 {
-            var call = CallID(client: client.id, number: 0, firstOpen: client.firstOpen, began: client.newestBegan)
-            call.owner = client.owner
-            if isInPart(call) { bytes.append(bytesOf: Line(call: call)) }
-            for outcome in client.open {
-                call.number = outcome.number
-                call.began = outcome.began
-                call.lane = outcome.response.laneIfLarge ?? 0
-                guard isInPart(call) else { continue }
-                var line = Line(call: call, digest: outcome.digest, version: outcome.version, responseBytes: .max)
-                let result = outcome.response.portable(in: store)
-                if let result {
-                    line.referenceBytes = UInt32(result.references.count)
-                    line.responseBytes = UInt32(result.response.count)
-                }
-                bytes.append(bytesOf: line)
-                if let result { bytes += result.references + result.response }
+    /// Appends a client's outcomes and state to a page. Returns where to continue if they do not all fit.
+    private func append(
+        _ client: Client,
+        from start: DeduplicationPage.Cursor,
+        to page: inout DeduplicationPage,
+        in store: ShardStore?
+    ) -> DeduplicationPage.Cursor? {
+        var state = CallID(client: client.id, number: 0, firstOpen: client.firstOpen, began: client.newestBegan)
+        state.owner = client.owner
+        if page.isFull { return start }
+        var isStateImplied = false
+        for outcome in client.open[(client.index(of: start.number) - client.first)...] {
+            if outcome.number > start.lastNumber { break }
+            var call = state
+            call.number = outcome.number
+            call.began = outcome.began
+            call.lane = outcome.response.laneIfLarge ?? 0
+            let result = outcome.response.portable(in: store)
+            guard page.append(call, digest: outcome.digest, version: outcome.version, result: result) else {
+                var next = start
+                next.number = outcome.number
+                return next
             }
+            if outcome.began == client.newestBegan { isStateImplied = true }
         }
-        return bytes
+        if !isStateImplied { page.append(clientState: state) }
+        return nil
     }
 
-    /// Merges a part of another table. Returns false if the bytes are malformed.
-    mutating func merge(_ part: UnsafeRawBufferPointer, in store: ShardStore? = nil, mayAllocate: () -> Bool = { true })
+    /// Visits the clients from the cursor's client on, in the order of their ranks, until `visit` returns false.
+    ///
+    /// A client lies between its home slot and the next empty one. So all clients of a cluster (a run of occupied
+    /// slots) rank below those of the next cluster, and it suffices to sort each cluster.
+    private func forEachClient(from cursor: DeduplicationPage.Cursor?, while visit: (Client) -> Bool) {
+        let firstRank = cursor.map { rank($0.client, $0.owner) } ?? (0, 0, 0)
+        var index = cursor.map { home(of: $0.client) } ?? 0
+        var cluster: [Client] = []
+        while index < slots.count {
+            cluster.removeAll(keepingCapacity: true)
+            while case let position = index & (slots.count - 1), case let client = slots[position], client.id != 0 {
+                // Clients that have wrapped around to the first slots belong to the last cluster.
+                let hasWrapped = home(of: client.id) > position
+                if hasWrapped == (index >= slots.count), rank(client.id, client.owner) >= firstRank {
+                    cluster.append(client)
+                }
+                index += 1
+            }
+            if cluster.count > 1 { cluster.sort { rank($0.id, $0.owner) < rank($1.id, $1.owner) } }
+            guard cluster.allSatisfy(visit) else { return }
+            index += 1
+        }
+    }
+
+    /// A client's position in a copy. It changes only when an unrestricted client gets an owner. The rank then grows,
+    /// so a copy may repeat that client, but cannot miss it.
+    private func rank(_ id: UInt64, _ owner: CallerID) -> (UInt64, UInt64, UInt64) { (hash(id), id, owner.rawValue) }
+
+    /// Merges a page of another table. Returns false if the bytes are malformed.
+    mutating func merge(_ page: UnsafeRawBufferPointer, in store: ShardStore? = nil, mayAllocate: () -> Bool = { true })
         -> Bool
     {
-        guard part.count >= 8 else { return false }
-        raiseCutoff(to: part.loadUnaligned(as: UInt64.self))
-        var offset = 8
-        while offset < part.count {
-            guard part.count - offset >= MemoryLayout<Line>.size else { return false }
-            let line = part.loadUnaligned(fromByteOffset: offset, as: Line.self)
-            let start = offset + MemoryLayout<Line>.size
-            let isForgotten = line.responseBytes == .max
-            let middle = start + Int(line.referenceBytes)
-            offset = middle + (isForgotten ? 0 : Int(line.responseBytes))
-            guard !line.call.isNone, offset <= part.count else { return false }
-            let result = CallResult(
-                response: UnsafeRawBufferPointer(rebasing: part[middle..<offset]),
-                references: UnsafeRawBufferPointer(rebasing: part[start..<middle])
-            )
-            guard ReplicationEntry.Reference.forEach(in: result.references) else { return false }
-            if line.version.isNone {
-                _ = close(line.call, below: line.call.firstOpen)
-            } else {
-                note(
-                    line.call,
-                    digest: line.digest,
-                    version: line.version,
-                    isForgotten ? nil : result,
-                    in: store,
-                    mayAllocate: mayAllocate
-                )
+        guard let contents = DeduplicationPage.parse(page) else { return false }
+        raiseCutoff(to: contents.cutoff)
+        var remaining = contents.items[...]
+        while let first = remaining.first {
+            let client = claimSlot(for: first.call)
+            if first.isClientState {
+                close(first.call, of: client, below: first.call.firstOpen)
+                remaining.removeFirst()
+                continue
             }
+            let outcomes = remaining.prefix {
+                !$0.isClientState && $0.call.client == first.call.client && $0.call.owner == first.call.owner
+            }
+            merge(outcomes, into: client, in: store, mayAllocate)
+            remaining.removeFirst(outcomes.count)
         }
         return true
     }
 
+    /// Merges one or more outcomes of a client. Its later outcomes, which came from the replication log, are set aside
+    /// meanwhile. Otherwise each insertion would shift all of them.
+    private mutating func merge(
+        _ items: ArraySlice<DeduplicationPage.Item>,
+        into client: UnsafeMutablePointer<Client>,
+        in store: ShardStore?,
+        _ mayAllocate: () -> Bool
+    ) {
+        let start = client.pointee.index(of: items[items.startIndex].call.number)
+        var later = ArraySlice(client.pointee.open.suffix(client.pointee.end - start))
+        client.pointee.end = start
+        for item in items {
+            while let outcome = later.first, outcome.number <= item.call.number {
+                append(later.removeFirst(), to: client)
+            }
+            note(item.call, of: client, digest: item.digest, version: item.version, item.result, in: store, mayAllocate)
+        }
+        for outcome in later { append(outcome, to: client) }
+    }
+
+    private mutating func append(_ outcome: Outcome, to client: UnsafeMutablePointer<Client>) {
+        if client.pointee.end == client.pointee.capacity { makeRoom(client) }
+        (client.pointee.outcomes.unsafelyUnwrapped + client.pointee.end).initialize(to: outcome)
+        client.pointee.end += 1
+    }
+
     // MARK: Memory
 
+    /// Returns the slot of the call's client, and adds the client if it is new. Other slots may move.
     @inline(__always)
-    private mutating func close(_ call: CallID, below firstOpen: UInt64) -> UnsafeMutablePointer<Client> {
+    private mutating func claimSlot(for call: CallID) -> UnsafeMutablePointer<Client> {
         if 2 * clientCount >= slots.count { rehash(adding: 1) }
         let client = slot(of: call.client, call.owner).unsafelyUnwrapped
         if client.pointee.id == 0 {
@@ -370,6 +427,12 @@ package struct DeduplicationTable: ~Copyable {
         }
         // A client that began before the cluster had tokens belongs to the first caller that continues it.
         if client.pointee.owner == .unrestricted { client.pointee.owner = call.owner }
+        return client
+    }
+
+    /// Records when the call began, and forgets its client's calls with numbers below `firstOpen`.
+    @inline(__always)
+    private mutating func close(_ call: CallID, of client: UnsafeMutablePointer<Client>, below firstOpen: UInt64) {
         newestBegan = max(newestBegan, call.began)
         client.pointee.newestBegan = max(client.pointee.newestBegan, call.began)
         client.pointee.firstOpen = max(client.pointee.firstOpen, firstOpen)
@@ -382,23 +445,30 @@ package struct DeduplicationTable: ~Copyable {
             )
             client.pointee.first += 1
         }
-        return client
     }
 
     /// The client's slot, or the empty one where it belongs. It is nil if the table has no slots.
     @inline(__always)
     private func slot(of id: UInt64, _ owner: CallerID) -> UnsafeMutablePointer<Client>? {
         guard let base = slots.baseAddress else { return nil }
-        var index = hash(id) & (slots.count - 1)
+        var index = home(of: id)
         while base[index].id != 0, base[index].id != id || !base[index].owner.matches(owner) {
             index = (index + 1) & (slots.count - 1)
         }
         return base + index
     }
 
-    private func hash(_ number: UInt64) -> Int {
-        let (high, low) = (number ^ seed).multipliedFullWidth(by: 0x9E37_79B9_7F4A_7C15)
-        return Int((high ^ low) >> 1)
+    /// The slot at which the search for a client starts. It grows with the hash at every table size, which lets a copy
+    /// continue after the table has been resized.
+    @inline(__always)
+    private func home(of id: UInt64) -> Int {
+        Int(truncatingIfNeeded: hash(id).multipliedFullWidth(by: UInt64(truncatingIfNeeded: slots.count)).high)
+    }
+
+    @inline(__always)
+    private func hash(_ id: UInt64) -> UInt64 {
+        let (high, low) = (id ^ seed).multipliedFullWidth(by: 0x9E37_79B9_7F4A_7C15)
+        return high ^ low
     }
 
     private mutating func rehash(adding added: Int = 0) {

@@ -14,13 +14,11 @@ extension ShardReplica {
         tail.entries(from: tail.position(after: version), maxBytes: settings.messageBytes).map { Array($0.bytes) } ?? []
     }
 
-    /// The number of pages in which the deduplication table should be copied.
-    package var callPageCount: Int {
-        calls.partCount(partBytes: min(settings.slices.callPageBytes, settings.cluster.maxResponseBytes / 4), in: store)
+    /// The page of the deduplication table that starts at `cursor`, or the first page.
+    package func callPage(at cursor: DeduplicationPage.Cursor?) -> DeduplicationPage {
+        let maxBytes = min(settings.slices.callPageBytes, settings.cluster.maxResponseBytes / 4)
+        return calls.page(at: cursor, maxBytes: maxBytes, in: store)
     }
-
-    /// One of `count` pages of the deduplication table, counted from 0.
-    package func callPage(_ index: Int, of count: Int) -> [UInt8] { calls.part(index, of: count, in: store) }
 
     // MARK: Joining and leaving
 

@@ -169,6 +169,8 @@ package struct ShardReplica: ~Copyable {
     private(set) var inheritedCallCeiling: UInt64?
     /// When this replica began a recovered shard without its deduplication table. It is nil after the first commit.
     var callsLostAt: MonotonicTime?
+    /// Where a joining replica's next attempt can resume the copy of the deduplication table.
+    package var nextCallPage: (source: String, token: [UInt8])?
     /// Whether a joining replica has copied all records and the deduplication table.
     package private(set) var hasAllPages = false
     /// How up to date the store's existing records were when this replica was created.
@@ -257,6 +259,7 @@ package struct ShardReplica: ~Copyable {
         }
         replicaID += 1
         catchUp = nil
+        nextCallPage = nil
         hasAllPages = false
         evictedAt = last
         defer { publishStore() }

@@ -227,7 +227,7 @@ extension MetricsSnapshot {
         )
         text.add(
             "shardkv_copy_received_bytes_total",
-            "Bytes of keys and values that copies have brought since the start.",
+            "Bytes of keys, values and request ids that copies have received since the start.",
             Double(replication.copiedBytes),
             kind: .counter
         )

@@ -51,11 +51,11 @@ struct ContentsService {
         if request.snapshot, request.copy == nil {
             return try beginSnapshotPage(request, after: dependency, active)
         }
-        let cursor = try startCursor(request.pageToken, of: shard, replicaID: dependency.replicaID)
         if request.copy?.part == .digests || request.copy?.part == .calls {
-            answerWithoutRecords(request, cursor: cursor, after: dependency, active)
+            try answerWithoutRecords(request, after: dependency, active)
             return nil
         }
+        let cursor = try startCursor(request.pageToken, of: shard, replicaID: dependency.replicaID)
         if request.maxPageBytes == 0 && store.statistics.liveBytes > maxBytes {
             throw .shardTooLarge(shard, limit: maxBytes)
         }
@@ -109,16 +109,19 @@ struct ContentsService {
         }
     }
 
-    /// Answers with the digests (hashes by which replicas compare their records), or with one part of the deduplication
-    /// table. For the deduplication table, the cursor's `stripe` is the index of the part, and its `position` is the
-    /// number of parts.
+    /// Answers with the digests (hashes by which replicas compare their records), or with one page of the deduplication
+    /// table.
     private func answerWithoutRecords(
         _ request: GetShardContentsRequest,
-        cursor: ScanCursor,
         after dependency: Dependency,
         _ active: ActiveRequest
-    ) {
-        let replicaID = dependency.replicaID
+    ) throws(RPCError) {
+        // A token for the deduplication table identifies the replica, and ends with the table's own cursor.
+        let prefix = PageToken(incarnation: node.process, store: dependency.replicaID, cursor: .start).bytes
+        let cursor = DeduplicationPage.Cursor.parse(request.pageToken.dropFirst(prefix.count))
+        guard request.pageToken.isEmpty || request.pageToken.starts(with: prefix) && cursor != nil else {
+            throw .stalePage(of: request.shard)
+        }
         var dependency = dependency
         var response = GetShardContentsResponse()
         let lastVersion = loop.withReplica(request.shard) { replica in
@@ -126,12 +129,9 @@ struct ContentsService {
                 response.digests = replica.records?.allDigests ?? []
                 return replica.last
             }
-            let partCount = cursor.position > 0 ? Int(clamping: cursor.position) : replica.callPageCount
-            response.calls = replica.callPage(Int(cursor.stripe), of: partCount)
-            if Int(cursor.stripe) + 1 < partCount {
-                let next = ScanCursor(stripe: cursor.stripe &+ 1, position: UInt64(partCount))
-                response.nextPageToken = PageToken(incarnation: node.process, store: replicaID, cursor: next).bytes
-            }
+            let page = replica.callPage(at: cursor)
+            response.calls = page.bytes
+            if let next = page.next { response.nextPageToken = prefix + next.bytes }
             return replica.last
         }
         dependency.include(lastVersion)

@@ -132,17 +132,31 @@ struct ShardCopier: Sendable {
         updateStatus { $0.noteSetback(.missedDeletes, now: node.environment.now) }
     }
 
-    /// Copies the deduplication table.
+    /// Copies the remaining pages of the deduplication table.
     private func copyCalls() async throws(RPCError) {
         var token: [UInt8] = []
-        repeat {
-            let page = try await fetch(ShardCopy(part: .calls), at: token)
-            let isWellFormed = try updateReplica { $0.merge(callPage: page.calls) }
-            guard isWellFormed else {
-                throw RPCError(.internal, "\(source) has sent a malformed deduplication table")
+        if let next = try updateReplica({ $0.nextCallPage }), next.source == source { token = next.token }
+        do {
+            repeat { token = try await copyCallPage(at: token) } while !token.isEmpty
+        } catch {
+            // If the source no longer accepts the token, the next attempt starts at the first page.
+            if error.reason == .stalePage || error.code == .invalidArgument {
+                try updateReplica { $0.nextCallPage = nil }
             }
-            token = page.nextPageToken
-        } while !token.isEmpty
+            throw error
+        }
+    }
+
+    /// Copies one page of the deduplication table. Returns the next page's token, which is empty after the last page.
+    private func copyCallPage(at token: [UInt8]) async throws(RPCError) -> [UInt8] {
+        let start = node.environment.now
+        let page = try await fetch(ShardCopy(part: .calls), at: token)
+        let isWellFormed = try updateReplica { $0.merge(callPage: page.calls) }
+        guard isWellFormed else { throw RPCError(.internal, "\(source) has sent a malformed deduplication table") }
+        try updateReplica { $0.nextCallPage = (source, page.nextPageToken) }
+        updateStatus { $0.noteAdvance(to: 0, now: node.environment.now) }
+        try await pace(after: page, since: start)
+        return page.nextPageToken
     }
 
     // MARK: Pages
@@ -313,8 +327,8 @@ struct ShardCopier: Sendable {
     private func pace(after page: GetShardContentsResponse, since start: MonotonicTime) async throws(RPCError) {
         let now = node.environment.now
         let isRepair = isRepair
-        let idleMilliseconds =
-            isRepair || page.values.isEmpty ? 0 : min(now.milliseconds(since: start), node.times.heartbeat)
+        let isCheap = page.values.isEmpty && (page.calls.isEmpty || page.nextPageToken.isEmpty)
+        let idleMilliseconds = isRepair || isCheap ? 0 : min(now.milliseconds(since: start), node.times.heartbeat)
         let pause = max(idleMilliseconds, copies.pause(after: page.copiedBytes, isRepair: isRepair, now: now))
         if pause > 0 { try await sleep(milliseconds: pause) }
     }
@@ -340,9 +354,10 @@ struct ShardCopier: Sendable {
 }
 
 extension GetShardContentsResponse {
-    /// The bytes of the page's keys, values and summaries.
+    /// The bytes of the page's keys, values, summaries and deduplicated calls.
     fileprivate var copiedBytes: Int {
         let summaryBytes = summaries.count * MemoryLayout<UInt64>.size
-        return values.reduce(summaryBytes) { $0 + $1.key.count + $1.value.count }
+        let callBytes = max(0, calls.count - DeduplicationPage.emptyBytes)
+        return values.reduce(summaryBytes + callBytes) { $0 + $1.key.count + $1.value.count }
     }
 }

@@ -22,7 +22,7 @@ final class ShardCopyManager: Sendable {
     private static let balancingSlowdown = 4
 
     let pageBytes: Int
-    /// The bytes of keys, values and summaries that all copies have received since the node started.
+    /// The bytes of keys, values, summaries and calls that all copies have received since the node started.
     let receivedBytes = Atomic(0)
     private let turns = Mutex<(taken: Int, waiting: [(members: Int, body: @Sendable () -> Void)])>((0, []))
     private let pacer: Mutex<CopyPacer>
