@@ -83,15 +83,16 @@ package struct Backup {
         }
     }
 
+    /// Writes a backup to a simulated disk. The files are small, because preallocating them there takes memory.
     /// - Parameter open: opens the directory, once the cluster has answered.
     package func write(to path: String, open: () throws -> any Disk) async throws(CommandFailure) -> FinishedBackup {
-        try await write(to: path, open: open) { _, _ in nil }
+        try await write(to: path, open: open) { _, _ in BackupWriter.Space(segmentBytes: 1 << 20) { _ in } }
     }
 
     private func write(
         to path: String,
         open: () throws -> any Disk,
-        space: (ClusterStatus, ShardMap) throws(CommandFailure) -> BackupWriter.Space?
+        space: (ClusterStatus, ShardMap) throws(CommandFailure) -> BackupWriter.Space
     ) async throws(CommandFailure) -> FinishedBackup {
         let (map, cluster) = try await transfer.persist { _ throws(CommandFailure) in
             let reader = try await ShardReader(session)

@@ -20,13 +20,12 @@ final class BackupWriter {
     private let log: WriteAheadLog
     private let appender: LogAppender
     private(set) var hasFailed = false
-    private let space: Space?
+    private let space: Space
 
-    /// - Parameter space: nil for a disk without limits.
     init(
         _ directory: String,
         on disk: any Disk,
-        space: Space?,
+        space: Space,
         label: BackupLabel,
         routing: KeyRouting,
         time: ClusterTime
@@ -38,10 +37,10 @@ final class BackupWriter {
         do {
             var configuration = WriteAheadLog.Configuration()
             configuration.reservedSegments = 0
-            if let space { configuration.segmentBytes = space.segmentBytes }
+            configuration.segmentBytes = space.segmentBytes
             let identity = LogIdentity(cluster: label.cluster, node: LogIdentity.backupNode)
             try Self.clear(disk, for: identity)
-            try space?.require(configuration.segmentBytes)
+            try space.require(configuration.segmentBytes)
             let logReplay = try LogReplay(disk: disk, identity: identity, configuration: configuration)
             while logReplay.loadNext({ _ in }) {}
             log = try logReplay.start(now: 0)
@@ -78,7 +77,7 @@ final class BackupWriter {
 
     private func flush() throws(CommandFailure) {
         do throws(CommandFailure) {
-            if let space { try space.require(log.backlog(now: 0).bytes + space.segmentBytes) }
+            try space.require(log.backlog(now: 0).bytes + space.segmentBytes)
         } catch {
             hasFailed = true
             throw error
