@@ -133,9 +133,10 @@ package struct CatchUp: Sendable {
     private mutating func planComparison(_ buckets: BucketSet, in store: ShardStore) {
         var buckets = buckets
         for (key, version) in tailSuspects {
-            // A key without a record may have had a wrong tombstone.
+            // Only a newer record clears a key. An older one may be from an earlier lost tail, because a renewal does
+            // not apply to a wrong value. A key without a record may have had a wrong tombstone.
             let storedVersion: Version? = store.withRecord(key, \.version)
-            guard storedVersion == nil || storedVersion == version else { continue }
+            if let storedVersion, storedVersion > version { continue }
             key.withUnsafeBytes { store.addBucket(of: $0, to: &buckets) }
         }
         tailSuspects = [:]
