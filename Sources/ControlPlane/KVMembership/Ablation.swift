@@ -59,6 +59,10 @@ public enum Ablation: String, Sendable, CaseIterable {
     case catchUpPurge = "catch-up-purge"
     /// R9: a returning replica trusts its old commit, although the shard has been recovered from another copy since.
     case catchUpLog = "catch-up-log"
+    /// R9: like `catchUpPurge`, but only if the replica resumes an interrupted copy.
+    case resumedPurge = "resumed-purge"
+    /// R9: like `catchUpLog`, but only if the replica resumes an interrupted copy.
+    case resumedLog = "resumed-log"
     /// R9: a returning replica leaves records on its disk that were never committed.
     case suspects
     /// R9: all former members catch up at once, which leaves no exact copy besides the members'.
@@ -135,6 +139,8 @@ public enum Ablation: String, Sendable, CaseIterable {
     case deduplication
     /// S5: a joining replica does not copy the deduplication table.
     case copyCalls = "copy-calls"
+    /// S5: a joining replica copies only the first page of the deduplication table.
+    case callPages = "call-pages"
     /// S5: a call that the table has forgotten counts as new.
     case cutoff
     /// S5: a shard that has lost its deduplication table accepts calls from before the loss.

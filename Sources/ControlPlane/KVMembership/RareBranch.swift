@@ -9,7 +9,7 @@ package enum RareBranch: Int, Sendable, CaseIterable {
 
     // Copies.
     case digestsCompared, catchUpPointIsPurged, suspectRecord, uncertainDeadlines, copyWaitsForDisk, noMemoryForCopy
-    case copyResumed, passRestarted, holderEvicts
+    case copyResumed, copyResumedAfterRecovery, copyResumedAfterPurge, passRestarted, holderEvicts
     case copyEvicted, copyWaitsForMemory, diskCopyCarried, diskCopyGivenUp, diskCopyReloaded, writesSaved,
         savedWritesLost
 

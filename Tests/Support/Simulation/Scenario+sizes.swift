@@ -14,6 +14,8 @@ extension Scenario {
         var logFileBytes = 16 << 10
         /// The size of a copy's pages, if the scenario `hasSmallPages`.
         var copyPageBytes = 1
+        /// The size of a page of the deduplication table, or nil to use that of the node's slices.
+        var callPageBytes: Int?
         /// How many bytes of the log's records share a checksum.
         var logFrameBytes = 1 << 10
         /// The slices of all nodes. If it is nil, every other process adopts views and merges pages in tiny ones.
@@ -133,6 +135,14 @@ extension Scenario {
             if has("journalGaps", chance: 0.3) { slices.journalBytesOfWrite = number("journalGaps", 1...150) }
         }
         thresholds.slices = slices
+    }
+
+    mutating func drawCopies() {
+        guard shardCount <= 20 else { return }
+        if load.contents.valueBytesMax == 0, has("smallCallPages", chance: 0.5) {
+            thresholds.callPageBytes = number("smallCallPages", 1000...2500)
+        }
+        hasResumedCopy = nodes.count >= 3 && shardCount <= 4 && has("resumedCopy", chance: 0.8)
     }
 
     /// A population has more and larger records, and some histories have values of many kilobytes.

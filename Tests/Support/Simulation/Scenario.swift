@@ -129,6 +129,8 @@ package struct Scenario: Sendable {
     var endsWithPowerCut = false
     /// In the end a node copies its shards through recurring stalls (`CopyChecker`).
     var hasStutteringCopy = false
+    /// After all other checks, recoveries and tombstone purges interrupt a copy (`ResumeChecker`).
+    var hasResumedCopy = false
     package var ablations: Set<Ablation> = []
     /// The trace that the history replays, or nil if the seed decides all of it.
     let trace: Trace?
@@ -192,6 +194,7 @@ package struct Scenario: Sendable {
         if has("sizes") { drawSizes() }
         if has("slices") { drawSlices() }
         drawLimits()
+        drawCopies()
     }
 
     /// Whether the history has an optional part. A replay has exactly those that its trace lists. So whatever is new in
@@ -334,6 +337,7 @@ package struct Scenario: Sendable {
     package mutating func keepOnly(_ fault: Fault) {
         population = nil
         (keepsMemoryLimit, endsWithPowerCut, hasStutteringCopy) = (false, false, false)
+        hasResumedCopy = false
         thresholds = Thresholds()
         (pauses, reach, hasLastingFaults, standstill, milliseconds) = ([fault: 200], .oneNode, true, nil, 5000)
     }

@@ -145,6 +145,9 @@ package struct SimulatedHistory: Sendable {
         }
         checkers.verdict.report(.unhealed, cluster.faults)
         checkAnswers(load, calls, cluster, checkers, longestDelay: longestDelay)
+        if scenario.hasResumedCopy, settledAfter != nil {
+            steps.prepare("resumed copy") { ResumeChecker(probe: probe, checkers: checkers)?.check() }
+        }
 
         report.replicasAfter = settledAfter ?? 0
         (report.faults, report.isTolerated) = (checkers.ledger.counts, checkers.ledger.isTolerated)

@@ -88,6 +88,8 @@ package final class SimulatedProcess {
     ) {
         log = data?.log
         diskIncarnation = data?.found.incarnation ?? 0
+        var slices = thresholds.slices ?? Self.usualSlices(ofProcess: number)
+        if let bytes = thresholds.callPageBytes { slices.callPageBytes = bytes }
         loadedNode = Node(
             name: name,
             process: number,
@@ -96,7 +98,7 @@ package final class SimulatedProcess {
             pool: pool,
             serverVersion: "simulated",
             times: times,
-            slices: thresholds.slices ?? Self.usualSlices(ofProcess: number),
+            slices: slices,
             ablations: Ablations(ablations),
             bucketCount: Self.bucketCount,
             log: data?.log,

@@ -181,6 +181,7 @@ struct SimulateCommand: AsyncParsableCommand {
     private static let commonRules: [Ablation] = [
         .membership, .holdWrite, .holdRead, .deduplication, .gather, .inOrder, .flushed, .holders, .receiptFlush,
         .lockQueue, .subscriberReports, .makingRoom, .detour, .savedWrites, .writeAge, .absences,
+        .callPages, .resumedLog, .resumedPurge,
     ]
 
     /// The checker is checked: it has to notice servers that break a rule.

@@ -25,6 +25,11 @@ extension Node {
         }
     }
 
+    /// Returns the calls that the node's replica of the shard would execute, instead of treating them as retries.
+    package func newCalls(among calls: [CallID], of shard: Int) -> [CallID] {
+        replicas.withReplica(shard) { replica in calls.filter { replica.isNew($0) } }
+    }
+
     /// Whether the node would now answer a read of the shard without asking another node.
     package func hasLease(_ shard: Int) -> Bool { table.hasLease(shard, now: environment.now) }
 }

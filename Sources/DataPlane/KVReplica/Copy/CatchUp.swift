@@ -90,6 +90,7 @@ package struct CatchUp: Sendable {
         hasBegun = true
         if version.view < logStart { isExact = false }
         if !steps.isEmpty { RareBranch.copyResumed.reach() }
+        if !steps.isEmpty, version.view < logStart { RareBranch.copyResumedAfterRecovery.reach() }
         var pass = CopyPass(.changes(since: version))
         if case .fetch(let newest)? = steps.last, case .changes(let since) = newest.records,
             !newest.hasPages || steps.count >= Self.maxSteps
@@ -175,6 +176,7 @@ package struct CatchUp: Sendable {
         notePurge(through: purgeVersion)
         if case .changes(let since) = pass.records, purgeVersion > since, isExact, detectsPurge {
             RareBranch.catchUpPointIsPurged.reach()
+            if !steps.isEmpty { RareBranch.copyResumedAfterPurge.reach() }
             isExact = false
         }
         guard pass.isComplete else {

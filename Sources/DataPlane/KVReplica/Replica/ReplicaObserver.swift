@@ -21,8 +21,8 @@ package protocol ReplicaObserver: Sendable {
 package struct ObservedEntry {
     package let version: Version
     package let previous: Version
-    /// The client and the number of the call that made the entry. The client is 0 if no call made it.
-    package let call: (client: UInt64, number: UInt64)
+    /// The call that made the entry. The client is 0 if no call made it.
+    package let call: CallID
     package let isNoOp: Bool
     /// The time to which the entry raises the cutoff of the deduplication table, or 0.
     package let callCutoff: UInt64
@@ -55,7 +55,7 @@ extension ShardReplica {
         let observed = ObservedEntry(
             version: header.version,
             previous: header.previous,
-            call: (header.call.client, header.call.number),
+            call: header.call,
             isNoOp: header.flags.contains(.noOp),
             callCutoff: header.call.isNone ? header.call.began : 0,
             records: records

@@ -62,7 +62,8 @@ extension ShardReplica {
         guard id > copyID, markInconsistent() else { return }
         copyID = id
         if catchUp == nil { catchUp = .fromNothing }
-        let logStart = keeps(.catchUpLog) ? start.view : 0
+        let detectsRecovery = keeps(.catchUpLog) && (keeps(.resumedLog) || catchUp?.steps.isEmpty == true)
+        let logStart = detectsRecovery ? start.view : 0
         catchUp?.begin(logStart: logStart)
     }
 
@@ -95,7 +96,7 @@ extension ShardReplica {
 
     package mutating func notePage(of pass: CopyPass, purgeVersion: Version) {
         isPageInFlight = false
-        let detectsPurge = keeps(.catchUpPurge)
+        let detectsPurge = keeps(.catchUpPurge) && (keeps(.resumedPurge) || catchUp?.steps.count == 1)
         catchUp?.notePage(of: pass, purgeVersion: purgeVersion, detectsPurge: detectsPurge)
     }
 

@@ -40,6 +40,7 @@ struct LogTree {
         var state: State
         /// The deduplication table's cutoff after the entries of its replication log (S5).
         var callCutoff: UInt64 = 0
+        var call = CallID.none
         /// Only for a root without a previous entry: the newest version that may have removed each key by then.
         var removals = State()
     }
@@ -83,6 +84,7 @@ struct LogTree {
         guard entries[observed.version] == nil else { return "has the version of another entry" }
         var entry = Entry(previous: observed.previous, logStart: previous.logStart, time: now, state: previous.state)
         entry.callCutoff = max(previous.callCutoff, observed.callCutoff)
+        entry.call = observed.call
         for record in observed.records {
             let key = index(of: record.key)
             entry.keys.append(key)
@@ -212,6 +214,13 @@ struct LogTree {
             (branch.first, version) = (version, entry.previous)
         }
         return branch
+    }
+
+    /// The calls of an entry and of its predecessors in the same replication log that began after the entry's cutoff.
+    func recentCalls(through version: Version) -> [CallID] {
+        guard let last = entries[version] else { return [] }
+        return sequence(first: last) { entries[$0.previous] }.prefix { $0.logStart == last.logStart }
+            .map(\.call).filter { !$0.isNone && $0.began > last.callCutoff }
     }
 
     /// Whether a branch has an entry. If it begins with an inconsistent copy, that counts for the entries of whose keys

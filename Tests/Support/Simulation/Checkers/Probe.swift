@@ -18,7 +18,7 @@ final class Probe {
 
     let cluster: SimulatedCluster
     var random: SeededRandom
-    private let nodes: [String]
+    let nodes: [String]
     private let verdict: Verdict
     private var viewCount = 0
 

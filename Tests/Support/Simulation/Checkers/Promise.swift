@@ -15,6 +15,8 @@ package enum Promise: String, Sendable, CaseIterable {
     case subscriberCounts = "counts of PUBLISH"
     case stores = "lookups, counts and digests"
     case drains, copies
+    case resumedCopies = "resumed copies"
+    case copiedCalls = "copied deduplication tables"
     case loneWaits = "waits of lone members"
     case recoveryWaits = "waits of recoveries"
     case watchRestarts = "watchers that begin again"
@@ -36,7 +38,7 @@ package struct Finding: Sendable, CustomStringConvertible {
         case lateWrite, needlessDoubt, needlessRestart, lateExpiryReport
         case missedChange, overtakenWaiter, needlessRefusal
         case wrongChange, lateChange, lateHandoff, wrongSubscriberCount, wrongStore, unfinishedDrain
-        case wrongCommand, endlessCopy
+        case wrongCommand, endlessCopy, missingCall
 
         package var promise: Promise {
             switch self {
@@ -65,6 +67,7 @@ package struct Finding: Sendable, CustomStringConvertible {
             case .unfinishedDrain: .drains
             case .wrongCommand: .commands
             case .endlessCopy: .copies
+            case .missingCall: .copiedCalls
             }
         }
     }

@@ -11,7 +11,7 @@ internal import KVWire
 /// - Whenever a primary opens a view, its copy is the shard after one entry, and no deadline has moved forward. After a
 ///   recovery it may be an inconsistent copy instead, if the view reports that and no better copy is left.
 /// - So is the copy of each new member, and each copy on a disk that claims an exact position.
-/// - A new member refuses the calls that its replication log has forgotten.
+/// - A new member refuses the calls that its replication log has forgotten, and would execute no other call again.
 /// - A durable shard loses a write that a caller has seen only if an operator has run `recover`.
 /// - Any shard loses such a write only in a recovery that reports it, and only if no copy is left that must have it.
 final class ShardChecker {
@@ -156,6 +156,7 @@ final class ShardChecker {
             let values = node.observedValues(of: shard)
         else { return }
         checkCopy(values, at: position, on: member.node)
+        if !position.isInconsistent { checkCalls(of: node, named: member.node) }
         // Each replica lowers a cutoff that only a wrong clock explains.
         guard ledger.wrongClocks.isEmpty, !position.isInconsistent, let entry = tree.entries[position.version] else {
             return
@@ -163,6 +164,16 @@ final class ShardChecker {
         let cutoff = node.observedReplica(of: shard).callCutoff
         guard cutoff < entry.callCutoff else { return }
         fail(.lowCallCutoff, "has the call cutoff \(entry.callCutoff), but its new member \(member.node) has \(cutoff)")
+    }
+
+    /// A new member has copied the whole deduplication table (S5). A replica that has already ended has no last entry.
+    private func checkCalls(of node: Node, named name: String) {
+        let calls = tree.recentCalls(through: node.observedReplica(of: shard).last)
+        if calls.isEmpty { return }
+        verdict.count(.copiedCalls)
+        let missing = node.newCalls(among: calls, of: shard)
+        guard let call = missing.first else { return }
+        fail(.missingCall, "has a new member \(name) that lacks \(missing.count) of \(calls.count) calls: \(call)")
     }
 
     /// A consistent copy is the shard after the entry at its position (R10).

@@ -156,7 +156,7 @@ struct ShardCopier: Sendable {
         try updateReplica { $0.nextCallPage = (source, page.nextPageToken) }
         updateStatus { $0.noteAdvance(to: 0, now: node.environment.now) }
         try await pace(after: page, since: start)
-        return page.nextPageToken
+        return node.ablations.contains(.callPages) ? [] : page.nextPageToken
     }
 
     // MARK: Pages
