@@ -41,6 +41,23 @@ struct ReplicaTests {
         #expect(n1.maySend(second))
     }
 
+    @Test func unreplicatedEntriesCanBeContinuedAndReadAgain() throws {
+        func entries(after version: Version) -> [UInt8] { n1.withReplica { $0.entries(after: version) } }
+        let first = try n1.increment(call: 1).version
+        let firstPage = entries(after: .none)
+        let second = try n1.increment(call: 2).version
+        let secondPage = entries(after: first)
+        #expect(!secondPage.isEmpty && entries(after: second).isEmpty)
+        #expect(entries(after: .none) == firstPage + secondPage)
+
+        // The end of the last page leaves the tail.
+        _ = try n1.increment(call: 3)
+        n1.commit(with: [n2, n3])
+        _ = try n1.increment(call: 4)
+        let lastPage = entries(after: second)
+        #expect(!lastPage.isEmpty && lastPage == entries(after: .none))
+    }
+
     @Test func aFailoverCompletesAWriteInFlightOnce() throws {
         let original = try n1.increment(call: 1)
         n1.commit(with: [n3])

@@ -421,7 +421,7 @@ package final class Node: Sendable {
 
     package var statusWithoutShards: GetStatusResponse { reporter.statusWithoutShards(now: environment.now) }
 
-    /// The bytes of keys and values that copies have brought since the start.
+    /// The bytes of keys, values and calls that copies have received since the start.
     package var copiedBytes: Int { copies.receivedBytes.load(ordering: .relaxed) }
 
     package func setHostUsage(_ usage: HostUsage) { reporter.update { $0.host = usage } }

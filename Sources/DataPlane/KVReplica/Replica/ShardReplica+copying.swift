@@ -10,8 +10,9 @@ extension ShardReplica {
     // MARK: The source of a copy
 
     /// The encoded entries after `version` that some replica may lack, as many as fit into one message (S7).
-    package func entries(after version: Version) -> [UInt8] {
-        tail.entries(from: tail.position(after: version), maxBytes: settings.messageBytes).map { Array($0.bytes) } ?? []
+    package mutating func entries(after version: Version) -> [UInt8] {
+        let maxBytes = settings.messageBytes
+        return tail.page(after: version, maxBytes: maxBytes)
     }
 
     /// The page of the deduplication table that starts at `cursor`, or the first page.

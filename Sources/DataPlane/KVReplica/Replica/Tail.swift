@@ -10,6 +10,8 @@ struct Tail: ~Copyable {
     /// All replicas have the entries up to this one.
     private(set) var replicated = Version.none
     private var bytes = ByteFIFO()
+    /// The last entry that `page` has returned, and the position after it.
+    private var pageEnd = (version: Version.none, position: 0)
 
     var byteCount: Int { bytes.count }
     var capacity: Int { bytes.capacity }
@@ -45,8 +47,11 @@ struct Tail: ~Copyable {
     mutating func trim() { bytes.trim() }
 
     /// Where the first entry above `version` begins.
-    func position(after version: Version) -> Int {
-        var position = bytes.start
+    func position(after version: Version) -> Int { position(after: version, searchingFrom: bytes.start) }
+
+    @inline(__always)
+    private func position(after version: Version, searchingFrom start: Int) -> Int {
+        var position = start
         while position < bytes.end, case let entry = entry(at: position), entry.header.version <= version {
             position += entry.bytes
         }
@@ -70,6 +75,16 @@ struct Tail: ~Copyable {
             }
         }
         return (UnsafeRawBufferPointer(start: bytes.address(of: start), count: count), newest, start + count)
+    }
+
+    /// Copies as many entries after `version` as fit into `maxBytes` (at least one, if there is any). Reading the tail
+    /// page by page takes linear time, because each search starts at the end of the previous page.
+    mutating func page(after version: Version, maxBytes: Int) -> [UInt8] {
+        let searchStart = version >= pageEnd.version ? max(pageEnd.position, bytes.start) : bytes.start
+        let start = position(after: version, searchingFrom: searchStart)
+        guard let page = entries(from: start, maxBytes: maxBytes) else { return [] }
+        pageEnd = (page.last, page.end)
+        return Array(page.bytes)
     }
 
     /// Whether the tail holds exactly the unreplicated entries. It reads all of them.

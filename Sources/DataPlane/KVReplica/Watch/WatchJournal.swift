@@ -69,7 +69,20 @@ package struct WatchJournal {
     }
 
     package func entries(after version: Version) -> ArraySlice<Entry> {
-        entries[(entries.lastIndex { $0.version <= version } ?? -1) + 1..<entries.count]
+        // Search backwards in doubling steps, and then by bisection. That is cheap both for a watcher that is up to
+        // date, and for one that reads a long journal page by page.
+        var high = entries.count
+        var step = 1
+        while step <= high, entries[high - step].version > version {
+            high -= step
+            step *= 2
+        }
+        var low = max(0, high - step + 1)
+        while low < high {
+            let middle = (low + high) / 2
+            if entries[middle].version > version { high = middle } else { low = middle + 1 }
+        }
+        return entries[low..<entries.count]
     }
 
     private mutating func keep(_ kept: [Entry]) -> Int {
