@@ -9,6 +9,8 @@ final class CommandQueue {
     private static var longBytes: Int { 32 << 10 }
     /// The time within which the rest of such a pipeline begins to arrive.
     private static var resumeNanoseconds: UInt64 { 500_000_000 }
+    /// Allows for arrival times being estimated too early.
+    private static var marginNanoseconds: UInt64 { 50_000_000 }
 
     private let buffer = OutputBuffer(capacity: OutputBuffer.sessionBytes)
     /// It accepts more arguments than a node does, so that such a command gets an error and its connection stays open.
@@ -21,6 +23,8 @@ final class CommandQueue {
     @exclusivity(unchecked) private var bytesSinceRefusal: Int?
     /// Bytes that arrive before this time belong to a refused pipeline.
     @exclusivity(unchecked) private var refusesUntil = StopwatchTime.zero
+    /// Whether a new command could still be mistaken for the rest of a refused pipeline.
+    @exclusivity(unchecked) private(set) var refusesNewCommands = false
     /// Whether the last read has left bytes in the socket, and whether those belong to a refused pipeline.
     @exclusivity(unchecked) private var unread = (exists: false, isRefused: false)
     @exclusivity(unchecked) private var arrivals = ArrivalTimes()
@@ -53,9 +57,15 @@ final class CommandQueue {
         // The failed command itself may be the first one.
         if count >= Self.longBytes, unread.exists || command(at: 0)?.length != count {
             refusesUntil = now.later(byNanoseconds: Self.resumeNanoseconds)
+            refusesNewCommands = true
         }
         bytesSinceRefusal = count > 0 ? 0 : nil
         unread.isRefused = unread.exists
+    }
+
+    /// Clears `refusesNewCommands` once the rest of a refused pipeline has had time to arrive.
+    func advance(to now: StopwatchTime) {
+        if now >= refusesUntil.later(byNanoseconds: Self.marginNanoseconds) { refusesNewCommands = false }
     }
 
     /// Parses the first command. Its arguments are valid until the next call of any function.

@@ -191,6 +191,8 @@ final class RedisSession: PortSession {
             if !client.longReply.isEmpty { return true }
         }
         client.meter.report(to: client)
+        // A client that has read all replies may send its next command at once, and that one must not be refused.
+        if client.queue.refusesNewCommands, canHoldReplies { return false }
         if receivedBytes > 0 { output.append(client.replies.bytes) }
         client.replies.clear()
         if !isBusy {
@@ -198,6 +200,11 @@ final class RedisSession: PortSession {
             client.listedBytes = 0
         }
         return canBeginCommand || pipeline.isReady || client.calls.hasReady || client.calls.hasStep
+    }
+
+    /// Whether all commands have been answered, and the connection stays open for more.
+    private var canHoldReplies: Bool {
+        client.queue.count == 0 && !isBusy && !client.isClosing && !client.isDraining && !hasInputEnded
     }
 
     // MARK: Limits
@@ -224,10 +231,12 @@ final class RedisSession: PortSession {
 
     var needsTimer: Bool {
         client.calls.hasDelayed || fencedAt != nil || !isPlain && dispatcher.subscriptions.followsPrimaries
+            || client.queue.refusesNewCommands
     }
 
     func endStalledCalls(now: MonotonicTime) -> MonotonicTime {
         client.calls.retryDelayed()
+        client.queue.advance(to: client.meter.now)
         fencedAt == nil ? dispatcher.subscriptions.announceNewPrimaries() : advanceFence(now: now)
         let period = max(1, configuration.frameTimeoutMilliseconds)
         if let stall, now >= stall.deadline, receivedBytes < stall.receivedBytes {
@@ -286,7 +295,7 @@ final class RedisSession: PortSession {
 
     func finishAfterEndOfInput() -> Bool {
         hasInputEnded = true
-        return hasOpenCalls
+        return hasOpenCalls || client.replies.count > 0
     }
 
     func abort() {

@@ -94,6 +94,8 @@ def test_a_waking_node_undoes_no_write(place: int, threads: int) -> None:
         cluster.send(signal.SIGCONT, hung)
         codes = orders.answers()
         replies = [worker.answer().code for _ in range(len(old) + 1)]
+        # A command that follows the last reply immediately is not part of the failed pipeline.
+        assert "earlier command" not in str(worker.get("lock").content)
         settled_members(cluster)
         assert orders.undone(other) == []
         assert codes == {"native": "UNAVAILABLE", "grpc": "DEADLINE_EXCEEDED", "redis": "TRYAGAIN"}

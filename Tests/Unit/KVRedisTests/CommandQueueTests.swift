@@ -1,6 +1,7 @@
 import KVCore
 import KVEventLoop
 import KVRedisCommands
+import KVWire
 import Testing
 
 @testable import KVRedisPort
@@ -53,6 +54,21 @@ struct CommandQueueTests {
         receive(command, at: 1499)
         receive(command, at: 2500)
         #expect(takeRefusals() == [true, false])
+    }
+
+    @Test func aCommandSentAfterTheLastReplyIsNotRefused() throws {
+        let driver = SessionDriver(isForCluster: false)
+        driver.receive("SET a \(String(repeating: "x", count: 40_000))", "INCR a")
+        driver.fail(try #require(driver.takeRuns().first), .unavailable)
+        #expect(driver.takeReplies().isEmpty)
+        driver.pass(milliseconds: 499)
+        driver.receive("DEL a")
+        #expect(try driver.takeRuns().isEmpty)
+        #expect(driver.takeReplies().isEmpty)
+        driver.pass(milliseconds: 51)
+        #expect(driver.takeReplies() == ["-TRYAGAIN", "-TRYAGAIN", "-TRYAGAIN"])
+        driver.receive("GET a")
+        #expect(try driver.takeRuns().map(\.text) == ["GET a"])
     }
 
     @Test func oneLargeCommandIsNoPipeline() {

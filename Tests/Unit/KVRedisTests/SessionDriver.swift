@@ -18,6 +18,7 @@ final class SessionDriver {
 
     private final class Host: RedisHost {
         let known = Mutex(RedisMasters(count: 1))
+        let stopwatch = Mutex(StopwatchTime.zero)
 
         var masters: RedisMasters { known.withLock { $0 } }
         var memory: (used: Int, resident: Int, limit: Int) { (0, 0, 0) }
@@ -44,15 +45,23 @@ final class SessionDriver {
         let port = RedisPort(host: host)
         fence = port.fence
         port.layouts.markSharded(0)
-        let context = SessionContext(connection: 1, address: "test", authenticator: nil, meter: CallMeter { .zero })
+        let meter = CallMeter { [host] in host.stopwatch.withLock { $0 } }
+        let context = SessionContext(connection: 1, address: "test", authenticator: nil, meter: meter)
         session = (isForCluster ? port.forClusterClients : port).makeSession(context, configuration: configuration)
     }
 
     func setMasters(_ masters: RedisMasters) { host.known.withLock { $0 = masters } }
 
+    /// Advances the time, and runs the session's timer if it has asked for one.
+    func pass(milliseconds: UInt64) {
+        host.stopwatch.withLock { $0 = $0.later(byNanoseconds: milliseconds * 1_000_000) }
+        if session.needsTimer { _ = session.endStalledCalls(now: .zero) }
+    }
+
     func receive(_ commands: String...) {
         let bytes = Command.encode(each: commands.map { $0.split(separator: " ").map { Array($0.utf8) } })
-        bytes.withUnsafeBytes { session.receive($0, Arrival(time: .zero), now: .zero) }
+        let arrival = Arrival(time: host.stopwatch.withLock { $0 })
+        bytes.withUnsafeBytes { session.receive($0, arrival, now: .zero) }
     }
 
     func takeRuns(atMost limit: Int = .max) throws -> [Run] {
