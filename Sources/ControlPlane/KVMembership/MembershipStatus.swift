@@ -197,6 +197,18 @@ package struct MembershipStatus: Sendable {
         }
     }
 
+    /// The followers for which this primary refuses new data, according to their last heartbeat responses. Bit N of
+    /// `databases` is set if Redis database N has reached its limit at the follower.
+    package var fullFollowers: [(node: String, isOutOfMemory: Bool, databases: UInt16)] {
+        links.calledNodes.compactMap { name in
+            let condition = links.condition(of: name)
+            guard !condition.hasRoom || condition.fullDatabases != 0, links.isInContact(name),
+                replicas.contains(where: { $0.isFirstMember && $0.view?.member(name) != nil })
+            else { return nil }
+            return (name, !condition.hasRoom, condition.fullDatabases)
+        }
+    }
+
     /// Whether a recovery of the shard may need the copy on this node's disk (R15).
     package func needsCopy(of shard: Int) -> Bool {
         replicas[shard - 1].view.map { $0.needsCopy(of: known.node) || ShardRecovery.isNeeded(in: $0, known) } ?? true

@@ -34,6 +34,7 @@ extension ClusterStatus {
         problems += etcdMembers.filter { !$0.failure.isEmpty }.map {
             Problem.etcdMemberDown($0.name, address: $0.address, $0.failure).onOneLine
         }
+        problems = problems.filter { !$0.isRedundant(among: problems) }
         return Advice(for: problems, ended: Set(absent.filter(hasEnded) + ended)).reconciled.merged
     }
 
@@ -158,6 +159,15 @@ extension ClusterStatus {
 }
 
 extension Problem {
+    /// Whether another problem describes the same condition more precisely.
+    fileprivate func isRedundant(among problems: [Problem]) -> Bool {
+        let critical = problems.lazy.filter { $0.kind == kind && $0.severity == .critical && $0 != self }
+        switch kind {
+        case .memoryFull: return self == nodes.first.map(Self.followerFull) && critical.contains { $0.nodes == nodes }
+        default: return false
+        }
+    }
+
     /// The problem without control characters, so that text from another process cannot inject lines or terminal
     /// escapes.
     fileprivate var onOneLine: Problem {

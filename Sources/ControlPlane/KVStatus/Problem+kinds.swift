@@ -717,7 +717,18 @@ extension Problem {
         )
     }
 
-    /// - Parameter largestPart: the name of the largest consumer of the node's working memory.
+    /// A primary's report that it refuses writes on behalf of a follower. It outlasts the follower's own report until
+    /// the next heartbeat, as the refusals do.
+    package static func followerFull(_ node: String) -> Problem {
+        Problem(
+            .memoryFull,
+            .critical,
+            nodes: [node],
+            "the memory of \(node) was full at its last heartbeat, so its shards refuse new data",
+            remedy: "if this persists, delete keys or raise its --max-memory"
+        )
+    }
+
     package static func failoverOverdue(_ shards: [Int], from nodes: [String]) -> Problem {
         Problem(
             .failoverOverdue,
@@ -730,6 +741,7 @@ extension Problem {
         )
     }
 
+    /// - Parameter largestPart: the name of the largest consumer of the node's working memory.
     package static func overloaded(at node: String, largestPart: String) -> Problem {
         Problem(
             .overloaded,

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 import pytest
 import redis
-from harness import Cluster, HarnessError, eventually
+from harness import Cluster, HarnessError, eventually, fetch
 from servers import connect
 from wire import Wire
 
@@ -117,6 +117,21 @@ def test_a_full_node_releases_locks_and_disconnects_before_a_gap(small: Cluster)
         release_a_lock(small, client, 3)
         cache.flushdb()
         eventually("the memory is free again", lambda: not small.problems("memory_full"))
+
+
+def test_memory_is_reported_as_full_until_the_primaries_accept_writes(small: Cluster) -> None:
+    """A primary learns only from its next heartbeat that a follower has free memory again."""
+    with connect(small, db=4) as cache:
+        for _ in range(2):
+            fill(cache)
+            eventually("the primary reports its follower", lambda: reports_full_follower(small))
+            cache.flushdb()
+            eventually("the memory is free again", lambda: not small.problems("memory_full"))
+            assert cache.set("new", "value")
+
+
+def reports_full_follower(cluster: Cluster) -> bool:
+    return any(b"full at its last heartbeat" in fetch(node.admin_url("/readyz")) for node in cluster.nodes.values())
 
 
 @pytest.mark.parametrize("database", [5, SHARDED])

@@ -179,6 +179,8 @@ final class EventRecorder: Sendable {
             if Self.uneventfulProblems.contains(problem.kind) || isStarting && problem.kind == .tooFewMembers {
                 return nil
             }
+            // A full follower records that event itself.
+            if problem.kind == .memoryFull, problem.nodes != [node.name] { return nil }
             // The first words say what it is about, and later ones may have figures that change.
             let topic =
                 "\(problem.kind.rawValue): \(problem.summary.split(separator: " ").prefix(4).joined(separator: " "))"

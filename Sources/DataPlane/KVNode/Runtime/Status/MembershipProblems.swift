@@ -28,6 +28,7 @@ struct MembershipProblems {
                 problems.append(.registryValueUnreadable(at: node.name, key: key, value.reason))
             }
             if let (shards, nodes) = status.overdueFailover { problems.append(.failoverOverdue(shards, from: nodes)) }
+            problems += status.fullFollowers.filter(\.isOutOfMemory).map { .followerFull($0.node) }
             problems += status.slowNodes.map(Problem.nodeSlow)
             if status.isReplaced { problems.append(.nodeReplaced(node.name)) }
             problems += status.exposures.map(Problem.exposed)
