@@ -35,6 +35,8 @@ package enum ReplicationEvent: Sendable, Hashable {
     /// A file of this running node is damaged. The text says where.
     case diskDamaged(String)
     case memoryFull(limitBytes: Int)
+    /// A Redis database has refused a write at its own memory limit.
+    case databaseFull(Int, limitBytes: Int)
     /// A Lua script has exceeded a limit.
     case scriptFailed(sha: String, database: Int, limit: String)
 }

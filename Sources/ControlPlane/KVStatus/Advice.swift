@@ -38,7 +38,7 @@ struct Advice {
         switch problem.kind {
         case .nodeDown where keepsNodes:
             return ended.isSuperset(of: problem.nodes) ? "start it" : "check its machine and the network to it"
-        case .nodeSlow where keepsNodes:
+        case .nodeSlow where keepsNodes && !problem.isAboutBusyNode:
             return "check its CPU limit, its load, its disk and its network"
         case .diskFails where keepsNodes:
             return "make room or repair the disk, but keep the node running"
@@ -52,7 +52,9 @@ struct Advice {
             // The first node is waiting for the rest. If they have all exited, advise starting them instead of checking
             // the network.
             let awaited = problem.nodes.dropFirst()
-            return !awaited.isEmpty && ended.isSuperset(of: awaited) ? "start \(awaited.listed)" : nil
+            if !awaited.isEmpty, ended.isSuperset(of: awaited) { return "start \(awaited.listed)" }
+            let busy = problems.filter(\.isAboutBusyNode).flatMap(\.nodes).filter { problem.nodes.contains($0) }
+            return busy.isEmpty || problems.map(\.kind).contains(.linkDown) ? nil : "check the load of \(busy.listed)"
         default:
             return nil
         }

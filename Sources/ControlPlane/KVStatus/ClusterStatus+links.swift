@@ -10,6 +10,7 @@ extension ClusterStatus {
         let from: String
         let to: String
 
+        var ends: [String] { [from, to] }
         var reversed: Link { Link(from: to, to: from) }
     }
 
@@ -32,7 +33,18 @@ extension ClusterStatus {
         }
         unstable = unstable.filter { !down.contains($0.reversed) }
 
-        var problems = Self.stars(of: down, among: running).map { node, others in
+        // Only a current stall explains a link that is down. A link stays unstable for some time after its cause.
+        let stalled = nodeNames(reporting: [.stall], withinMilliseconds: 3000)
+        let busy = nodeNames(reporting: [.stall, .overload], withinMilliseconds: StallReporter.windowMilliseconds)
+        var problems = running.filter(busy.contains).compactMap { node -> Problem? in
+            let links = stalled.contains(node) ? unstable.union(down) : unstable
+            let ends = Set(links.filter { $0.ends.contains(node) }.flatMap(\.ends))
+            return ends.isEmpty ? nil : .nodeBusy(node, peers: running.filter { $0 != node && ends.contains($0) })
+        }
+        down = down.filter { stalled.isDisjoint(with: $0.ends) }
+        unstable = unstable.filter { busy.isDisjoint(with: $0.ends) }
+
+        problems += Self.stars(of: down, among: running).map { node, others in
             Problem.linksDown(
                 of: node,
                 others: others,
@@ -52,6 +64,15 @@ extension ClusterStatus {
             if let witness = witness(of: node.name) { problems.append(.hiddenFromCaller(node.name, witness: witness)) }
         }
         return problems
+    }
+
+    /// The nodes that report an event of these kinds which is ongoing or has ended recently.
+    private func nodeNames(reporting kinds: [NodeEvent.Kind], withinMilliseconds limit: UInt64) -> Set<String> {
+        let recent = statuses.flatMap(\.events).filter { event in
+            kinds.contains { $0.rawValue == event.kind }
+                && event.ageMilliseconds - min(event.ageMilliseconds, event.durationMilliseconds) <= limit
+        }
+        return Set(recent.map(\.node))
     }
 
     /// Whether the node's start waits for a sound registry. Until then it neither sends nor answers heartbeats.

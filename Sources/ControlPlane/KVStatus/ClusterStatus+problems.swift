@@ -29,7 +29,7 @@ extension ClusterStatus {
             }
         }
         problems += statuses.flatMap(currentProblems).map { reassessed($0.onOneLine, absent: Set(absent)) }
-        problems += shardsWithOneCopy + differenceProblems + tokenProblems
+        problems += shardsWithOneCopy + shardsWaitingForDisks + differenceProblems + tokenProblems
         problems += shardsAheadOfTheClock + (faultTolerance?.warnings ?? [])
         problems += etcdMembers.filter { !$0.failure.isEmpty }.map {
             Problem.etcdMemberDown($0.name, address: $0.address, $0.failure).onOneLine
@@ -97,11 +97,15 @@ extension ClusterStatus {
         }
     }
 
-    /// Escalates a node's report that shards are waiting, if nobody reaches the nodes that they wait for.
+    /// Escalates a node's report that shards are waiting, if no node serves them.
     private func reassessed(_ problem: Problem, absent: Set<String>) -> Problem {
         guard problem.kind == .shardsWait, isComplete, problem.nodes.count > 1 else { return problem }
         let awaited = Array(problem.nodes.dropFirst())
         guard awaited.allSatisfy({ absent.contains($0) || map.nodes[$0] == nil && witness(of: $0) == nil }) else {
+            let served = statuses.flatMap(\.shards).filter { [.serving, .leaving].contains($0.state) }.map(\.shard)
+            let isCertain = nodes.allSatisfy { $0.status != nil || absent.contains($0.name) }
+            var problem = problem
+            if isCertain, !Set(served).isSuperset(of: problem.shards) { problem.severity = .critical }
             return problem
         }
         let stopped = problem.shards.filter { objection(toRecovering: $0, without: awaited[0]) == nil }
@@ -110,6 +114,24 @@ extension ClusterStatus {
         // responding nodes have not seen.
         let unknown = nodes.filter { $0.status == nil }.map(\.name)
         return .shardsAwaitAbsent(stopped, nodes: awaited, haveEnded: (awaited + unknown).allSatisfy(hasEnded))
+    }
+
+    /// Shards that cannot commit, because too many of their members' disks are behind. A single slow disk among three
+    /// delays no write.
+    private var shardsWaitingForDisks: [Problem] {
+        var behind: [Int: Set<String>] = [:]
+        for problem in statuses.flatMap(\.problems) where problem.kind == Problem.Kind.diskBehind.rawValue {
+            for shard in problem.shards { behind[shard, default: []].formUnion(problem.nodes) }
+        }
+        guard !behind.isEmpty, settings?.durability == .durable else { return [] }
+        let views = newestViews
+        return map.shards.compactMap { shard in
+            let members = views[shard]?.members.map(\.node) ?? []
+            let late = members.filter(behind[shard, default: []].contains)
+            let quorum = ShardView.flushQuorum(members: members.count, minMembers: map.minMembers(of: shard))
+            if late.isEmpty || members.count - late.count >= quorum { return nil }
+            return .writesWait([shard], forDisksOf: late.sorted(by: NaturalOrder.precedes))
+        }
     }
 
     /// Shards all of whose nodes are down.
@@ -164,6 +186,8 @@ extension Problem {
         let critical = problems.lazy.filter { $0.kind == kind && $0.severity == .critical && $0 != self }
         switch kind {
         case .memoryFull: return self == nodes.first.map(Self.followerFull) && critical.contains { $0.nodes == nodes }
+        // The remedy identifies the database. Only its primary sees the refusals.
+        case .databaseFull: return severity == .notice && critical.contains { $0.remedy == remedy }
         default: return false
         }
     }

@@ -15,7 +15,7 @@ extension Problem {
             case .changedSource: ("its source keeps changing", "find out why the members fail")
             case .missedDeletes: ("it keeps missing deletes while it is dropped", stalls)
             case .failure(let source, let message):
-                ("copying from \(source) fails (\(message))", "check \(source), and the network between the nodes")
+                ("copying from \(source) fails (\(message))", "check the load and the log of \(source)")
             }
         let summary = "the copy to \(node) does not advance, because \(reason)"
         return Problem(.copyStalled, .warning, about: .shards, nodes: [node], shards: [shard], summary, remedy: remedy)

@@ -113,7 +113,7 @@ extension Problem {
     package static func requestIDsRefused(_ shards: [Int], seconds: UInt64) -> Problem {
         Problem(
             .clockDiffers,
-            .warning,
+            .critical,
             about: .shards,
             shards: shards,
             "writes with a request_id are refused for \(seconds) s more, because a server's clock was ahead",
@@ -284,7 +284,7 @@ extension Problem {
     package static func shardsWaitBriefly(_ shards: [Int], for others: [String], seconds: UInt64) -> Problem {
         Problem(
             .shardsWait,
-            .warning,
+            .critical,
             about: .shards,
             shards: shards,
             "waiting \(seconds) s for \(others.listed); the nodes that are back have every acknowledged write",
@@ -506,7 +506,7 @@ extension Problem {
             .warning,
             nodes: [node],
             "\(node) does not answer the request for its status, although \(witness) hears from it",
-            remedy: "check the network from here to \(node), and its load"
+            remedy: "check the load of \(node), and the network from here to it"
         )
     }
 
@@ -569,6 +569,22 @@ extension Problem {
             remedy: "check its CPU limit, its load, its disk and its network, or replace it"
         )
     }
+
+    /// Replaces the problems of a node's links if the node itself has recently stalled or been saturated.
+    static func nodeBusy(_ node: String, peers: [String]) -> Problem {
+        Problem(
+            .nodeSlow,
+            .warning,
+            nodes: [node],
+            "\(node) was paused or busy, so it answers \(peers.listed) late",
+            remedy: busyNodeRemedy
+        )
+    }
+
+    private static let busyNodeRemedy = "check its CPU limit, swapping on its host, and its load: shardkv top"
+
+    /// Whether this problem was made by `nodeBusy`.
+    var isAboutBusyNode: Bool { remedy == Self.busyNodeRemedy }
 
     /// Another program answers at a node's address, or TLS fails.
     /// The problem's nodes are the two ends, in that order.
@@ -663,6 +679,18 @@ extension Problem {
         )
     }
 
+    static func writesWait(_ shards: [Int], forDisksOf nodes: [String]) -> Problem {
+        Problem(
+            .writesWait,
+            .critical,
+            about: .shards,
+            nodes: nodes,
+            shards: shards,
+            "writes wait for the \(nodes.verb("disk", "disks")) of \(nodes.listed)",
+            remedy: "check \(nodes.verb("that disk", "those disks")), and keep the nodes running"
+        )
+    }
+
     /// - Parameter nodes: the members that lack the shards' newest writes.
     package static func writesWait(_ shards: [Int], for nodes: [String]) -> Problem {
         Problem(
@@ -732,7 +760,7 @@ extension Problem {
     package static func failoverOverdue(_ shards: [Int], from nodes: [String]) -> Problem {
         Problem(
             .failoverOverdue,
-            .warning,
+            .critical,
             about: .shards,
             nodes: nodes,
             shards: shards,
@@ -750,6 +778,27 @@ extension Problem {
             "\(node) keeps refusing requests for want of working memory, most of which is taken by \(largestPart)",
             remedy: (largestPart == "calls" ? "use fewer clients" : "look for a slow replica or disk")
                 + ", send less at a time, or raise --max-memory"
+        )
+    }
+
+    /// - Parameter isSevere: whether at least a tenth of the calls are refused. Retries hide a smaller share.
+    package static func shedsLoad(at node: String, isSevere: Bool) -> Problem {
+        Problem(
+            .overloaded,
+            isSevere ? .critical : .warning,
+            nodes: [node],
+            "\(node) is shedding load, because it receives more requests than it can answer in time",
+            remedy: "add CPU or nodes, or find the busiest clients: shardkv top"
+        )
+    }
+
+    package static func refusesConnections(at node: String, limit: Int) -> Problem {
+        Problem(
+            .overloaded,
+            .critical,
+            nodes: [node],
+            "\(node) keeps refusing connections at its limit of \(limit)",
+            remedy: "look for a client that leaks connections, or raise --max-connections"
         )
     }
 
@@ -778,15 +827,15 @@ extension Problem {
         )
     }
 
-    /// It is only a notice, because a full database harms no other, and must not keep the cluster from being ready.
-    package static func databaseFull(_ database: Int, at node: String, percent: Int, limitBytes: Int) -> Problem {
+    /// - Parameter isFull: whether the database refuses writes. Otherwise it is only close to its limit.
+    package static func databaseFull(_ database: Int, at node: String, isFull: Bool, limitBytes: Int) -> Problem {
         let limit = SettingsChange.text(bytes: limitBytes)
         return Problem(
             .databaseFull,
-            .notice,
+            isFull ? .critical : .notice,
             about: .nodes,
             nodes: [node],
-            percent >= 99
+            isFull
                 ? "database \(database) has reached its memory limit of \(limit), so it refuses new data"
                 : "database \(database) has used over 90 % of its memory limit of \(limit)",
             remedy: "delete keys, or run shardkv redis limit \(database) SIZE"

@@ -59,9 +59,12 @@ extension Logger {
         case .diskFails(let reason):
             error("some records do not reach the disk, so it counts for no commit: \(reason)")
         case .memoryFull(let limitBytes):
-            warning(
+            error(
                 "the memory limit of \(limitBytes) bytes is reached, so writes that need more are refused: delete keys, raise --max-memory or add a node"
             )
+        case .databaseFull(let database, let limitBytes):
+            let problem = Problem.databaseFull(database, at: "", isFull: true, limitBytes: limitBytes)
+            error("\(problem.summary): \(problem.remedy)")
         case .scriptFailed(let sha, let database, let limit):
             warning("script \(sha) of database \(database) has exceeded the limit \(limit): see shardkv status")
         case .diskDamaged(let fault): error("\(fault); rewriting the files from memory: check the disk")

@@ -89,6 +89,7 @@ package final class NodeServer: Sendable {
     private let mapReloader: MapReloader
     private let recorder: EventRecorder
     private let host: HostMeter
+    private let overload = Mutex(OverloadMonitor())
     /// The revision up to which the registry was read at the start.
     private let revision: UInt64
     /// Yields when the registry shows that this process must exit.
@@ -165,7 +166,7 @@ package final class NodeServer: Sendable {
             log: data.map {
                 .init(
                     state: $0.log.state,
-                    backlog: $0.log.backlog(now: now.milliseconds),
+                    backlog: node.backlog(of: $0.log),
                     slices: node.checkpointSlices,
                     damage: $0.log.damage,
                     flushLatency: node.flushLatency
@@ -206,6 +207,7 @@ package final class NodeServer: Sendable {
             group.addTask {
                 await self.repeatEvery(1000) {
                     self.followSecurity()
+                    self.checkOverload()
                     self.node.runHousekeeping()
                     if self.recorder.isFollowingChange { self.readinessChanges.continuation.yield() }
                 }
@@ -256,8 +258,15 @@ package final class NodeServer: Sendable {
         node.setTokens(security.tokens)
     }
 
+    private func checkOverload() {
+        let shedCount = Overload.count.load(ordering: .relaxed)
+        let problems = overload.withLock { $0.sample(at: node.name, shedCount: shedCount, connections: server.usage) }
+        node.setProblems(problems, from: "overload")
+    }
+
     private func sampleLoad() {
         let load = node.sampleLoad()
+        overload.withLock { $0.record(load) }
         let usage = host.sample(
             flushes: node.flushLatency,
             busySeconds: server.busySeconds,

@@ -236,7 +236,12 @@ package struct ShardView: Sendable, Hashable {
 
     /// How many members must have flushed an entry before it is committed: all but one, but at least the minimum of
     /// members, and both of two. It is 0 unless the view is durable.
-    package var flushQuorum: Int { isDurable ? max(members.count - 1, minMembers, min(members.count, 2)) : 0 }
+    package var flushQuorum: Int { isDurable ? Self.flushQuorum(members: members.count, minMembers: minMembers) : 0 }
+
+    /// The `flushQuorum` of a durable view with so many members.
+    package static func flushQuorum(members: Int, minMembers: Int) -> Int {
+        max(members - 1, minMembers, min(members, 2))
+    }
 
     package var holders: [Holder] {
         let current = members.map { member in

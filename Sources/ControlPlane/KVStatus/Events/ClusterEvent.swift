@@ -59,12 +59,34 @@ package struct ClusterEvent: Sendable {
             status.events.map { ClusterEvent($0, witness: status.node, wallMilliseconds: status.wallMilliseconds) }
         }
         let events = merge(reports) { $0.isNear($1, within: slackMilliseconds) }
-        let lines = merge(foldIntoOutages(events)) {
+        let lines = merge(foldIntoOutages(events).compactMap { $0.reattributed(given: reports) }) {
             ($0.kind.isOutage || $0.kind.isPartOfOutage) && $0.kind != .copy
                 && $0.isNear($1, within: repeatMilliseconds)
                 && $0.causes == $1.causes
         }
         return lines.sorted { ($0.isOngoing ? .max : $0.end, $0.start) > ($1.isOngoing ? .max : $1.end, $1.start) }
+    }
+
+    /// Corrects an event that blames the network for a stalled or saturated node, which its witness cannot tell apart.
+    /// Returns nil if that node's own event replaces it.
+    private func reattributed(given reports: [ClusterEvent]) -> ClusterEvent? {
+        if kind == .network {
+            let causes = reports.filter {
+                [.stall, .overload].contains($0.kind) && $0.isNear(self, within: StallReporter.windowMilliseconds)
+            }
+            let busy = Set(causes.flatMap(\.nodes))
+            // The topic lists the peers, as in "n1, n2 and n3".
+            let peers = topic.split { $0 == " " || $0 == "," }.map(String.init).filter { $0 != "and" }
+            return busy.isSuperset(of: nodes) || !peers.isEmpty && busy.isSuperset(of: peers) ? nil : self
+        }
+        let cause = OutageTracker.Cause.links
+        guard kind == .failover, topic == cause.rawValue else { return self }
+        let stall = reports.first { $0.kind == .stall && $0.end >= start && $0.start <= start + 1000 }
+        guard let stall else { return self }
+        var corrected = self
+        corrected.event.text =
+            "was dropped while \(stall.nodes.listed) stalled\(event.text.dropFirst(cause.text.count))"
+        return corrected
     }
 
     /// What the node itself has said about its outage.
@@ -130,7 +152,7 @@ package struct ClusterEvent: Sendable {
                 others.append(next)
                 continue
             }
-            outages[index].parts.removeAll { $0.kind == next.kind }
+            outages[index].parts.removeAll { $0.resembles(next.event) }
             outages[index].parts.append(next.event)
         }
         return outages + others

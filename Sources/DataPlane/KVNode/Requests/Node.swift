@@ -178,6 +178,7 @@ package final class Node: Sendable {
 
     /// Runs the node's timers. Call it about every 50 ms. It visits only the shards that wait for something.
     package func tick() {
+        context.pauses.tick(now: environment.now)
         membership.updateClock()
         membership.step(.tick(memoryPercent: context.memoryPercent))
         let (silent, isCutOff) = membership.read { ($0.silentNodes, $0.isCutOff) }
@@ -188,7 +189,7 @@ package final class Node: Sendable {
         redis.noteUsedMemory(bytes: usedMemoryBytes)
         membership.memory.makeRoom(membership)
         replicas.saveCommitMarksIfDue()
-        if !membership.memory.hasRoom { reporter.reportFullMemory() }
+        if !membership.memory.hasRoom { reporter.logFull(.node, now: environment.now) }
         budget.tick(now: environment.now)
         budget.peerHasCrowdedCalls.store(membership.read { $0.peerHasCrowdedCalls }, ordering: .relaxed)
         if let log {
@@ -399,6 +400,9 @@ package final class Node: Sendable {
     package var expensiveCalls: [SlowCall] { info.slowLog.culprits }
 
     package var flushLatency: LatencyHistogram { log?.flushLatency ?? LatencyHistogram() }
+
+    /// How far the disk is behind, not counting the pauses of this process.
+    package func backlog(of records: WriteAheadLog) -> WriteAheadLog.Backlog { disk.backlog(of: records) }
 
     /// How often to call `sampleLoad`. The load history then covers five minutes.
     package static let loadSampleMilliseconds = 5000

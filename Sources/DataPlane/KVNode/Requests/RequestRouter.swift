@@ -36,7 +36,8 @@ final class RequestRouter {
             error.message = request.explainShards(loop.routing)
         }
         switch refusal {
-        case .memoryFull: node.reporter.reportFullMemory()
+        case .memoryFull: node.reporter.recordRefusal(by: .node, now: active.now)
+        case .databaseFull(let database): node.reporter.recordRefusal(by: .database(database), now: active.now)
         case .overloaded, .tooManyWaiters: node.budget.noteRefusal()
         case .expired where active.request.pointee.refusalDelayMilliseconds > 0:
             let reply = loop.responder.deferReply(to: active.request.pointee)

@@ -121,8 +121,14 @@ package final class NodeLog: Sendable {
     }
 
     /// Flushes, and runs the callbacks that waited for it.
+    /// - Parameter wasPaused: whether a pause of the process explains a flush of so many milliseconds. Such a flush is
+    ///   left out of `flushLatency`.
     /// - Returns: the event loops that the caller must wake, as a bit set.
-    package func flush(clock: () -> MonotonicTime, stopwatch: () -> StopwatchTime = { .zero }) -> UInt64 {
+    package func flush(
+        clock: () -> MonotonicTime,
+        stopwatch: () -> StopwatchTime = { .zero },
+        wasPaused: (UInt64) -> Bool = { _ in false }
+    ) -> UInt64 {
         let now = clock()
         let start = stopwatch()
         let number = state.withLock { state in
@@ -134,6 +140,7 @@ package final class NodeLog: Sendable {
         if isDurable { succeeded.store(number, ordering: .sequentiallyConsistent) }
         let end = clock()
         let nanoseconds = stopwatch().nanoseconds(since: start)
+        let isMeasured = !wasPaused(nanoseconds / 1_000_000)
         let (barriers, loops) = state.withLock { state -> ([Barrier], UInt64) in
             state.endedFlush = number
             state.failureCount = isFlushed ? 0 : state.failureCount + 1
@@ -142,7 +149,7 @@ package final class NodeLog: Sendable {
             let barriers = state.barriers.filter(isOver)
             state.barriers.removeAll(where: isOver)
             if state.requestedFlush >= number {
-                state.flushLatency.add(nanoseconds: nanoseconds)
+                if isMeasured { state.flushLatency.add(nanoseconds: nanoseconds) }
                 state.flushTime = ((3 * state.flushTime.milliseconds + Double(end.milliseconds(since: now))) / 4, end)
             }
             return (barriers, isDurable ? exchange(&state.waitingLoops, with: 0) : 0)

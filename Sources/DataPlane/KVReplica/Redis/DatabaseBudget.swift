@@ -47,7 +47,7 @@ package struct DatabaseBudget {
     }
 
     /// The bytes that count against a database's limit. While it is being sharded, its keys count only once (M6).
-    func dataBytes(of database: Int) -> Int {
+    package func dataBytes(of database: Int) -> Int {
         func layoutBytes(inSlots: Bool) -> Int {
             bytes(of: .key, in: database, inSlots: inSlots) + bytes(of: .structure, in: database, inSlots: inSlots)
         }
@@ -57,6 +57,9 @@ package struct DatabaseBudget {
         return (marker > 0 ? marker + max(ordinary, sharded) : ordinary + sharded)
             + max(0, bytes(of: .script, in: database) - scriptAllowance)
     }
+
+    /// Whether this node has keys of the database in the sharded layout.
+    package func hasShardedKeys(in database: Int) -> Bool { bytes(of: .key, in: database, inSlots: true) > 0 }
 
     /// The databases whose sharding has begun, and is not finished.
     package var beingSharded: [Int] { Self.databases.filter { bytes(of: .marker, in: $0) > 0 } }

@@ -23,7 +23,6 @@ final class EventRecorder: Sendable {
         var shedRequests = 0
     }
 
-    private static let stallMilliseconds: UInt64 = 750
     private static let slowCallMicroseconds: UInt64 = 50_000
     /// These work in short steps, so they seem slow only when the process is short of CPU.
     private static let steppedCalls: Set = ["GetStatus", "GetTop", "GetShardContents"]
@@ -40,8 +39,7 @@ final class EventRecorder: Sendable {
 
     private let node: Node
     private let state = Mutex(State())
-    private let lastTick = Atomic(MonotonicTime.zero)
-    private let lastStall = Atomic(MonotonicTime.zero)
+    private let stalls = Mutex(StallReporter())
 
     /// - Parameter found: what the node has read from its disk, if it has one.
     init(_ node: Node, found: ReplayedShards?, now: MonotonicTime) {
@@ -53,13 +51,7 @@ final class EventRecorder: Sendable {
 
     /// Notices that the event loop which calls it on every tick has stood still.
     func tick(now: MonotonicTime) {
-        let last = lastTick.exchange(now, ordering: .relaxed)
-        guard last > .zero, case let pause = now.milliseconds(since: last), pause >= Self.stallMilliseconds else {
-            return
-        }
-        lastStall.store(now, ordering: .relaxed)
-        let text = "its process stood still for \(NodeEvent.text(milliseconds: pause))"
-        node.events.note(NodeEvent(.stall, at: node.name, text), from: last, to: now)
+        stalls.withLock { $0.tick(at: node.name, now: now, log: node.events) }
     }
 
     // MARK: Outages and copies
@@ -135,7 +127,7 @@ final class EventRecorder: Sendable {
                     NodeEvent(.overload, at: node.name, "an event loop was saturated; shardkv top names the clients")
                 )
             }
-            let stalledAt = lastStall.load(ordering: .relaxed)
+            let (stalledAt, tickedAt) = stalls.withLock { ($0.lastStall, $0.lastTick) }
             let disturbedAt = [state.outages.lastOutageAt, state.cutOffAt].compactMap(\.self).reduce(stalledAt, max)
             let unstable = status.peers.filter { $0.isUnstable && !$0.isLost }.map(\.node).sorted().listed
             if !unstable.isEmpty, now > disturbedAt + Self.settlingMilliseconds {
@@ -143,9 +135,9 @@ final class EventRecorder: Sendable {
                     NodeEvent(.network, at: node.name, topic: unstable, "messages to \(unstable) were late or lost")
                 )
             }
-            // A pause of the process also lengthens the flush and the work that it interrupts.
-            if stalledAt > start || now > lastTick.load(ordering: .relaxed) + Self.stallMilliseconds {
-                events.removeAll { $0.kind == .slowDisk || $0.kind == .overload }
+            // A pause of the process also lengthens the work that it interrupts.
+            if stalledAt > start || now > tickedAt + StallReporter.stallMilliseconds {
+                events.removeAll { $0.kind == .overload }
             }
             state.sampled.update(events, since: start, now: now, log: node.events)
         }

@@ -129,7 +129,9 @@ struct LoadObserver {
         let held = response.held
         let loopWait = busyPeriod.upperBound.milliseconds(since: max(busyPeriod.lowerBound, held.heldAt))
         let diskWait = response.diskWaitMilliseconds ?? 0
-        let cause: SlowCall.Cause = 2 * loopWait > milliseconds ? .loop : 3 * diskWait > milliseconds ? .disk : .replica
+        let isLocal =
+            2 * loopWait > milliseconds || node.context.pauses.explainsWait(milliseconds: milliseconds, now: now)
+        let cause: SlowCall.Cause = isLocal ? .loop : 3 * diskWait > milliseconds ? .disk : .replica
         var call = SlowCall(cause, microseconds: 1000 * milliseconds, endedAt: now)
         SlowCallSummary(Method(rawValue: held.method), key: response.key, redis: held.redis).describe(in: &call)
         call.caller = access.name(of: held.call.connection)

@@ -38,7 +38,12 @@ final class NodeDisk: Sendable {
     @discardableResult
     func flushLog() -> Bool {
         guard let log else { return false }
-        replicas.inboxes.wake(log.flush(clock: { node.environment.now }, stopwatch: { node.environment.stopwatch }))
+        let loops = log.flush(
+            clock: { node.environment.now },
+            stopwatch: { node.environment.stopwatch },
+            wasPaused: { node.pauses.explainsWait(milliseconds: $0, now: node.environment.now) }
+        )
+        replicas.inboxes.wake(loops)
         let reason = log.records.state.reason
         if isFailureReported.exchange(reason != nil, ordering: .relaxed) != (reason != nil) {
             node.report(reason.map { .diskFails($0) } ?? .diskWell)
@@ -76,14 +81,35 @@ final class NodeDisk: Sendable {
         }
         switch log.records.state {
         case .healthy:
-            let seconds = log.records.backlog(now: node.environment.now.milliseconds).milliseconds / 1000
-            if seconds >= 5 { return .diskStalls(at: node.name, seconds: seconds) }
-            if verdict.withLock({ $0.condition }) == .onProbation { return .diskOnProbation(at: node.name) }
+            let condition = verdict.withLock { $0.condition }
+            if case let seconds = backlog(of: log.records).milliseconds / 1000, seconds >= 5 {
+                if condition == .failed { return .diskFails(at: node.name, "it has hung for \(seconds) s") }
+                return withServedShards(.diskStalls(at: node.name, seconds: seconds))
+            }
+            // A disk on probation can also be nearly full, which is what clients notice.
+            if condition == .onProbation, roomProblem?.severity != .critical { return .diskOnProbation(at: node.name) }
             return roomProblem ?? shortage
-        case .incomplete(let reason): return shortage ?? .diskLacksRecords(at: node.name, reason)
+        case .incomplete(let reason): return withServedShards(shortage ?? .diskLacksRecords(at: node.name, reason))
         case .full: return .diskFull(at: node.name)
         case .failed(let reason): return .diskFails(at: node.name, reason)
         }
+    }
+
+    /// How far the disk is behind, not counting the pauses of this process.
+    func backlog(of records: WriteAheadLog) -> WriteAheadLog.Backlog {
+        let now = node.environment.now
+        var backlog = records.backlog(now: now.milliseconds)
+        backlog.milliseconds -= node.pauses.pausedMilliseconds(ofLast: backlog.milliseconds, now: now)
+        return backlog
+    }
+
+    /// Adds the shards that must commit without this disk. `ClusterStatus` determines whether they can.
+    private func withServedShards(_ problem: Problem) -> Problem {
+        var problem = problem
+        problem.shards = membership.read { status in
+            (1...node.shardCount).filter { [.serving, .leaving].contains(status.state(of: $0)) }
+        }
+        return problem
     }
 
     private var roomProblem: Problem? {

@@ -36,7 +36,9 @@ final class StatusReporter: Sendable {
     private let quarantine: QuarantineWriter
     private let probe: ReadinessProbe
     private let inputs = Mutex(Inputs())
-    private let nextMemoryReport = Atomic(MonotonicTime.zero)
+    private let refusals = Mutex(MemoryRefusals())
+    /// When each memory limit may be logged again.
+    private let nextLogTimes = Mutex<[MemoryRefusals.Limit: MonotonicTime]>([:])
 
     init(
         _ node: NodeContext,
@@ -209,22 +211,53 @@ final class StatusReporter: Sendable {
         }
     }
 
-    /// Logs that the memory is full, at most once a minute.
-    func reportFullMemory() {
-        let now = node.environment.now
-        guard now >= nextMemoryReport.load(ordering: .relaxed) else { return }
-        nextMemoryReport.store(now + 60_000, ordering: .relaxed)
-        node.report(.memoryFull(limitBytes: node.pool.limitBytes))
+    /// Records that a memory limit has refused a write.
+    func recordRefusal(by limit: MemoryRefusals.Limit, now: MonotonicTime) {
+        let usage = usage(of: limit)
+        refusals.withLock { $0.record(limit, usage, now: now) }
+        logFull(limit, now: now)
     }
 
-    /// Reported once the records use 90 % of their memory limit.
+    /// Logs that a memory limit is reached, at most once a minute.
+    func logFull(_ limit: MemoryRefusals.Limit, now: MonotonicTime) {
+        let isDue = nextLogTimes.withLock { times in
+            guard now >= times[limit, default: .zero] else { return false }
+            times[limit] = now + 60_000
+            return true
+        }
+        guard isDue else { return }
+        let usage = usage(of: limit)
+        switch limit {
+        case .node: node.report(.memoryFull(limitBytes: usage.limitBytes))
+        case .database(let database): node.report(.databaseFull(database, limitBytes: usage.limitBytes))
+        }
+    }
+
+    private func usage(of limit: MemoryRefusals.Limit) -> MemoryRefusals.Usage {
+        switch limit {
+        case .node: .init(bytes: node.pool.allocatedBytes, limitBytes: node.pool.limitBytes)
+        case .database(let database):
+            .init(
+                bytes: replicas.table.settings.databases.dataBytes(of: database),
+                limitBytes: node.settings.limit(ofDatabase: database)
+            )
+        }
+    }
+
+    private func isRefusing(_ limit: MemoryRefusals.Limit) -> Bool {
+        let usage = usage(of: limit)
+        return refusals.withLock { $0.isRefusing(limit, usage, now: node.environment.now) }
+    }
+
+    /// Reported once the records use 90 % of their memory limit, or writes are refused.
     private var memoryProblem: Problem? {
         let percent = node.memoryPercent
-        guard percent >= 90 else { return nil }
+        let isFull = !membership.memory.hasRoom || isRefusing(.node)
+        guard isFull || percent >= 90 else { return nil }
         return .memoryFull(
             at: node.name,
             percent: percent,
-            isFull: !node.hasRoom,
+            isFull: isFull,
             cause: oversizedShard,
             isPlanned: isPlanned
         )
@@ -247,12 +280,16 @@ final class StatusReporter: Sendable {
         }
     }
 
-    /// The Redis databases that use 90 % of their own limits.
+    /// The Redis databases that use 90 % of their own limits, or refuse writes.
     private var fullDatabases: [Problem] {
-        replicas.table.settings.databases.usage.compactMap { usage in
-            let limit = node.settings.limit(ofDatabase: usage.database)
-            guard limit > 0, case let percent = 100 * usage.bytes / limit, percent >= 90 else { return nil }
-            return .databaseFull(usage.database, at: node.name, percent: percent, limitBytes: limit)
+        let budget = replicas.table.settings.databases
+        let fullAtFollowers: UInt16 = membership.read { $0.fullFollowers }.reduce(0) { $0 | $1.databases }
+        return budget.usage.map(\.database).compactMap { database in
+            let usage = usage(of: .database(database))
+            let hasFullFollower = fullAtFollowers >> database & 1 == 1 && budget.hasShardedKeys(in: database)
+            let isFull = usage.isExhausted || hasFullFollower || isRefusing(.database(database))
+            guard usage.limitBytes > 0, isFull || usage.percent >= 90 else { return nil }
+            return .databaseFull(database, at: node.name, isFull: isFull, limitBytes: usage.limitBytes)
         }
     }
 
