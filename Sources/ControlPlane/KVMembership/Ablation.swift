@@ -197,6 +197,8 @@ public enum Ablation: String, Sendable, CaseIterable {
     case writeAge = "write-age"
     /// S11: bytes that arrive after a node was cut off count as newly sent.
     case absences
+    /// S11: after a stall, a node executes the writes of clients that have closed their connections.
+    case closedConnections = "closed-connections"
     /// C1: a snapshot does not save the records that are replaced while it is read.
     case savedRecords = "saved-records"
     /// C2: the changes since a position lack the deleted keys.

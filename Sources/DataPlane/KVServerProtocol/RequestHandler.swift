@@ -124,7 +124,8 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// Called when a connection is accepted.
     /// - Parameter host: the numeric address of the peer.
     /// - Parameter ageMilliseconds: how long ago the kernel has established it.
-    func accepted(connection: UInt64, from host: String, ageMilliseconds: UInt64)
+    /// - Parameter probe: nil if the connection has no socket.
+    func accepted(connection: UInt64, from host: String, ageMilliseconds: UInt64, probe: (any ConnectionProbe)?)
     /// Called when a read has left bytes in the connection's socket.
     func hasBacklog(connection: UInt64)
     /// Called when a connection's peer has presented a valid certificate with these DNS names.
@@ -169,7 +170,8 @@ extension RequestHandler {
     package var lateBytes: Int { 0 }
     package func beginPass(now: MonotonicTime) {}
     package func endPass(now: MonotonicTime) -> Int { .max }
-    package func accepted(connection: UInt64, from host: String, ageMilliseconds: UInt64) {}
+    package func accepted(connection: UInt64, from host: String, ageMilliseconds: UInt64, probe: (any ConnectionProbe)?)
+    {}
     package func hasBacklog(connection: UInt64) {}
     package func charge(nanoseconds: UInt64, to connection: UInt64) {}
     package var lastViewChange: StopwatchTime { .zero }

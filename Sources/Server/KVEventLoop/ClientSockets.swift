@@ -629,6 +629,8 @@ struct ClientSockets: ~Copyable {
                 if !names.isEmpty { handler.identified(connection: number, names: names) }
             }
             guard sendHandshake(connection) else { return -1 }
+            // Some clients, such as Python's asyncio, send no FIN until their close_notify is answered.
+            if tls.session.isClosed { connection.pointee.probe.markClosed() }
             if decrypted > 0 { return decrypted }
             return tls.session.isClosed ? 0 : Self.wouldBlock
         } catch {

@@ -92,9 +92,11 @@ struct Connection: ~Copyable {
     var movedAt = LoopTime.zero
     /// The progress of a provisional admission, or `.none` if the connection is fully admitted.
     var trial = Trial.none
+    let probe: SocketProbe
 
     init(socket: Int32, number: UInt64, limit: RequestLimit, interest: UInt32, deadline: LoopTime) {
         self.socket = socket
+        probe = SocketProbe(socket: socket)
         protocolState = ServerConnection(limit: limit, number: number)
         schedule = SchedulingState(number: number)
         self.interest = interest
@@ -200,6 +202,7 @@ struct Connection: ~Copyable {
 
     /// Closes the socket and frees the connection.
     static func destroy(_ connection: Pointer) {
+        connection.pointee.probe.markClosed()
         close(connection.pointee.socket)
         connection.deinitialize(count: 1)
         connection.deallocate()

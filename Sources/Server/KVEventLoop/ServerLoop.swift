@@ -200,7 +200,12 @@ struct ServerLoop: ~Copyable {
             let number = connection.pointee.protocolState.number
             let peer = BoundAddress(ofPeer: connection.pointee.socket)
             let age = connection.pointee.unread.noteAcceptance(of: connection.pointee.socket)
-            handler.accepted(connection: number, from: peer?.host ?? "", ageMilliseconds: age)
+            handler.accepted(
+                connection: number,
+                from: peer?.host ?? "",
+                ageMilliseconds: age,
+                probe: connection.pointee.probe
+            )
             guard let port = connection.pointee.port.take() else { continue }
             let context = SessionContext(
                 connection: number,

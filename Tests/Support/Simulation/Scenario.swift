@@ -76,6 +76,8 @@ package struct Scenario: Sendable {
     /// The library's clients that send plain Sets to all replicas.
     package var replicatingClients: Set<String> = []
     package var standstill: Standstill?
+    /// After how long `ImpatientWriter` closes its connections, or nil if the history has no such writer.
+    var impatientTimeoutMilliseconds: UInt64?
     /// Copies take many pages.
     package var hasSmallPages = false
     /// The sources of copies answer as 0.3.0 does.
@@ -185,6 +187,7 @@ package struct Scenario: Sendable {
         drawClients()
         drawFaults(isReference: isReference)
         drawFaultsOfOldClusters()
+        drawImpatientWriter()
         drawAbsence()
         // Some callers rest during a standstill, so it must not remain without its step.
         if let name = standstill?.name, trace?.steps.contains(where: { $0.name == name }) == false { standstill = nil }
@@ -310,6 +313,11 @@ package struct Scenario: Sendable {
             outage: Outage.allCases.randomElement(using: &random),
             hasRollback: true
         )
+    }
+
+    private mutating func drawImpatientWriter() {
+        guard shardCount <= 20, standstill == nil, has("impatient", chance: 0.5) else { return }
+        impatientTimeoutMilliseconds = UInt64(max(1000, number("impatient", 0...2500)))
     }
 
     private mutating func drawAbsence() {

@@ -83,6 +83,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     var lostHost: String?
     /// Is told of the steps of the protocol at which faults are aimed.
     var onMoment: ((FaultSchedule.Moment, _ node: String) -> Void)?
+    /// Called when a node has begun to hang.
+    var onHang: ((_ node: String) -> Void)?
     /// Is told of each write that an honest client sends.
     var onClientWrite: ((any MutationRequest) -> Void)?
     /// The same for each write that has succeeded.
@@ -458,6 +460,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     package func hang(_ name: String) {
         log("\(name) hangs")
         current(name)?.hang()
+        onHang?(name)
     }
 
     package func resume(_ name: String) {
@@ -488,6 +491,7 @@ package final class SimulatedCluster: @unchecked Sendable {
             }
             process.whenAwake { [self] in
                 process.node.tick()
+                process.hasTicked = true
                 process.node.runHousekeeping()
                 process.maintain()
                 writeToDisk(name, process)

@@ -107,6 +107,10 @@ package struct SimulatedHistory: Sendable {
         checkers.progress.start()
         checkers.commits.start()
         checkers.waits.start()
+        if let timeout = scenario.impatientTimeoutMilliseconds {
+            let writer = ImpatientWriter(cluster, usesRedis: calls.redisClients != nil)
+            cluster.onHang = { writer.writeEachKind(at: $0, timeoutMilliseconds: timeout) }
+        }
         if let standstill = scenario.standstill {
             let writer = standstill.absence == nil ? nil : LateWriter(cluster, redis: calls.redisClients)
             steps.once(standstill.name) { run(through: standstill, cluster, load, faults, writer) }
@@ -114,6 +118,7 @@ package struct SimulatedHistory: Sendable {
         let drawnRest = UInt64(scenario.milliseconds) - (scenario.standstill?.startMilliseconds ?? 0)
         cluster.run(milliseconds: scenario.trace.map { $0.end - min($0.end, steps.elapsed) } ?? drawnRest)
         steps.endFaults()
+        cluster.onHang = nil
         checkers.progress.stop()
         population?.stop()
         if scenario.endsWithPowerCut { faults.healAndCutPower() }

@@ -143,13 +143,21 @@ package final class SimulatedLoop: @unchecked Sendable {
     }
 
     private func native(_ number: UInt64) -> NativeConnection {
-        if let connection = natives[number] { return connection }
+        natives[number] ?? open(number, ageMilliseconds: 0, probe: nil)
+    }
+
+    /// Accepts a connection that the kernel established some time ago.
+    func acceptNative(_ number: UInt64, ageMilliseconds: UInt64, probe: any ConnectionProbe) {
+        _ = open(number, ageMilliseconds: ageMilliseconds, probe: probe)
+    }
+
+    private func open(_ number: UInt64, ageMilliseconds: UInt64, probe: (any ConnectionProbe)?) -> NativeConnection {
         let limit = Self.configuration.requestLimit
         let connection = NativeConnection(number: number, limit: limit, now: environment.stopwatch)
         connection.state.batchSize = batchSize
         natives[number] = connection
         handler.beginPass(now: environment.now)
-        handler.accepted(connection: number, from: Self.clientAddress)
+        handler.accepted(connection: number, from: Self.clientAddress, ageMilliseconds: ageMilliseconds, probe: probe)
         read(.max, of: connection)
         return connection
     }
@@ -218,9 +226,15 @@ package final class SimulatedLoop: @unchecked Sendable {
 
     // MARK: Connections of other protocols
 
-    func accept(_ peer: any PortPeer, as number: UInt64, at port: some Port) {
+    func accept(
+        _ peer: any PortPeer,
+        as number: UInt64,
+        at port: some Port,
+        ageMilliseconds: UInt64 = 0,
+        probe: (any ConnectionProbe)? = nil
+    ) {
         handler.beginPass(now: environment.now)
-        handler.accepted(connection: number, from: Self.clientAddress)
+        handler.accepted(connection: number, from: Self.clientAddress, ageMilliseconds: ageMilliseconds, probe: probe)
         let context = SessionContext(
             connection: number,
             address: Self.clientAddress,
@@ -238,6 +252,8 @@ package final class SimulatedLoop: @unchecked Sendable {
         bytes.withUnsafeBytes { connection.session.receive($0, arrival, now: environment.now) }
         serve(number)
     }
+
+    func awaitsTimer(_ number: UInt64) -> Bool { ports[number]?.session.needsTimer == true }
 
     func close(_ number: UInt64) {
         guard ports.removeValue(forKey: number) != nil else { return }

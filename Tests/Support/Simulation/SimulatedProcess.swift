@@ -34,6 +34,8 @@ package final class SimulatedProcess {
     var toldRevision: UInt64 = 0
     /// Its start is complete, and it follows the registry.
     var isRegistered = false
+    /// Whether the node's timer has started.
+    var hasTicked = false
     /// Where it looks for the other nodes. It is empty unless nodes move.
     var dialled: [String: NodeAddress] = [:]
     /// It was told to end, and hands over its shards.

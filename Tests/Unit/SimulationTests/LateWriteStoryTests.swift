@@ -65,6 +65,32 @@ import Testing
             #expect(replies == ["-TRYAGAIN", "+PONG", "-TRYAGAIN"], story.log)
         }
 
+        /// Returns the kinds of writes that are executed after a node has hung while their clients timed out.
+        private func executedKinds(at node: String, in story: Story, hang: UInt64, timeout: UInt64) -> [LateWriter.Kind]
+        {
+            story.cluster.run(milliseconds: 100)
+            story.cluster.hang(node)
+            let values = ImpatientWriter(story.cluster).writeEachKind(at: node, timeoutMilliseconds: timeout)
+            #expect(values.count == kinds.count)
+            story.cluster.run(milliseconds: hang)
+            story.cluster.resume(node)
+            story.cluster.run(milliseconds: 1500)
+            return zip(kinds, values).filter { story.cluster.get($0.key, on: story.members[0]) == $1 }.map(\.0)
+        }
+
+        @Test(arguments: [nil, Ablation.closedConnections], [1000, 1800, 3000] as [UInt64])
+        func aWakingNodeRefusesWritesOfClosedConnections(without rule: Ablation?, timeout: UInt64) throws {
+            let story = try Story(all, without: rule)
+            let late = executedKinds(at: "n3", in: story, hang: timeout + 50, timeout: timeout)
+            #expect(rule == nil ? late.isEmpty : late.contains(.routed) && late.contains(.redis), story.log)
+        }
+
+        @Test(arguments: [(500, 100), (1500, 3000)] as [(UInt64, UInt64)])
+        func aRefusalNeedsBothAStallAndAClosedConnection(hang: UInt64, timeout: UInt64) throws {
+            let story = try Story(["n1"])
+            #expect(executedKinds(at: "n1", in: story, hang: hang, timeout: timeout) == kinds, story.log)
+        }
+
         @Test func aShortPauseDiscardsNothing() throws {
             let story = try Story(all)
             story.cluster.hang("n1")

@@ -10,6 +10,9 @@ import KVWire
 /// A call's timeout counts from the arrival of its bytes. That misses the time for which they could not arrive, or lay
 /// deep in a pipeline while the process stood still. So around `OutageHistory`, a write counts as being as old as it
 /// may be.
+///
+/// A client may also give up before its timeout, and Redis clients do not transmit theirs. So after a stall, a closed
+/// connection counts as an expired timeout.
 final class CallDeadlines {
     /// Tells from the arrivals on one connection which bytes cannot be old. TCP keeps their order, so once any have got
     /// through, all that were waiting follow within some round trips.
@@ -38,6 +41,7 @@ final class CallDeadlines {
 
     private let node: Node
     private let access: AccessControl
+    private let router: RequestRouter
     private var network = OutageRecorder.Contents()
     @exclusivity(unchecked) private var revision = 0
     /// When this loop stood still. Its whole machine may have, so these are outages too.
@@ -45,8 +49,13 @@ final class CallDeadlines {
     @exclusivity(unchecked) private var ranAt: MonotonicTime
     @exclusivity(unchecked) private var hasOutages = false
     private var connections: [UInt64: Progress] = [:]
+    /// The last stall of the node or of this loop.
+    @exclusivity(unchecked) private var stall = StallDetector.Stall()
+    /// Until when calls from the time of `stall` may be waiting. The pipeline of a closed connection extends it.
+    @exclusivity(unchecked) private var checksClientsUntil = MonotonicTime.zero
 
-    init(_ loop: LoopContext) {
+    init(_ loop: LoopContext, router: RequestRouter) {
+        self.router = router
         node = loop.node
         access = loop.access
         ranAt = node.environment.now
@@ -60,11 +69,16 @@ final class CallDeadlines {
     private func refresh(now: MonotonicTime) {
         let last = exchange(&ranAt, with: now)
         let hasStalled = now > last + Self.stallMilliseconds
-        guard hasOutages || hasStalled || revision != node.outages.revision else { return }
+        stall = stall.merged(with: hasStalled ? .between(last, and: now) : node.stalls.lastStall(now: now))
+        checksClientsUntil = max(checksClientsUntil, stall.settledAt)
+        let isAfterStall = now < checksClientsUntil
+        guard hasOutages || hasStalled || isAfterStall || revision != node.outages.revision else { return }
         if hasStalled { stalls.update(silentSince: last, now: now) }
         stalls.update(silentSince: nil, now: now)
         if exchange(&revision, with: node.outages.revision) != revision { network = node.outages.contents }
-        hasOutages = (!stalls.isEmpty || network != OutageRecorder.Contents()) && !node.ablations.contains(.absences)
+        hasOutages =
+            (isAfterStall || !stalls.isEmpty || network != OutageRecorder.Contents())
+            && !node.ablations.contains(.absences)
         if !hasOutages { connections = [:] }
     }
 
@@ -83,6 +97,10 @@ final class CallDeadlines {
     @inline(never)
     private func shorten(_ request: inout NodeRequest, now: StopwatchTime) {
         let call = request.call
+        if hasOutages, isAbandoned(call, now: now) {
+            request.hasExpired = true
+            checksClientsUntil = max(checksClientsUntil, ranAt + NodeRequest.defaultTimeout)
+        }
         guard call.arrivedAt != ClientCall.undated, !request.method.isForMembers, !node.ablations.contains(.writeAge)
         else { return }
         var limit = NodeRequest.defaultTimeout
@@ -104,6 +122,22 @@ final class CallDeadlines {
         } else if left < request.timeoutMilliseconds || request.timeoutMilliseconds == 0 {
             request.setTimeLeft(left)
         }
+    }
+
+    /// Whether a call may have waited through a stall, and its client has closed the connection.
+    @inline(never)
+    private func isAbandoned(_ call: ClientCall, now stopwatch: StopwatchTime) -> Bool {
+        guard ranAt < checksClientsUntil, call.port != .peer, access.acceptedAt(call.connection) < stall.end,
+            !node.ablations.contains(.closedConnections)
+        else { return false }
+        // A blocking command, such as BLPOP, has no arrival time.
+        if call.arrivedAt != ClientCall.undated {
+            let arrivedAt = ranAt.earlier(by: stopwatch.nanoseconds(since: call.arrivedAt) / 1_000_000)
+            _ = connections[call.connection, default: Progress()].note(arrival: arrivedAt)
+            let caughtUpAt = connections[call.connection]?.caughtUpAt ?? .zero
+            guard arrivedAt < stall.settledAt, caughtUpAt < stall.end else { return false }
+        }
+        return router.isClosedByClient(call.connection)
     }
 
     /// For how many milliseconds outages may have held a call up.

@@ -12,8 +12,16 @@ final class ConnectionLiveness: Sendable {
     let hasEnded: Atomic<Bool>
     /// The client has closed its side. It may still read, or may have sent its write to another node by now (S11).
     let hasStoppedSending = Atomic(false)
+    private let probe: (any ConnectionProbe)?
 
-    init(hasEnded: Bool = false) { self.hasEnded = Atomic(hasEnded) }
+    init(hasEnded: Bool = false, probe: (any ConnectionProbe)? = nil) {
+        self.hasEnded = Atomic(hasEnded)
+        self.probe = probe
+    }
+
+    /// Like `hasStoppedSending`, but also true if the event loop has not noticed yet, as is the case right after a
+    /// stall. It can cost a system call.
+    var isClosedByClient: Bool { hasStoppedSending.load(ordering: .relaxed) || probe?.isClosed == true }
 }
 
 /// Forwards requests to their shard's primary, and retries them through a failover, as a client would. It never retries
@@ -221,7 +229,7 @@ final class Forwarder: Sendable {
 
     private func attempt<Request>(_ write: ForwardedWrite<Request>, _ origin: Origin) {
         let isRetry = write.isInDoubt || write.lastError != nil
-        let isAbandoned = isRetry && origin.connection?.hasStoppedSending.load(ordering: .relaxed) == true
+        let isAbandoned = isRetry && origin.connection?.isClosedByClient == true
         guard isWaiting(origin), !isAbandoned else {
             return fail(write, origin, giveUp(origin, after: write.lastError))
         }

@@ -26,6 +26,7 @@ package final class Node: Sendable {
     let reporter: StatusReporter
     let info: NodeInfo
     let outages: OutageRecorder
+    let stalls: StallDetector
     let forwarder: Forwarder
     let rebuilder: RegistryRebuilder
     let proofs: MembershipProofs
@@ -125,6 +126,7 @@ package final class Node: Sendable {
         disk = NodeDisk(context, replicas: replicas, membership: membership, checkpointer: checkpointer)
         scrubber = ScrubberDriver(context)
         info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: now) { environment.stopwatch }
+        stalls = StallDetector(times: times)
         outages = OutageRecorder(noticeMilliseconds: times.isolation)
         rebuilder = RegistryRebuilder(context, membership: membership, location: registry)
         let subscribers = SubscriberDirectory(process: process, times: times, clock: context.clock)
@@ -179,6 +181,7 @@ package final class Node: Sendable {
     /// Runs the node's timers. Call it about every 50 ms. It visits only the shards that wait for something.
     package func tick() {
         context.pauses.tick(now: environment.now)
+        stalls.tick(now: environment.now)
         membership.updateClock()
         membership.step(.tick(memoryPercent: context.memoryPercent))
         let (silent, isCutOff) = membership.read { ($0.silentNodes, $0.isCutOff) }

@@ -63,7 +63,7 @@ package final class NodeHandler: RequestHandler {
         takeovers = TakeoverQueue(loop, router: router)
         let redisExecutor = RunExecutor(node.redis, node.table)
         gate = CommitGate(loop, router: router, takeovers: takeovers, runs: redisExecutor, channel: channel)
-        deadlines = CallDeadlines(loop)
+        deadlines = CallDeadlines(loop, router: router)
         decoder = BatchDecoder(loop, deadlines: deadlines)
         decodedRequests = decoder.decodedRequests
         identifiedRequests = decoder.identifiedRequests
@@ -327,8 +327,13 @@ package final class NodeHandler: RequestHandler {
         ClusterService(loop).hello(connection: connection, now: now)
     }
 
-    package func accepted(connection: UInt64, from host: String, ageMilliseconds: UInt64 = 0) {
-        router.connectionBegan(connection)
+    package func accepted(
+        connection: UInt64,
+        from host: String,
+        ageMilliseconds: UInt64 = 0,
+        probe: (any ConnectionProbe)? = nil
+    ) {
+        router.connectionBegan(connection, probe: probe)
         access.update(connection) { credentials in
             credentials.host = host
             credentials.acceptedAt = node.environment.now.earlier(by: ageMilliseconds)

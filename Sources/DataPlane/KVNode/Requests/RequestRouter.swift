@@ -129,7 +129,12 @@ final class RequestRouter {
     /// Like `liveness`, for a connection that may have ended already.
     func lateLiveness(of connection: UInt64) -> ConnectionLiveness { openConnections[connection] ?? .ended }
 
-    func connectionBegan(_ connection: UInt64) { _ = liveness(of: connection) }
+    func connectionBegan(_ connection: UInt64, probe: (any ConnectionProbe)?) {
+        openConnections[connection] = ConnectionLiveness(probe: probe)
+    }
+
+    /// Whether the client has closed its side of a connection that this loop still serves. It can cost a system call.
+    func isClosedByClient(_ connection: UInt64) -> Bool { openConnections[connection]?.isClosedByClient == true }
 
     func connectionStoppedSending(_ connection: UInt64) {
         liveness(of: connection).hasStoppedSending.store(true, ordering: .relaxed)

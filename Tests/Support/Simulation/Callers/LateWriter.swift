@@ -14,7 +14,7 @@ package final class LateWriter {
     /// The machine that it runs on.
     package static let machine = "caller"
     static let valuePrefix = "late write "
-    private static let database = 9
+    static let database = 9
     private static let timeoutMilliseconds: UInt64 = 1000
     /// A Redis connection stays open for so long, so that only a command's age can keep it from being executed.
     private static let patienceMilliseconds: UInt64 = 15_000

@@ -11,6 +11,9 @@ internal import KVWire
 /// Other delays of the network do not count, because no node can notice them.
 ///
 /// The checker knows a write by its id, or by the value that `LateWriter` has given it.
+///
+/// It also checks that a write is never appended if its client closed the connection while the write waited unread
+/// through a stall that was long enough for the node to be dropped.
 final class LateWriteChecker {
     /// A request on its way to a node.
     struct Transit {
@@ -46,6 +49,7 @@ final class LateWriteChecker {
     private let verdict: Verdict
     private let nodes: [String]
     private var writes: [Identity: Write] = [:]
+    private var abandonedValues: Set<[UInt8]> = []
     private var cutLinks: [Link: Outage] = [:]
     private var cutOffNodes: [String: Outage] = [:]
 
@@ -118,6 +122,12 @@ final class LateWriteChecker {
         extend(.value(Array(value.utf8)), to: start + Self.redisTimeoutMilliseconds)
     }
 
+    /// A node is about to read the write of this value, whose client has closed the connection during a stall.
+    func noteAbandoned(_ value: String) {
+        abandonedValues.insert(Array(value.utf8))
+        verdict.count(.lateWrites)
+    }
+
     private func start(of transit: Transit, arrivedAt: UInt64) -> UInt64 {
         guard let outage = transit.outage else { return arrivedAt }
         if !isBetweenNodes(transit.link), servesAlone(transit.link.to) { return arrivedAt }
@@ -132,6 +142,9 @@ final class LateWriteChecker {
     // MARK: Entries
 
     func didAppend(_ entry: ObservedEntry, of shard: Int) {
+        if !abandonedValues.isEmpty, let value = entry.records.first?.value, abandonedValues.contains(value) {
+            verdict.report(.lateWrite, "shard \(shard) appends \(entry.version), whose client left during a stall")
+        }
         guard entry.call.client != 0 else { return }
         let byID = writes[.call(client: entry.call.client, number: entry.call.number)]
         guard let write = byID ?? entry.records.first?.value.flatMap({ writes[.value($0)] }) else { return }

@@ -117,7 +117,7 @@ final class TakeoverQueue {
             if entry.connection.hasEnded.load(ordering: .relaxed) { continue }
             entry.payload.withUnsafeBytes { payload in
                 var request = entry.request.with(payload: payload)
-                let isAbandoned = entry.connection.hasStoppedSending.load(ordering: .relaxed)
+                let isAbandoned = entry.connection.isClosedByClient
                 let left = isAbandoned ? 0 : entry.deadline.milliseconds(since: now)
                 request.setTimeLeft(loop.node.ablations.contains(.writeAge) ? max(1, left) : left)
                 loop.responder.resume(request, now: now, execute)

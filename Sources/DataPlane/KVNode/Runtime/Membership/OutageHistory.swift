@@ -10,8 +10,12 @@ struct OutageHistory: Equatable {
         let start: MonotonicTime
         var end: MonotonicTime?
 
-        /// When the last retransmission has arrived. Linux pauses for two minutes at most.
-        var settledAt: MonotonicTime { end.map { $0 + min($0.milliseconds(since: start), 120_000) + 1000 } ?? .max }
+        var settledAt: MonotonicTime { end.map { OutageHistory.settledAt(start: start, end: $0) } ?? .max }
+    }
+
+    /// When the last retransmission after an outage has arrived. Linux pauses for two minutes at most.
+    static func settledAt(start: MonotonicTime, end: MonotonicTime) -> MonotonicTime {
+        end + min(end.milliseconds(since: start), 120_000) + 1000
     }
 
     private var periods: [Period] = []

@@ -116,7 +116,9 @@ final class RedisConnection: PortPeer {
         exchangeCount += 1
         cluster.after(Self.timeoutMilliseconds + waitMilliseconds) { [self, count = exchangeCount] in
             guard count == exchangeCount, pending != nil else { return }
-            if isIdle { clients.fail("the port waits for nothing, but replies to \(pipeline) only with \(replies)") }
+            if isIdle, !holdsReplies(to: pipeline) {
+                clients.fail("the port waits for nothing, but replies to \(pipeline) only with \(replies)")
+            }
             close()
         }
     }
@@ -144,6 +146,12 @@ final class RedisConnection: PortPeer {
     /// No packet is under way, and the node has answered all requests of the port.
     private var isIdle: Bool {
         readCount == outbound.sentCount && inbound.deliveredCount == inbound.sentCount && requests.isEmpty
+    }
+
+    /// Whether the port is waiting for the rest of a long pipeline that has failed, before it sends the last replies.
+    private func holdsReplies(to pipeline: [[String]]) -> Bool {
+        pipeline.joined().reduce(0) { $0 + $1.utf8.count } > 16 << 10
+            && cluster.living(process)?.loops[loop].awaitsTimer(number) != false
     }
 
     /// OOM needs a limit. And no write may overtake a command that has met an outage, if it has arrived by then. The

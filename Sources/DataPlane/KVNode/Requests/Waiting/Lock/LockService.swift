@@ -40,10 +40,14 @@ final class LockService {
     /// Executes a Lock whose wait is over, at the end of an iteration of the event loop.
     /// - Parameter hasTurn: whether the waiter is the first in its queue, and so may take the lock if that is free.
     func execute(_ lock: LockRequest, _ frame: NodeRequest, of shard: Int, hasTurn: Bool, now: MonotonicTime) {
+        // After a stall, the wait can end before the loop has read the end of the caller's connection (S11).
+        let isAbandoned =
+            now < loop.node.stalls.lastStall(now: now).settledAt && router.isClosedByClient(frame.connection)
         lock.encoded().withUnsafeBytes { payload in
             loop.responder.resume(frame.with(payload: payload), now: now) { active in
                 let refusal = lock.withUnpacked { lock in
                     loop.withStores { () -> Refusal? in
+                        if isAbandoned { return .expired(shard: shard) }
                         guard loop.table.hasReplica(shard) else { return .notHosted(shard: shard) }
                         let write = LockWrite(request: .init(lock), turn: hasTurn ? .first : .behind)
                         let hashes = KeyHashes(write.request.key, loop.pool)
