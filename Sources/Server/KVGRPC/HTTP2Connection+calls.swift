@@ -2,6 +2,7 @@ internal import KVCore
 internal import KVEventLoop
 internal import KVServerProtocol
 internal import KVWire
+internal import Synchronization
 
 /// Translates gRPC calls into native requests for the node's handler, and the handler's RESPONSE frames back into gRPC.
 extension HTTP2Connection {
@@ -84,12 +85,12 @@ extension HTTP2Connection {
         fail(call, RPCError(.unavailable, advice, reason: .draining))
     }
 
-    /// Converts a call into a native request. Returns nil if the call is still compressed, has expired, or has no
-    /// native method.
+    /// Converts a call into a native request. Returns nil if the call is still compressed, is stale or expired,
+    /// or has no native method.
     private func request(of call: Call, now: StopwatchTime) -> RequestFrame? {
         var life = call.life
-        let hasExpired = call.hasOwnDeadline && life.waitedMilliseconds(now: now) >= life.timeoutMilliseconds
-        guard let method = call.endpoint?.method, call.ending == nil, !hasExpired, !call.isNextMessageCompressed,
+        let isLate = hasExpired(call, now: now) || life.timeoutMilliseconds < staleCalls.minTimeoutMilliseconds
+        guard let method = call.endpoint?.method, call.ending == nil, !isLate, !call.isNextMessageCompressed,
             let message = call.onlyMessage
         else { return nil }
         // Send a WatchStream's requests without a timeout. With one, their waits would get ever shorter as the stream's
@@ -102,18 +103,25 @@ extension HTTP2Connection {
         return RequestFrame(method: method, requestID: id, payload: message, call: life, isRouted: true)
     }
 
-    /// Answers a call that the handler does not execute: health, reflection, or a malformed or expired request.
+    private func hasExpired(_ call: Call, now: StopwatchTime) -> Bool {
+        call.hasOwnDeadline && call.life.waitedMilliseconds(now: now) >= call.life.timeoutMilliseconds
+    }
+
+    /// Answers a call that the handler does not execute: health, reflection, or a malformed or late request.
     private func answer(_ call: Call) {
         guard call.ending == nil, let endpoint = call.endpoint else { return }
         if endpoint == .reflection { return reflect(call) }
         guard let message = call.onlyMessage else {
             return fail(call, RPCError(.invalidArgument, "the request is not one whole message"))
         }
-        if endpoint.method != nil {
-            lastRead.refused += 1
+        guard endpoint.method != nil else { return answerHealth(message, call) }
+        lastRead.refused += 1
+        if hasExpired(call, now: meter.now) {
+            staleCalls.noteTimeout()
             fail(call, .lateCall, response: .late)
         } else {
-            answerHealth(message, call)
+            Overload.count.add(1, ordering: .relaxed)
+            fail(call, Overload.error, response: .overloaded)
         }
     }
 

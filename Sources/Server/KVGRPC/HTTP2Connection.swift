@@ -1,6 +1,7 @@
 internal import CNghttp2
 internal import KVCore
 internal import KVEventLoop
+internal import KVMetadata
 internal import KVServerProtocol
 internal import KVWire
 
@@ -45,6 +46,7 @@ final class HTTP2Connection: PortSession {
     @exclusivity(unchecked) var ready: [Call] = []
     /// How many calls the last read has brought, and how many were refused since, as overload or too late.
     @exclusivity(unchecked) var lastRead = (count: 0, refused: 0)
+    @exclusivity(unchecked) var staleCalls = StaleCallFilter()
     private let throttle: StreamThrottle
     @exclusivity(unchecked) private var standing = StreamThrottle.Standing()
     private var nextStallCheck = MonotonicTime.zero
@@ -120,6 +122,9 @@ final class HTTP2Connection: PortSession {
                 throttleIfFlooded(now: now)
             }
             lastRead = (ready.count, 0)
+            staleCalls.update(excessCalls: calls.count - limits.maxCalls / 2, now: now) {
+                calls.values.count { $0.endpoint?.method?.mayWait ?? true }
+            }
             return
         }
         isBroken = true
@@ -207,10 +212,10 @@ final class HTTP2Connection: PortSession {
     /// Leaving is the usual end of a stream of changes.
     private func countIfAbandoned(_ call: Call) {
         guard call.ending == nil else { return }
-        count(
-            call,
-            call.endpoint == .watchStream ? .ok : call.hasTimedOut(now: meter.now) ? .deadlineExceeded : .cancelled
-        )
+        if call.endpoint == .watchStream { return count(call, .ok) }
+        let hasTimedOut = call.hasTimedOut(now: meter.now)
+        if hasTimedOut { staleCalls.noteTimeout() }
+        count(call, hasTimedOut ? .deadlineExceeded : .cancelled)
     }
 
     /// Frees the call of a closed stream, and cancels its request if the node is still executing it.

@@ -21,13 +21,15 @@ final class SessionDriver {
 
     var totals: [CallMeter.Total] { CallMeter.totals(of: [meter], redisCommands: []) }
 
-    /// Receives a call with a timeout of one second, whose bytes arrived `age` milliseconds ago.
-    func receiveGet(age: UInt64 = 0) {
+    func receiveGet(age: UInt64 = 0, timeout: String = "1S") { receiveCall("Get", age: age, timeout: timeout) }
+
+    /// Receives a call whose bytes arrived `age` milliseconds ago.
+    func receiveCall(_ method: String, age: UInt64 = 0, timeout: String = "1S") {
         let headers = HTTP2Probe.Frame(
             type: HTTP2Probe.FrameType.headers,
             flags: HTTP2Probe.endHeaders,
             stream: nextStream,
-            payload: HTTP2Probe.block(HTTP2Probe.callFields("/kv.Kv/Get") + [("grpc-timeout", "1S")])
+            payload: HTTP2Probe.block(HTTP2Probe.callFields("/kv.Kv/\(method)") + [("grpc-timeout", timeout)])
         )
         let data = HTTP2Probe.Frame(
             type: HTTP2Probe.FrameType.data,

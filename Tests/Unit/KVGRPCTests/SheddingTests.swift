@@ -37,6 +37,41 @@ struct SheddingTests {
         #expect(driver.totals.map(\.errors) == [[outcome: 1]])
     }
 
+    @Test(arguments: [31, 32], [100, 600])
+    func nearlyExpiredCallsAreRefusedOnACrowdedConnectionWithTimeouts(timeouts: Int, openCalls: Int) {
+        for _ in 0..<timeouts { driver.receiveGet(age: 1000) }
+        for _ in 0..<openCalls {
+            driver.receiveGet()
+            #expect(driver.takeRequests().count == 1)
+        }
+        driver.receiveGet(timeout: "99m")
+        driver.receiveGet(timeout: "100m")
+        let expected: [UInt32] = timeouts == 32 && openCalls == 600 ? [100] : [99, 100]
+        #expect(driver.takeRequests().map(\.call.timeoutMilliseconds) == expected)
+    }
+
+    /// A proxy sends the calls of many clients on one connection.
+    @Test(arguments: ["Lock", "Watch", "WatchStream"]) func longPollsDoNotCrowdAConnection(method: String) {
+        for _ in 0..<600 {
+            driver.receiveCall(method)
+            #expect(driver.takeRequests().count == 1)
+        }
+        for _ in 0..<32 { driver.receiveGet(age: 1000) }
+        #expect(driver.takeRequests().isEmpty)
+        driver.receiveGet(timeout: "50m")
+        #expect(driver.takeRequests().count == 1)
+    }
+
+    @Test func staleCallFilterEndsASecondAfterTheTimeouts() {
+        var filter = StaleCallFilter()
+        filter.update(excessCalls: 1, now: .zero) { 0 }
+        for _ in 0..<32 { filter.noteTimeout() }
+        for (time, expected) in [(1, 100), (1000, 100), (1001, 0)] as [(UInt64, UInt32)] {
+            filter.update(excessCalls: 1, now: .zero + time) { 0 }
+            #expect(filter.minTimeoutMilliseconds == expected)
+        }
+    }
+
     @Test func aShedCallIsToldWhenToComeBack() throws {
         let answer = try GRPCTestServer().get("shed")
         #expect(answer.status == "8")
