@@ -70,7 +70,10 @@ struct ClientSockets: ~Copyable {
         self.workspace = workspace
         self.nodeMark = nodeMark
         slots = ConnectionSlots(configuration, gauges)
-        scheduler = Scheduler(maxWaitMilliseconds: configuration.maxWaitMilliseconds)
+        scheduler = Scheduler(
+            maxWaitMilliseconds: configuration.maxWaitMilliseconds,
+            loopCount: configuration.threadCount
+        )
     }
 
     deinit { input.deallocate() }
@@ -102,7 +105,7 @@ struct ClientSockets: ~Copyable {
     /// Epoll reports a queued connection in every pass. For a long wait it is cheaper to switch that off and on again.
     @inline(never)
     private func parkIfLate(_ connection: Connection.Pointer) {
-        let waited = clock.passStart.milliseconds(since: connection.pointee.schedule.waitingSince)
+        let waited = clock.passStart.milliseconds(since: connection.pointee.schedule.queuedAt)
         guard waited >= Scheduler.longWaitMilliseconds, !connection.pointee.isParked else { return }
         if connection.pointee.isWatched { connection.pointee.unread.noteWatched(clock) }
         connection.pointee.isParked = true

@@ -56,6 +56,8 @@ struct Connection: ~Copyable {
     var unread = InputAgeTracker()
     /// Whether the last read has left bytes in the socket.
     var hasUnread = false
+    /// When the loop last read a part of a large frame.
+    var largeFrameReadAt = LoopTime.zero
     /// The total size of the incomplete frame at the start of `input`, or 0 if complete frames are waiting.
     var bytesNeeded = 0
     var output = ByteQueue()
@@ -128,6 +130,19 @@ struct Connection: ~Copyable {
 
     /// Whether complete requests, or work of the session, are waiting for the output to drain or for a turn.
     var hasWaitingFrames: Bool { bytesNeeded == 0 && !input.isEmpty || hasSessionWork }
+
+    /// Whether a native connection sends requests faster than the loop reads them. The other ports are exempt: HTTP/2
+    /// limits the calls of a gRPC connection, and a Redis pipeline is never shed.
+    var hasBacklog: Bool { hasUnread && session == nil }
+
+    /// When the next request started to wait. With a backlog, that includes its time in the socket's buffer.
+    var waitingSince: LoopTime {
+        guard hasBacklog, let arrival = hasWaitingFrames ? protocolState.arrivedAt : unread.since else {
+            return schedule.queuedAt
+        }
+        // A few large values fill the socket without any overload, and refusing them would save little work.
+        return min(schedule.queuedAt, max(LoopTime(arrival), largeFrameReadAt))
+    }
 
     /// Stops handling requests. The connection is closed once its output has been sent.
     mutating func dropSession() {

@@ -5,7 +5,7 @@ internal import KVMetadata
 /// Dates the bytes that wait in a connection's socket, by the last time at which they were not there yet.
 struct InputAgeTracker {
     /// The date of the oldest bytes, or nil if none are known to wait.
-    private var since: StopwatchTime?
+    private(set) var since: StopwatchTime?
     private var emptyAt = StopwatchTime.zero
     /// For a socket that never runs empty: how many bytes have the date `since`, and when those were counted.
     private var backlog: (bytes: Int, countedAt: StopwatchTime)?

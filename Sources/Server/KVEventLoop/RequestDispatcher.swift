@@ -183,6 +183,7 @@ struct RequestDispatcher: ~Copyable {
         let wanted = UnsafeMutableRawBufferPointer(rebasing: room[..<min(room.count, needed - held + slack)])
         guard let arrived = sockets.receive(connection, into: wanted, handler: handler) else { return }
         connection.pointee.input.commit(arrived)
+        if needed > Self.largeFrameBytes { connection.pointee.largeFrameReadAt = sockets.clock.passStart }
         if connection.pointee.input.count < needed {
             sockets.extendDeadline(of: connection, for: arrived, stallTimeout: frameTimeoutMilliseconds)
         } else {
@@ -401,7 +402,10 @@ struct RequestDispatcher: ~Copyable {
         guard let answer = connection.pointee.incrementalResponse, let partial = connection.pointee.partialAnswer else {
             return true
         }
-        let steps = Turn(until: SteadyClock.stopwatch.later(byNanoseconds: Self.stepsNanoseconds))
+        // On a busy loop, a copy would otherwise advance by only one step in each pass.
+        let usesWholeTurn = connection.pointee.schedule.callerID == .nodes && !sockets.scheduler.isEmpty
+        let steps =
+            usesWholeTurn ? turn : Turn(until: SteadyClock.stopwatch.later(byNanoseconds: Self.stepsNanoseconds))
         while !answer.step(now: sockets.clock.now, output: partial) { if steps.isOver { return false } }
         connection.pointee.incrementalResponse = nil
         connection.pointee.partialAnswer = nil

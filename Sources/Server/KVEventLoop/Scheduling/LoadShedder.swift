@@ -2,14 +2,14 @@ import KVCore
 import KVServerProtocol
 import KVWire
 
-/// Decides which of one caller's requests to refuse, by how long they have waited in that caller's queue. It does no
-/// I/O.
+/// Decides which of one caller's requests to refuse, by how long they have waited (`Connection.waitingSince`). It
+/// does no I/O.
 ///
 /// After a burst or a short stall it is best to answer all requests. So, as in CoDel, shedding starts only when
 /// requests have been late for a while: then they arrive faster than the server answers. A request is late after half
 /// of the longest wait, since many callers that each wait for their answer make a shorter queue stand too. In overload,
 /// a request is refused when it has waited for a quarter of its timeout. The margin allows for the unmeasured time that
-/// it spent in the socket's buffer: a response after the timeout would be wasted work.
+/// it spent in the client's buffers: a response after the timeout would be wasted work.
 ///
 /// A failover is no overload: requests queue up while the node waits for new views and adopts them. So only the wait
 /// since the last change of a view counts.
@@ -41,7 +41,7 @@ struct LoadShedder {
     /// - Parameter waited: how long the turn's requests have waited, in milliseconds.
     /// - Parameter isForwarded: whether another node has admitted them. They are then refused only by their timeouts,
     ///   because a refusal would waste that node's work.
-    /// - Parameter isUnderWay: whether others that were read with them have had a turn.
+    /// - Parameter isUnderWay: whether earlier requests of the same read or backlog have had a turn.
     /// - Parameter lastViewChange: is evaluated only for requests that are late.
     @inline(__always)
     mutating func shedding(
@@ -69,7 +69,7 @@ struct LoadShedder {
 
     /// Records a turn of the caller.
     /// - Parameter refusing: the part of `nanoseconds` in which requests were refused.
-    /// - Parameter isDrained: whether nothing is left in the caller's queue.
+    /// - Parameter isDrained: whether nothing is left in the caller's queue or sockets.
     mutating func noteTurn(nanoseconds: UInt64, refusing: UInt64, isDrained: Bool) {
         let credit = creditNanoseconds + Int(nanoseconds / 5) - Int(refusing)
         creditNanoseconds = max(-Self.maxCreditNanoseconds, min(Self.maxCreditNanoseconds, credit))

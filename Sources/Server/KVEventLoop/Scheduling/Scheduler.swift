@@ -10,11 +10,11 @@ struct SchedulingState {
 
     /// Whether the connection carries another node's heartbeats or replication, and so need not wait for a turn.
     fileprivate(set) var isUrgent = false
-    /// Since when the connection's next request has been waiting.
-    fileprivate(set) var waitingSince = LoopTime.zero
+    /// When the connection asked for a turn for its next request.
+    fileprivate(set) var queuedAt = LoopTime.zero
     /// Whether that request has had to wait for the responses to earlier ones.
     var wasHeldBack = false
-    /// Whether the connection has had a turn since `waitingSince`.
+    /// Whether the connection has had a turn since `queuedAt`.
     fileprivate var isUnderWay = false
     fileprivate var share: FairQueueState
     /// It is nil until the connection has been added to a scheduler.
@@ -61,6 +61,7 @@ private struct CallerQueue: FairQueueElement, Equatable {
         let id: CallerID?
         var share: FairQueueState
         var shedder: LoadShedder
+        let windowBytes: Int
         var waiters = FairQueue<Waiter>()
         /// After a turn that took longer than a round, the caller lets other work pass for as long again.
         var yieldsUntil = StopwatchTime.zero
@@ -70,11 +71,12 @@ private struct CallerQueue: FairQueueElement, Equatable {
 
     let state: UnsafeMutablePointer<State>
 
-    init(_ id: CallerID?, maxWaitMilliseconds: UInt64) {
+    init(_ id: CallerID?, maxWaitMilliseconds: UInt64, windowBytes: Int) {
         state = .allocate(capacity: 1)
         // The nodes' own requests, such as those that copy shards, are few at a time, and none can be done without.
         let shedder = LoadShedder(maxWaitMilliseconds: id == .nodes ? 0 : maxWaitMilliseconds)
-        state.initialize(to: State(id: id, share: FairQueueState(number: id?.rawValue ?? .max), shedder: shedder))
+        let share = FairQueueState(number: id?.rawValue ?? .max)
+        state.initialize(to: State(id: id, share: share, shedder: shedder, windowBytes: windowBytes))
     }
 
     var share: FairQueueState {
@@ -82,13 +84,22 @@ private struct CallerQueue: FairQueueElement, Equatable {
         nonmutating set { state.pointee.share = newValue }
     }
 
-    var isWindowFull: Bool { state.pointee.owedBytes >= Scheduler.windowBytes }
+    var isWindowFull: Bool { state.pointee.owedBytes >= state.pointee.windowBytes }
 
     /// Whether the caller's next connection has had no turn in this round.
     func hasConnection(notServedIn round: UInt64) -> Bool {
         guard let next = state.pointee.waiters.first else { return false }
         return next.connection.pointee.schedule.round != round
     }
+}
+
+/// What has happened in a caller's turn so far.
+private struct TurnTally {
+    var refusingNanoseconds: UInt64 = 0
+    /// The time that is not charged, because of `Scheduler.nodesWeight`.
+    var freeNanoseconds: UInt64 = 0
+    /// Whether requests were left in a socket.
+    var leavesBacklog = false
 }
 
 /// Decides whom an event loop serves next. It is the one place where a request's time is charged, whatever its port or
@@ -110,11 +121,16 @@ struct Scheduler: ~Copyable {
     static let turnNanoseconds: UInt64 = 1_000_000
     /// After a wait of this length, epoll stops reporting a connection until its turn.
     static let longWaitMilliseconds: UInt64 = 10
-    static let windowBytes = 2 << 20
+    /// A caller's window at the whole node. The loops divide it, because one of them replicates the writes of all.
+    static let nodeWindowBytes = 2 << 20
+    private static let minWindowBytes = 256 << 10
+    /// The nodes' own requests, such as those that copy shards, get this many times the share of another caller.
+    static let nodesWeight: UInt64 = 4
     /// The most time that is charged for one turn. No request takes longer, so the process must have stood still.
     static let maxChargeNanoseconds: UInt64 = 200_000_000
 
     private let maxWaitMilliseconds: UInt64
+    private let windowBytes: Int
     private let anonymous: CallerQueue
     /// Only an edit of the access list can add a caller, so none is ever removed.
     private var callers: [CallerID: CallerQueue] = [:]
@@ -122,18 +138,19 @@ struct Scheduler: ~Copyable {
     private var round: UInt64 = 0
     private var minimum = MinimumClientTime()
 
-    /// The caller whose turn it is, when that began, and how much of it has gone into refusals.
+    /// The caller whose turn it is, and when that began.
     private var caller: CallerQueue?
     private var turnStart = StopwatchTime.zero
-    private var refusingNanoseconds: UInt64 = 0
+    private var tally = TurnTally()
     /// The connection that is being served, unless it has been closed meanwhile.
     private(set) var current: Connection.Pointer?
     private var currentStart = StopwatchTime.zero
     private var wantsAnotherTurn = false
 
-    init(maxWaitMilliseconds: UInt64) {
+    init(maxWaitMilliseconds: UInt64, loopCount: Int = 1) {
+        windowBytes = max(Self.minWindowBytes, Self.nodeWindowBytes / loopCount)
         self.maxWaitMilliseconds = maxWaitMilliseconds
-        anonymous = CallerQueue(nil, maxWaitMilliseconds: maxWaitMilliseconds)
+        anonymous = CallerQueue(nil, maxWaitMilliseconds: maxWaitMilliseconds, windowBytes: windowBytes)
     }
 
     deinit {
@@ -166,7 +183,7 @@ struct Scheduler: ~Copyable {
 
     private mutating func queue(of id: CallerID) -> CallerQueue {
         if let known = callers[id] { return known }
-        let queue = CallerQueue(id, maxWaitMilliseconds: maxWaitMilliseconds)
+        let queue = CallerQueue(id, maxWaitMilliseconds: maxWaitMilliseconds, windowBytes: windowBytes)
         callers[id] = queue
         return queue
     }
@@ -181,7 +198,7 @@ struct Scheduler: ~Copyable {
         if connection.pointee.schedule.isQueued { return }
         // The wait for the window counts as time in the queue.
         if !exchange(&connection.pointee.schedule.wasHeldBack, with: false) {
-            connection.pointee.schedule.waitingSince = now
+            connection.pointee.schedule.queuedAt = now
             connection.pointee.schedule.isUnderWay = false
         }
         enqueue(connection)
@@ -229,7 +246,7 @@ struct Scheduler: ~Copyable {
         if followsOtherWork, now < first.state.pointee.yieldsUntil { return false }
         caller = waiting.next()
         turnStart = now
-        refusingNanoseconds = 0
+        tally = TurnTally()
         return true
     }
 
@@ -260,11 +277,11 @@ struct Scheduler: ~Copyable {
         wantsAnotherTurn = false
         connection.pointee.schedule.round = round
         let time = LoopTime(now)
-        let waited = time.milliseconds(since: connection.pointee.schedule.waitingSince)
+        let waited = time.milliseconds(since: connection.pointee.waitingSince)
         var shedding = caller.state.pointee.shedder.shedding(
             waited: waited,
             isForwarded: connection.pointee.isOfNode,
-            isUnderWay: exchange(&connection.pointee.schedule.isUnderWay, with: true),
+            isUnderWay: exchange(&connection.pointee.schedule.isUnderWay, with: true) || connection.pointee.hasBacklog,
             lastViewChange: LoopTime(lastViewChange()),
             now: time
         )
@@ -277,8 +294,13 @@ struct Scheduler: ~Copyable {
     @inline(__always)
     mutating func endConnection(now: StopwatchTime, hasRefused: Bool) {
         let used = min(now.nanoseconds(since: currentStart), Self.maxChargeNanoseconds)
-        if hasRefused { refusingNanoseconds += used }
+        if hasRefused { tally.refusingNanoseconds += used }
         guard let connection = current.take() else { return }
+        if connection.pointee.hasBacklog { tally.leavesBacklog = true }
+        // A handshake that only claims to be a node's gets no extra weight.
+        if connection.pointee.isOfNode, connection.pointee.schedule.callerID == .nodes {
+            tally.freeNanoseconds += used - used / Self.nodesWeight
+        }
         connection.pointee.schedule.turnCount += 1
         // A short turn costs as much as a whole one. So a node's connection, which forwards the requests of many
         // clients, gets a whole turn for each single request of the others.
@@ -296,9 +318,9 @@ struct Scheduler: ~Copyable {
         guard let queue = caller.take() else { return }
         let state = queue.state
         let used = min(now.nanoseconds(since: turnStart), Self.maxChargeNanoseconds)
-        let isDrained = state.pointee.waiters.isEmpty && !queue.isWindowFull
-        state.pointee.share.due += used
-        state.pointee.shedder.noteTurn(nanoseconds: used, refusing: refusingNanoseconds, isDrained: isDrained)
+        let isDrained = state.pointee.waiters.isEmpty && !queue.isWindowFull && !tally.leavesBacklog
+        state.pointee.share.due += used - min(used, tally.freeNanoseconds)
+        state.pointee.shedder.noteTurn(nanoseconds: used, refusing: tally.refusingNanoseconds, isDrained: isDrained)
         let hasOverrun = used > max(Self.roundNanoseconds, minimum.nanoseconds)
         state.pointee.yieldsUntil = hasOverrun ? now.later(byNanoseconds: used) : .zero
         if !state.pointee.waiters.isEmpty { waiting.insert(queue) }

@@ -75,6 +75,38 @@ import Testing
         #expect(refused.count == 500 && refused.isDisjoint(with: light))
     }
 
+    /// The connection gets each turn at once, and the caller's queue is empty after it.
+    @Test(arguments: [false, true]) func timeInTheSocketCountsOnlyWithABacklog(hasBacklog: Bool) {
+        let flooded = add(1, of: 10, microseconds: 1000)[0]
+        flooded.pointee.hasUnread = hasBacklog
+        flooded.pointee.unread.noteEvent(since: now)
+        var isOverloaded = false
+        for _ in 0..<200 {
+            _ = scheduler.beginRound(now: now, polledAt: now)
+            _ = scheduler.beginTurn(now: now, followsOtherWork: false)
+            if let (_, shedding) = scheduler.beginConnection(now: now) { isOverloaded = shedding.overloadedAt != .zero }
+            now = now.later(byNanoseconds: 1_000_000)
+            scheduler.endConnection(now: now, hasRefused: true)
+            scheduler.endTurn(now: now)
+            scheduler.request(turnFor: flooded, now: LoopTime(now))
+        }
+        #expect(isOverloaded == hasBacklog)
+        #expect(run(turns: 1).map(\.isShedding) == [hasBacklog])
+        flooded.pointee.largeFrameReadAt = LoopTime(now)
+        #expect(run(turns: 1).map(\.isShedding) == [false], "the wait behind a large value does not count")
+    }
+
+    @Test(arguments: [false, true]) func onlyAuthenticatedNodesGetALargerShare(isAuthenticated: Bool) {
+        add(20, of: 10, microseconds: 1000)
+        let copy = add(1, of: nil, microseconds: 1000)[0]
+        scheduler.remove(copy)
+        scheduler.assign(copy, to: .caller(.nodes))
+        scheduler.request(turnFor: copy, now: LoopTime(now))
+        copy.pointee.isOfNode = isAuthenticated
+        let turns = run(turns: 1000).count { $0.connection == copy }
+        #expect(turns == (isAuthenticated ? 800 : 500))
+    }
+
     @Test func aHandshakeThatHasBegunEndsBeforeOthersBegin() {
         let all = add(100, of: nil, microseconds: 300)
         #expect(run(turns: 8).map(\.connection) == [0, 0, 0, 0, 1, 1, 1, 1].map { all[$0] })

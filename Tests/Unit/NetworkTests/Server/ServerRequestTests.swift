@@ -194,14 +194,16 @@ struct ServerRequestTests {
     }
 
     /// Requests whose answers wait for others take memory, so a client can't send as many as it likes.
-    @Test(arguments: [100, 1 << 20]) func requestsThatWaitForOthersAreBounded(bytes: Int) throws {
-        let server = try TestServer()
+    @Test(arguments: [100, 1 << 20], [1, 2]) func requestsThatWaitForOthersAreBounded(bytes: Int, loops: Int) throws {
+        let server = try TestServer { $0.threadCount = loops }
         let client = try server.client()
         let request = Self.delete(1, bytes: bytes)
         let count = (64 << 20) / (request.count + 512)
         let sent = try client.sendWhileItIsTaken((0..<count).flatMap { _ in request })
         let takenBytes = server.counters.deletes.withLock(\.count) * max(512, request.count)
-        #expect(takenBytes >= Scheduler.windowBytes && takenBytes < 2 * Scheduler.windowBytes)
+        let windowBytes = Scheduler.nodeWindowBytes / loops
+        // A connection may always have two requests in flight.
+        #expect(takenBytes >= windowBytes && takenBytes <= max(2 * windowBytes - 1, 2 * request.count))
         try server.expectItServes()
         var answered = 0
         while answered < (sent + request.count - 1) / request.count {
@@ -248,7 +250,7 @@ struct ServerRequestTests {
         func receiveDeletes(_ count: Int) throws {
             try eventually("they arrive") { server.counters.deletes.withLock(\.count) == count }
         }
-        try heavy.send(Self.delete(1, bytes: Scheduler.windowBytes))
+        try heavy.send(Self.delete(1, bytes: Scheduler.nodeWindowBytes))
         try receiveDeletes(1)
         try waiting.send(Self.delete(2) + Self.delete(3))
         try receiveDeletes(3)
