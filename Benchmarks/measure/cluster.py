@@ -9,6 +9,7 @@ from typing import Any
 
 import harness
 from harness import eventually
+from harness.overload import SlowCores
 from processes import load_core, prefer, server_core
 from programs import MeasureError, messages, shardkv
 from servers import Server, listed
@@ -40,13 +41,17 @@ class ReferenceCluster(harness.Cluster):
         departures.setdefault("program", shardkv())
         super().__init__(nodes, policy={"shards": shards}, **departures, cores=cores, start=False)
         with self.starting():
-            for member in self.etcd.processes.values():
+            for member in self.etcd.processes.values() if self.etcd else ():
                 prefer(member.id)
             self.nodes["n1"].program = [*wrapper, *self.nodes["n1"].program]
             for node, folder in zip(self.nodes.values(), data_folders):
                 node.options["data_dir"] = folder
+            self.prepare()
             self.start()
             self.settle()
+
+    def prepare(self) -> None:
+        """Lets a subclass change the nodes before their first start."""
 
     @property
     def processes(self) -> list[harness.Process]:
@@ -85,6 +90,16 @@ class ReferenceCluster(harness.Cluster):
         routing = {"primaries": listed(primaries), "view": 1}
         routing |= {"tls": True, "token": self.credentials.token} if self.credentials else {}
         return Server(self.processes[0], "kv", primaries[0], self._load_cores, routing)
+
+
+class SlowCluster(ReferenceCluster):
+    """The reference cluster with all ports. `cores` can limit each of its threads to a share of a core."""
+
+    def __init__(self, shards: int, loops: int) -> None:
+        super().__init__(shards, grpc=True, redis=True, options={"threads": loops})
+
+    def prepare(self) -> None:
+        self.cores = SlowCores(self)
 
 
 class BareCluster(harness.Cluster):

@@ -74,6 +74,9 @@ MEASURED = {
         Target("Errors that the metrics miscount", "", "miscounted", 0),
         Target("Factor between the p99 of the metrics and of a client", "", "factor", 2),
     ],
+    "repair": [
+        Target("Time of a repair at 1.5 times the capacity / when idle", "", "overloaded / idle", 4),
+    ],
     "data": [
         Target("Bytes for a key of 16 B with a value of 32 B", "", "ShardKV, bytes for a key", 95),
         Target("CPU of a restart, s per GB", "", "CPU, s per GB", 5),

@@ -1,14 +1,18 @@
 """Overload, and what the metrics show.
 
-Calls arrive at a set rate, whatever the cluster does: half Gets and half Sets of 200 B. Each attempt has 1 s, and a
-failed one is retried twice. The *capacity* is what 500 callers get that each wait for their answer. *Goodput* is the
-calls that succeed in time, in the second half of a burst. The load then falls to half of the capacity, and the cluster
-has *recovered* when nine tenths of the calls succeed for three seconds in a row.
+Calls arrive at a fixed rate, regardless of the responses: half Gets and half Sets of 200 B. Each attempt has a timeout
+of 1 s, and a failed call is retried twice. The *capacity* is the throughput of callers that each wait for their
+response. *Goodput* counts the calls that succeed in time, in the second half of a burst. The load then falls to half of
+the capacity, and the cluster has *recovered* when 90% of the calls succeed for three seconds in a row. Percentages are
+relative to the capacity. Each node has one event loop.
 
-Calls share 30 connections. A Redis pool has up to 200 with one call each, and loses the calls that find none free. A
-shared Redis connection looks like a deep pipeline, which the port never refuses. On *slowed* nodes each thread gets a
-share of a core, and a flush is a pause of 1 ms. At full speed the capacity is that of 5,000 callers, and the load
-competes with the nodes for the cores.
+The native and gRPC ports are measured in *slow motion*, which emulates a core for each thread: threads get a fifth of a
+core, and the clocks of nodes and callers run five times slower. Rates and times are by those clocks, the registry is a
+directory, and 3,000 callers determine the capacity. The Redis port is measured on *slowed* nodes, whose threads get a
+share of a core in real time. In both cases, a pause replaces fsync.
+
+Calls share 30 connections. A Redis pool has up to 200 with one call each, and drops the calls that find none free. A
+shared Redis connection, here with 500 callers for the capacity, looks like a deep pipeline, which is never shed.
 """
 
 from __future__ import annotations
@@ -16,37 +20,35 @@ from __future__ import annotations
 import math
 import time
 from argparse import Namespace
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 
-from cluster import SHARDS, ReferenceCluster
+from cluster import SHARDS, ReferenceCluster, SlowCluster
 from harness import install
 from harness.callers import CALLERS, RedisCaller
 from harness.floods import command
 from harness.metrics import MetricGrowth
-from harness.overload import OpenLoad, SlowCores, mean, pipe
+from harness.overload import OpenLoad, SlowMotion, mean, pipe
 from processes import prefer
-from programs import MeasureError, note
+from programs import MeasureError
 from report import Report
 
 OPTIONS = {
-    "seconds": (int, 10, 2, "of each burst"),
+    "seconds": (int, 6, 2, "of each burst"),
     "percent": (int, 10, 30, "of a core for each thread of a slowed node"),
     "commands": (int, 1_000_000, 10_000, "that redis-cli sends"),
     "shards": SHARDS,
 }
-KINDS = {"native": "native", "gRPC": "grpc", "Redis, a pool": "pool", "Redis, shared": "shared"}
 POOL_SIZE, CALM_SECONDS, LONGEST_RECOVERY_SECONDS = 200, 3, 15
+SLOW_MOTION_FACTOR = 5
 
 
-class SlowCluster(ReferenceCluster):
+class SlowMotionCluster(ReferenceCluster):
     def __init__(self, shards: int) -> None:
-        # With one loop, every call waits behind a slow script, and a node's share of a core is the same on any host.
-        super().__init__(shards, grpc=True, redis=True, options={"threads": 1})
+        super().__init__(shards, grpc=True, etcd_members=0, options={"threads": 1})
 
-    def start(self, *names: str) -> None:
-        self.cores = SlowCores(self)
-        super().start(*names)
+    def prepare(self) -> None:
+        self.motion = SlowMotion(self)
 
 
 def recovery_seconds(load: OpenLoad, rate: float) -> str:
@@ -59,25 +61,35 @@ def recovery_seconds(load: OpenLoad, rate: float) -> str:
     return f"over {LONGEST_RECOVERY_SECONDS}"
 
 
-def goodput(name: str, is_slowed: bool, cluster: SlowCluster, report: Report, options: Namespace) -> None:
-    is_pool = KINDS[name] == "pool"
-    callers = POOL_SIZE if is_pool else 500 if is_slowed else 5000
-    with OpenLoad(cluster, KINDS[name], POOL_SIZE if is_pool else 30) as load:
+def bursts(port: str, load: OpenLoad, capacity: float, report: Report, options: Namespace) -> None:
+    if not capacity:
+        raise MeasureError(f"no call has succeeded ({port}); use an idle machine, or raise --percent")
+    for factor in (2, 4):
+        burst = load.offer(factor * capacity, options.seconds)[options.seconds // 2 :]
+        row = {"port": port, "capacity": f"{capacity:,.0f}", "offered": f"{factor} times"}
+        counts = {"goodput": "good", "refused": "refused", "timed out": "timeouts", "answered late": "late"}
+        row |= {f"{column}, %": f"{100 * mean(burst, count) / capacity:.0f}" for column, count in counts.items()}
+        report.row({**row, "recovery, s": recovery_seconds(load, capacity / 2)})
+
+
+def goodput_in_slow_motion(port: str, report: Report, options: Namespace) -> None:
+    with SlowMotionCluster(options.shards) as cluster:
+        cluster.motion.begin(SLOW_MOTION_FACTOR)
+        with OpenLoad(cluster, port.lower(), 30, cluster.motion.environment) as load:
+            prefer(load.id)
+            bursts(port, load, mean(load.offer(-3000, 3)[1:], "good"), report, options)
+
+
+def redis_goodput(kind: str, cluster: SlowCluster, report: Report, options: Namespace) -> None:
+    is_pool = kind == "pool"
+    with OpenLoad(cluster, kind, POOL_SIZE if is_pool else 30) as load:
         prefer(load.id)
         # The connections are opened at full speed, and those of a pool not all at once.
         for count in range(50, POOL_SIZE + 1, 50) if is_pool else [50]:
             load.offer(-count, 1)
-        cluster.cores.hold_to(options.percent / 100 if is_slowed else 1)
-        if not (capacity := load.capacity(callers, min(4, options.seconds))):
-            raise MeasureError(f"no call has succeeded ({name}); raise --percent")
-        for factor in (0.5, 1, 2, 4) if is_slowed else (2, 4):
-            seconds = options.seconds if factor > 1 else min(3, options.seconds)
-            burst = load.offer(factor * capacity, seconds)[seconds // 2 :]
-            row = {"port": name, "nodes": "slowed" if is_slowed else "full speed", "capacity": f"{capacity:,.0f}"}
-            row["offered"] = f"{factor:g} times"
-            for column, count in (("goodput", "good"), ("refused", "refused"), ("timed out", "timeouts")):
-                row[f"{column}, %"] = f"{100 * mean(burst, count) / capacity:.0f}"
-            report.row({**row, "recovery, s": recovery_seconds(load, capacity / 2) if factor > 1 else ""})
+        cluster.cores.hold_to(options.percent / 100)
+        capacity = load.capacity(POOL_SIZE if is_pool else 500, min(4, options.seconds))
+        bursts(f"Redis, {kind}", load, capacity, report, options)
 
 
 def deep_pipeline(cluster: SlowCluster, report: Report, options: Namespace) -> None:
@@ -88,7 +100,7 @@ def deep_pipeline(cluster: SlowCluster, report: Report, options: Namespace) -> N
     errors, replies = pipe(cluster, "n1", commands)
     row = {"SETs": f"{len(commands):,}", "seconds": f"{time.monotonic() - began:.0f}"}
     row["errors"] = f"{errors + len(commands) - replies:,}"
-    report.text("`redis-cli --pipe` on slowed nodes:")
+    report.text(f"`redis-cli --pipe` on slowed nodes, with {options.percent}% of a core for each thread:")
     report.row({**row, "p99 in the metrics, ms": f"{1000 * growth.quantile(0.99, method='SET'):,.0f}"})
 
 
@@ -117,8 +129,6 @@ def compare(cluster: SlowCluster, port: str, count: int, before_each: Callable[[
 
 
 def metrics(cluster: SlowCluster, report: Report, options: Namespace) -> None:
-    """It kills two nodes, so it is the last part."""
-
     def add_rows(state: str, count: int, before_each: Callable[[], object] = lambda: None) -> None:
         for port in CALLERS:
             report.row({"state": state, **compare(cluster, port, count, before_each)})
@@ -134,24 +144,20 @@ def metrics(cluster: SlowCluster, report: Report, options: Namespace) -> None:
             busy.send(*script)
             time.sleep(0.003)
 
-        add_rows("behind a slow script", 10 * options.seconds, begin_script)
+        add_rows("behind a slow script", 20 * options.seconds, begin_script)
     cluster.kill("n2", "n3")
     add_rows("two nodes down", math.ceil(options.seconds / 3))
 
 
+def on_slow_cluster(part: Callable[..., None], report: Report, options: Namespace) -> None:
+    # With one loop, every call waits behind a slow script, and a node's share of a core is the same on any host.
+    with SlowCluster(options.shards, loops=1) as cluster:
+        part(cluster, report, options)
+
+
 PARTS = {
-    **{f"slowed {name}": partial(goodput, name, True) for name in KINDS},
-    **{f"full-speed {name}": partial(goodput, name, False) for name in ("native", "gRPC")},
-    "pipe": deep_pipeline,
-    "metrics": metrics,
+    **{port: partial(goodput_in_slow_motion, port) for port in ("native", "gRPC")},
+    **{f"Redis {kind}": partial(on_slow_cluster, partial(redis_goodput, kind)) for kind in ("pool", "shared")},
+    "pipe": partial(on_slow_cluster, deep_pipeline),
+    "metrics": partial(on_slow_cluster, metrics),
 }
-
-
-def measure(report: Report, options: Namespace, parts: Mapping[str, Callable[..., None]]) -> None:
-    report.text(f"A slowed thread has {options.percent} % of a core. A node has one loop. % means of the capacity.")
-    with SlowCluster(options.shards) as cluster:
-        for name, part in parts.items():
-            note(name)
-            cluster.cores.hold_to(1)
-            cluster.settle()
-            part(cluster, report, options)

@@ -13,6 +13,7 @@
 #include <nghttp2/nghttp2.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -47,7 +48,7 @@ typedef struct {
 } Attempt;
 
 static int kind, link_count, poller, ports[MOST_PORTS], port_count, in_flight, idle_count;
-static long now, rate, offered, outcomes[BROKEN + 1];
+static long now, rate, offered, late, outcomes[BROKEN + 1];
 static char *token, value[VALUE_BYTES + 1];
 static SSL_CTX *context;
 static Link *links, **idle;
@@ -107,7 +108,10 @@ static void begin_attempt(int tries) {
 
 static void end_attempt(unsigned id, int outcome) {
     Attempt *attempt = &attempts[id % RING];
-    if (!attempt->is_open) return;
+    if (!attempt->is_open) {
+        late += outcome == GOOD;
+        return;
+    }
     attempt->is_open = 0;
     outcomes[outcome]++;
     if (outcome != GOOD && attempt->tries < RETRIES) {
@@ -334,11 +338,11 @@ static void check_times(void) {
 }
 
 static void report(void) {
-    printf("{\"offered\":%ld,\"good\":%ld,\"refused\":%ld,\"timeouts\":%ld,\"broken\":%ld}\n", offered, outcomes[GOOD],
-           outcomes[REFUSED], outcomes[TIMEOUT], outcomes[BROKEN]);
+    printf("{\"offered\":%ld,\"good\":%ld,\"refused\":%ld,\"timeouts\":%ld,\"broken\":%ld,\"late\":%ld}\n", offered,
+           outcomes[GOOD], outcomes[REFUSED], outcomes[TIMEOUT], outcomes[BROKEN], late);
     fflush(stdout);
     memset(outcomes, 0, sizeof outcomes);
-    offered = 0;
+    offered = late = 0;
 }
 
 static int take_arguments(int count, char **arguments) {
@@ -374,7 +378,7 @@ int main(int count, char **arguments) {
     long before = milliseconds(CLOCK_MONOTONIC), report_at = before + 1000, owed = 0;
     for (;; before = now) {
         static struct epoll_event events[4096];
-        usleep(2000);
+        poll(0, 0, 2);  // Unlike usleep, this follows slow_time.c.
         int ready = epoll_wait(poller, events, 4096, 0);
         for (int i = 0; i < ready; i++) {
             char line[32] = "";

@@ -7,7 +7,8 @@ import os
 import re
 import struct
 import subprocess
-from collections.abc import Iterable
+import time
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from .cluster import Cluster
@@ -19,7 +20,8 @@ from .valkey import redis_program
 DEFAULT_TLS = {"OPENSSL_CONF": os.devnull}
 """With OpenSSL's own defaults, the host's choice of a key exchange does not matter."""
 Second = dict[str, int]
-"""The calls that were `offered` in one second, and the attempts that were `good`, `refused`, `timeouts` or `broken`."""
+"""The calls that were `offered` in one second, and the attempts that were `good`, `refused`, `timeouts` or `broken`.
+`late` counts the successful responses that arrived after their timeouts."""
 
 
 class SlowCores:
@@ -38,10 +40,36 @@ class SlowCores:
             file.write(struct.pack("<q", round(1000 * share) if share < 1 else 0))
 
 
+class SlowMotion:
+    """Emulates a core for each thread, from the servers' next start on. etcd cannot follow, so use `etcd_members=0`.
+
+    Each thread gets a share of a core, and the clocks slow down by the same factor. Unlike with `SlowCores` alone,
+    socket buffers then fill as quickly, relative to the timeouts, as they do at full speed.
+    """
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cores = SlowCores(cluster)
+        self._file, library = cluster.folder / "slow-time", cluster.folder / "slow_time.so"
+        self._file.write_bytes(bytes(16))
+        call("cc", "-shared", "-fPIC", "-O1", "-o", library, Path(__file__).with_name("slow_time.c"))
+        self.environment = {"LD_PRELOAD": str(library), "SLOW_TIME": str(self._file)}
+        """The variables with which a client follows the servers' clocks."""
+        for node in cluster.nodes.values():
+            node.environment |= self.environment | {"LD_PRELOAD": f"{library} {node.environment['LD_PRELOAD']}"}
+
+    def begin(self, factor: int) -> None:
+        """Call it only once."""
+        with self._file.open("r+b") as file:
+            os.pwrite(file.fileno(), struct.pack("<q", factor), 8)
+            os.pwrite(file.fileno(), struct.pack("<q", time.monotonic_ns() + 100_000_000), 0)
+        time.sleep(0.1)
+        self._cores.hold_to(1 / factor)
+
+
 class OpenLoad(Resources):
     """Runs open_load.c, which describes the kinds of callers, against all nodes of a cluster on 127.0.0.1."""
 
-    def __init__(self, cluster: Cluster, kind: str, connections: int) -> None:
+    def __init__(self, cluster: Cluster, kind: str, connections: int, environment: Mapping[str, str] = {}) -> None:
         super().__init__()
         assert cluster.credentials
         program = cluster.folder / "open-load"
@@ -49,7 +77,7 @@ class OpenLoad(Resources):
             call("cc", "-O2", "-o", program, Path(__file__).with_name("open_load.c"), "-lssl", "-lcrypto", "-lnghttp2")
         option = {"native": "address", "grpc": "grpc_listen"}.get(kind, "redis_listen")
         ports = [str(node.options[option]).rpartition(":")[2] for node in cluster.nodes.values()]
-        variables = {"SHARDKV_TOKEN": cluster.credentials.token, **DEFAULT_TLS}
+        variables = {"SHARDKV_TOKEN": cluster.credentials.token, **DEFAULT_TLS, **environment}
         words = [str(program), kind, str(connections), *ports]
         self._process = subprocess.Popen(
             words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=variables, text=True, start_new_session=True

@@ -18,6 +18,7 @@ PAGES = {
     "faults": ("Faults under load", ["faults"]),
     "strain": ("Nodes with a third of a core, beside busy loops", ["strain"]),
     "overload": ("Overload, and what the metrics show", ["overload"]),
+    "repair": ("Repair of a wiped node under overload", ["repair"]),
     "capacity": ("Memory, restarts and growth", ["data", "nodes", "disk-writes"]),
     "experiments": ("Stress experiments", ["experiments"]),
     "drill": ("The disaster drill", ["drill"]),

@@ -1,0 +1,74 @@
+"""Repair of a wiped node under overload.
+
+One node is killed, and restarts 3 s later with an empty data directory. The repair lasts from that start until the node
+is an in-sync replica of all shards. It is timed on an idle cluster, and then while native callers offer 1.5 times the
+capacity of the healthy cluster, with the calls and retries of `measure overload`. In that case the node must also copy
+the callers' keys and request ids. The capacity is the throughput of 3,000 callers that each wait for their response.
+
+Each thread gets a share of a core, so that a small machine can emulate large hosts. A few large shards are the harder
+case, because the pages of one shard are copied one after another.
+"""
+
+from __future__ import annotations
+
+import math
+import shutil
+import time
+from argparse import Namespace
+from functools import partial
+
+from cluster import SlowCluster
+from harness.overload import OpenLoad, mean
+from processes import prefer
+from report import Report
+
+OPTIONS = {
+    "keys": (int, 260_000, 10_000, "of 16 B, with values of 32 B"),
+    "loops": (int, 4, 2, "of each node; 4 is the default on a large host"),
+    "percent": (int, 7, 10, "of a core for each thread"),
+}
+DOWN_SECONDS = 3
+
+
+def repair_seconds(cluster: SlowCluster) -> float:
+    cluster.kill("n3")
+    shutil.rmtree(cluster.nodes["n3"].data)
+    time.sleep(DOWN_SECONDS)
+    began = time.monotonic()
+    cluster.start("n3")
+    cluster.wait_ready()
+    return time.monotonic() - began
+
+
+def compare(shards: int, report: Report, options: Namespace) -> None:
+    with SlowCluster(shards, options.loops) as cluster:
+        cluster.routed().fill(keys=options.keys, connections=4, depth=32)
+        cluster.cores.hold_to(options.percent / 100)
+        idle = repair_seconds(cluster)
+        cluster.cores.hold_to(1)
+        cluster.settle()
+        with OpenLoad(cluster, "native", connections=36) as load:
+            prefer(load.id)
+            load.offer(50, 2)
+            cluster.cores.hold_to(options.percent / 100)
+            capacity = load.capacity(callers=3000, seconds=3)
+            load.offer(1.5 * capacity, 2)
+            overloaded = repair_seconds(cluster)
+            # The load has kept running, so these are its reports from the time of the repair.
+            during = load.offer(1.5 * capacity, DOWN_SECONDS + math.ceil(overloaded))[DOWN_SECONDS:]
+    report.row(
+        {
+            "shards": shards,
+            "keys": f"{options.keys:,}",
+            "loops": options.loops,
+            "% of a core": options.percent,
+            "capacity": f"{capacity:,.0f}",
+            "goodput, %": f"{100 * mean(during, 'good') / capacity:.0f}",
+            "idle, s": f"{idle:.1f}",
+            "overloaded, s": f"{overloaded:.1f}",
+            "overloaded / idle": f"{overloaded / idle:.1f}",
+        }
+    )
+
+
+PARTS = {f"{shards} shards": partial(compare, shards) for shards in (256, 8)}
