@@ -193,6 +193,8 @@ public enum Ablation: String, Sendable, CaseIterable {
     case lockRetry = "lock-retry"
     /// L3: a node does not release a lock that it acquired for a caller that has disconnected.
     case abandonedLock = "abandoned-lock"
+    /// L4: a Lock may still be granted after its owner's Delete.
+    case lockWithdrawal = "lock-withdrawal"
     /// S11: a write is executed although its timeout has passed.
     case writeAge = "write-age"
     /// S11: bytes that arrive after a node was cut off count as newly sent.

@@ -34,7 +34,7 @@ package enum Refusal: Error {
     /// The caller of a Run may not store scripts in its database.
     case scriptDenied
     case notACounter
-    /// The lock has another owner. The request joins the lock's queue instead of failing.
+    /// The lock has another owner. The request does not fail: `LockService` takes it over, and answers it later.
     case lockIsHeld
     /// Its own condition or limit has refused the step of a transaction that has the response's last result. This never
     /// leaves the replica, which makes it the call's result.

@@ -180,7 +180,7 @@ struct SimulateCommand: AsyncParsableCommand {
     /// Random histories often need these. Tests/Unit/SimulationTests has a story for each other rule.
     private static let commonRules: [Ablation] = [
         .membership, .holdWrite, .holdRead, .deduplication, .gather, .inOrder, .flushed, .holders, .receiptFlush,
-        .lockQueue, .subscriberReports, .makingRoom, .detour, .savedWrites, .writeAge, .absences,
+        .lockQueue, .lockWithdrawal, .subscriberReports, .makingRoom, .detour, .savedWrites, .writeAge, .absences,
         .callPages, .resumedLog, .resumedPurge,
     ]
 

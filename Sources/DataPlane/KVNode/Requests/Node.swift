@@ -31,6 +31,7 @@ package final class Node: Sendable {
     let rebuilder: RegistryRebuilder
     let proofs: MembershipProofs
     let lockQueues = LockQueues()
+    let lockWithdrawals = LockWithdrawals()
     package let redis: RedisSupport
     package let redisMasters = RedisMasterTracker()
     let subscriberReporter: SubscriberReporter

@@ -184,6 +184,8 @@ package final class NodeHandler: RequestHandler {
         switch decodedRequests[index] {
         case .get(let get, let location): refusal = reads.read(get, at: location, active)
         case .write(.lock(let lock), let location): refusal = locks.lock(lock.request, at: location, active)
+        case .write(.delete(let delete), let location) where delete.expectedValue != nil:
+            refusal = locks.release(delete, at: location, active)
         case .write(.touch(let touch), let location) where touch.hasSlack:
             refusal = reads.touch(touch, at: location, active)
         case .write(let mutation, let location):
@@ -219,6 +221,8 @@ package final class NodeHandler: RequestHandler {
     private func resumeWrite(_ active: ActiveRequest) {
         let refusal = loop.withStores { () -> Refusal? in
             switch decoder.decode(authorized: active.request.pointee) {
+            case .write(.delete(let delete), let location) where delete.expectedValue != nil:
+                locks.release(delete, at: location, active)
             case .write(let mutation, let location):
                 gate.execute(mutation, at: location.hashes, of: location.shard, active)
             case .run: redisService.run(active)

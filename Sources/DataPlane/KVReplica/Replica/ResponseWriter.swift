@@ -26,6 +26,19 @@ package struct ResponseWriter: ~Copyable {
         self.requestID = requestID
     }
 
+    /// Where the next frame begins in the output.
+    @inline(__always)
+    package var offset: Int { output._withUnsafeGuaranteedRef { $0.count } }
+
+    /// The payload of the last frame, which begins at `offset`. It is valid until the output changes.
+    @inline(__always)
+    package func payload(ofFrameAt offset: Int) -> UnsafeRawBufferPointer {
+        let start = offset + FrameHeader.byteCount
+        return output._withUnsafeGuaranteedRef {
+            UnsafeRawBufferPointer(start: $0.base + start, count: $0.count - start)
+        }
+    }
+
     package func write(_ response: some Message) {
         withOutput { frames, output in frames.response(requestID, response, to: output) }
     }

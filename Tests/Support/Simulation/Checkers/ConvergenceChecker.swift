@@ -73,7 +73,10 @@ struct ConvergenceChecker {
         }
         // The ids that nodes assign need most clocks to be right.
         guard checkers.ledger.hasCorrectClocks else { return }
-        if scenario.work.contains(.lock) { LockHandoffChecker(probe: probe).check() }
+        if scenario.work.contains(.lock) {
+            LockHandoffChecker(probe: probe).check()
+            AbandonedLockChecker(probe: probe).check()
+        }
         if let clients = calls.redisClients { SubscriberCountChecker(probe: probe, clients: clients).check() }
     }
 

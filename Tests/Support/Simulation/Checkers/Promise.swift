@@ -36,7 +36,7 @@ package struct Finding: Sendable, CustomStringConvertible {
         case unhealed
         case unaskedLoss, unreportedLoss, avoidableLoss, unsavedWrite, falseAlarm
         case lateWrite, needlessDoubt, needlessRestart, lateExpiryReport
-        case missedChange, overtakenWaiter, needlessRefusal
+        case missedChange, overtakenWaiter, abandonedLock, needlessRefusal
         case wrongChange, lateChange, lateHandoff, wrongSubscriberCount, wrongStore, unfinishedDrain
         case wrongCommand, endlessCopy, missingCall
 
@@ -61,7 +61,7 @@ package struct Finding: Sendable, CustomStringConvertible {
             case .overtakenWaiter: .lockOrder
             case .needlessRefusal: .memory
             case .lateChange: .promptChanges
-            case .lateHandoff: .lockHandoffs
+            case .lateHandoff, .abandonedLock: .lockHandoffs
             case .wrongSubscriberCount: .subscriberCounts
             case .wrongStore: .stores
             case .unfinishedDrain: .drains

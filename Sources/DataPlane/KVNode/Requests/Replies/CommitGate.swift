@@ -86,6 +86,19 @@ final class CommitGate {
     /// Serves a write, such as Set or Delete. Unlike a read, a write needs its call id before it executes, and the
     /// memory to hold its response must also be checked beforehand.
     func execute(_ mutation: Mutation, at hashes: KeyHashes, of shard: Int, _ active: ActiveRequest) -> Refusal? {
+        execute(mutation, of: shard, active) { replica, write, writer in
+            replica.execute(mutation, at: hashes, as: write, now: active.now, writer: writer)
+        }
+    }
+
+    /// Serves a write that `body` executes under the shard's lock.
+    @inline(__always)
+    func execute(
+        _ mutation: Mutation,
+        of shard: Int,
+        _ active: ActiveRequest,
+        _ body: (inout ShardReplica, Write, borrowing ResponseWriter) -> RequestDisposition
+    ) -> Refusal? {
         var write = Write(mutation, owner: active.request.pointee.callOwner)
         let retainedRequestBytes = write.hasAssignedID ? active.request.pointee.payload.count : 0
         write.heldBytes = pending.pointee.bytes(of: shard, .write) + retainedRequestBytes
@@ -97,7 +110,7 @@ final class CommitGate {
                 write.call = pending.pointee.assignID(of: shard, .write, began: replica.newCallTime(now: active.now))
             }
             let appendedBytesBefore = replica.appendedBytes
-            let disposition = replica.execute(mutation, at: hashes, as: write, now: active.now, writer: writer)
+            let disposition = body(&replica, write, writer)
             context.loggedBytes = replica.appendedBytes - appendedBytesBefore
             if write.hasAssignedID, case .reply = disposition { context.assignedID = write.call }
             return disposition

@@ -1,8 +1,14 @@
-import KVWire
+package import KVWire
 
 /// Delete: removes a key's value, unless the request has a condition that does not hold.
 package struct DeleteWrite: WriteOperation {
-    let request: DeleteRequest.Borrowed
+    package let request: DeleteRequest.Borrowed
+
+    /// The value that the condition requires, if it is such a condition. For a lock, this is the owner.
+    @inline(__always)
+    package var expectedValue: UnsafeRawBufferPointer? {
+        if case .value(let value)? = request.condition?.test { value } else { nil }
+    }
 
     func check(_ rules: RequestRules) throws(Refusal) { try rules.check(request.key, request.condition) }
 

@@ -13,6 +13,8 @@ package struct LockWrite: WriteOperation {
         case first
         /// The call is behind another waiter, and also fails if the lock is free.
         case behind
+        /// The owner has given up since it began the call, which always fails.
+        case withdrawn
     }
 
     package let request: LockRequest.Borrowed
@@ -33,7 +35,8 @@ package struct LockWrite: WriteOperation {
     func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) {
         let item = draft.find(request.key)
         response.wasFound = item.hasValue
-        if item.hasValue ? item.value.hasSameBytes(as: request.owner) : turn == .unqueued || turn == .first {
+        let mayTake = item.hasValue ? item.value.hasSameBytes(as: request.owner) : turn == .unqueued || turn == .first
+        if mayTake, turn != .withdrawn {
             draft.set(item, to: request.owner, ttlMilliseconds: request.ttlMilliseconds)
             response.version = draft.version
             return

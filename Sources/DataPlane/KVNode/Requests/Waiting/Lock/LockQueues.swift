@@ -8,12 +8,15 @@ final class LockQueues: Sendable {
     struct Place: Sendable {
         let ticket: UInt64
         let call: CallID
+        let owner: LockOwnerID
         let waitEnd: MonotonicTime
         let mailbox: WaitingRoom.Mailbox
         /// The number that identifies the waiter within its event loop.
         var waiter: Int
         /// A sequence number that orders places with equal tickets. A retry inherits it from the earlier attempt.
         fileprivate(set) var arrival: UInt64 = 0
+        /// Whether its owner has given up (L4). A retry inherits this too.
+        fileprivate(set) var isWithdrawn = false
 
         fileprivate var rank: Rank { Rank(ticket: ticket, arrival: arrival) }
         fileprivate var name: [UInt64]? { call.isNone ? nil : [call.owner.rawValue, call.client, call.number] }
@@ -37,6 +40,8 @@ final class LockQueues: Sendable {
         var places: [UInt64: Place] = [:]
         /// The arrival number for each call id, used to recognise retries.
         var calls: [[UInt64]: UInt64] = [:]
+        /// The arrival numbers of each owner's waiters, except for the withdrawn ones.
+        var owners: [LockOwnerID: Set<UInt64>] = [:]
         var lastArrival: UInt64 = 0
 
         /// Finds the index of a rank, or its insertion point, by binary search.
@@ -57,20 +62,38 @@ final class LockQueues: Sendable {
                 next = Place(
                     ticket: earlier.ticket,
                     call: place.call,
+                    owner: earlier.owner,
                     waitEnd: waitEnd,
                     mailbox: place.mailbox,
                     waiter: place.waiter
                 )
                 next.arrival = earlier.arrival
+                next.isWithdrawn = earlier.isWithdrawn
                 earlier.wake()
             } else {
                 lastArrival += 1
                 next.arrival = lastArrival
                 ranks.insert(next.rank, at: index(of: next.rank))
                 if let name = next.name { calls[name] = next.arrival }
+                owners[next.owner, default: []].insert(next.arrival)
             }
             places[next.arrival] = next
             return next
+        }
+
+        mutating func apply(_ withdrawal: LockWithdrawal, of owner: LockOwnerID) {
+            for arrival in owners[owner]?.sorted() ?? [] {
+                // If the ids do not tell which call began first, the order of arrival decides.
+                guard let place = places[arrival], withdrawal.covers(place.call) ?? true else { continue }
+                places[arrival]?.isWithdrawn = true
+                removeFromOwners(place)
+                place.wake()
+            }
+        }
+
+        private mutating func removeFromOwners(_ place: Place) {
+            owners[place.owner]?.remove(place.arrival)
+            if owners[place.owner]?.isEmpty == true { owners[place.owner] = nil }
         }
 
         /// Removes a waiter. Only the first waiter watches the lock, so it must wake its successor when it leaves.
@@ -78,6 +101,7 @@ final class LockQueues: Sendable {
             guard places[place.arrival]?.isSame(as: place) == true else { return }
             places[place.arrival] = nil
             if let name = place.name { calls[name] = nil }
+            removeFromOwners(place)
             guard ranks.first == place.rank else { return _ = ranks.remove(at: index(of: place.rank)) }
             ranks.removeFirst()
             // An ArraySlice retains its removed elements. Copy it to free them.
@@ -86,7 +110,7 @@ final class LockQueues: Sendable {
         }
     }
 
-    enum Standing { case first, behind, replaced }
+    enum Standing { case first, behind, replaced, withdrawn }
 
     private let queues = Mutex<[[UInt8]: Queue]>([:])
     private let isEmpty = Atomic(true)
@@ -115,11 +139,17 @@ final class LockQueues: Sendable {
 
     func standing(of place: Place, for key: [UInt8]) -> Standing {
         queues.withLock { queues in
-            guard let queue = queues[key], queue.places[place.arrival]?.isSame(as: place) == true else {
+            guard let queue = queues[key], let queued = queue.places[place.arrival], queued.isSame(as: place) else {
                 return .replaced
             }
+            if queued.isWithdrawn { return .withdrawn }
             return queue.ranks.first == place.rank ? .first : .behind
         }
+    }
+
+    /// Ends the waits that an owner's Delete withdraws. The caller must hold the shard's lock.
+    func apply(_ withdrawal: LockWithdrawal, of owner: LockOwnerID, for key: [UInt8]) {
+        queues.withLock { $0[key]?.apply(withdrawal, of: owner) }
     }
 
     func leave(_ place: Place, for key: [UInt8]) {

@@ -48,6 +48,9 @@ final class LockWaiter: Waiter {
         place = LockQueues.Place(
             ticket: loop.node.lockTicket(lock.ticket, for: lock.key, of: frame.caller).time,
             call: loop.node.ablations.contains(.lockRetry) ? .none : lock.callerID.owned(by: frame.callOwner),
+            owner: lock.key.withUnsafeBytes { key in
+                lock.owner.withUnsafeBytes { LockOwnerID(key: key, owner: $0, loop.pool) }
+            },
             waitEnd: isForwarded ? waitEnd : min(waitEnd, latestEnd),
             mailbox: room.mailbox,
             waiter: 0
@@ -71,6 +74,7 @@ final class LockWaiter: Waiter {
         if now >= deadline ?? place.waitEnd + NodeRequest.defaultTimeout, !loop.node.ablations.contains(.writeAge) {
             return refuse(Refusal.expired(shard: shard).error(method: .lock, node: loop.node))
         }
+        if standing == .withdrawn { return execute(false, now: now) }
         let isFirst = standing == .first
         var expiresAt = obstacle(isFirst: isFirst, now: now)
         guard expiresAt != nil, interruption == nil, now < place.waitEnd else { return execute(isFirst, now: now) }
@@ -115,7 +119,7 @@ final class LockWaiter: Waiter {
         var frame = self.frame
         if let deadline { frame.setTimeLeft(deadline.milliseconds(since: now)) }
         room.remove(self)
-        service.execute(request, frame, of: shard, hasTurn: isFirst, now: now)
+        service.execute(request, frame, of: shard, from: place, hasTurn: isFirst, now: now)
         queues.leave(place, for: lock.key)
     }
 

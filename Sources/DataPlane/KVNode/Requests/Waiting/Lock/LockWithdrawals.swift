@@ -1,0 +1,91 @@
+import KVCore
+import KVStorage
+import Synchronization
+
+/// Identifies one owner of one lock, by a keyed hash of both.
+struct LockOwnerID: Hashable, Sendable {
+    private let hash: UInt64
+
+    init(key: UnsafeRawBufferPointer, owner: UnsafeRawBufferPointer, _ pool: MemoryPool) {
+        hash = (pool.hash(key) &* 0x9E37_79B9_7F4A_7C15) ^ pool.hash(owner)
+    }
+}
+
+/// A Delete whose condition names a lock's owner. It withdraws the Locks that this owner began earlier (rule L4 of
+/// docs/replication.md).
+struct LockWithdrawal: Sendable {
+    let call: CallID
+    /// Whether the owner held the lock.
+    let hasReleased: Bool
+
+    /// Whether it also covers a Lock whose id has the same time. Its response is then a `DelayedResponse`.
+    var coversSameMillisecond: Bool { !hasReleased && call.isStandalone }
+
+    /// Whether to keep it for a Lock that arrives later. The release of a client that numbers its calls is not kept,
+    /// because the shard refuses the calls that such a client has closed (S5).
+    var needsRecord: Bool { !hasReleased || call.isStandalone }
+
+    /// Whether the other call began first, or nil if the ids do not tell. The times of two series are not comparable,
+    /// because different nodes may have assigned them.
+    func covers(_ other: CallID) -> Bool? {
+        if call.isStandalone, other.isStandalone {
+            return other.began < call.began || other.began == call.began && coversSameMillisecond
+        }
+        return other.client == call.client ? other.number < call.number : nil
+    }
+}
+
+/// A node's recent withdrawals, by which it recognizes a Lock that its owner's Delete has overtaken.
+final class LockWithdrawals: Sendable {
+    /// How many of the latest cancelled waits are always kept. The same number of releases is kept separately, because
+    /// they are much more frequent.
+    static let capacity = 3000
+
+    private struct Generations {
+        private var newer: [LockOwnerID: LockWithdrawal] = [:]
+        private var older: [LockOwnerID: LockWithdrawal] = [:]
+
+        func covers(_ call: CallID, of owner: LockOwnerID) -> Bool {
+            (newer[owner] ?? older[owner])?.covers(call) == true
+        }
+
+        mutating func record(_ withdrawal: LockWithdrawal, of owner: LockOwnerID) {
+            // A delayed retry of an earlier Delete must not replace a later one.
+            if covers(withdrawal.call, of: owner) { return }
+            if newer.count >= LockWithdrawals.capacity {
+                swap(&newer, &older)
+                newer.removeAll(keepingCapacity: true)
+            }
+            newer[owner] = withdrawal
+        }
+    }
+
+    private let recent = Mutex((cancellations: Generations(), releases: Generations()))
+    /// The latest start time of any recorded Delete. Most Locks began later, and need no lookup.
+    private let newestBegan = Atomic<UInt64>(0)
+
+    /// Records a withdrawal. The caller must hold the shard's lock, as it did to execute the Delete.
+    func record(_ withdrawal: LockWithdrawal, of owner: LockOwnerID) {
+        newestBegan.max(withdrawal.call.began, ordering: .relaxed)
+        recent.withLock { recent in
+            if withdrawal.hasReleased {
+                recent.releases.record(withdrawal, of: owner)
+            } else {
+                recent.cancellations.record(withdrawal, of: owner)
+            }
+        }
+    }
+
+    /// Whether the owner has withdrawn the Lock with this id.
+    @inline(__always)
+    func covers(_ call: CallID, of owner: @autoclosure () -> LockOwnerID) -> Bool {
+        guard call.began <= newestBegan.load(ordering: .relaxed) else { return false }
+        let owner = owner()
+        return recent.withLock { $0.cancellations.covers(call, of: owner) || $0.releases.covers(call, of: owner) }
+    }
+}
+
+extension CallID {
+    /// Whether the id belongs to no series, like a `request_id`. Only its time orders it among its caller's calls.
+    fileprivate var isStandalone: Bool { firstOpen == 0 && !isNone }
+}
