@@ -64,7 +64,7 @@ package enum Refusal: Error {
     case tooManyMessages(database: Int)
     /// The write must be durable, but too many of the members' disks have failed.
     case diskFails(shard: Int)
-    /// The members' disks have room only for writes that shrink the records.
+    /// The members' disks have room only for writes that do not grow the records.
     case disksNearlyFull(shard: Int)
     /// Too much memory is taken by writes and answers that wait for other replicas, or by forwarded requests.
     case overloaded

@@ -25,6 +25,8 @@ package final class Interpreter {
 
     /// The command that has taken the most time in the last Run, until the owner resets it.
     @exclusivity(unchecked) package var costliest: CommandSubject?
+    /// Whether a script has run since the caller last reset this.
+    @exclusivity(unchecked) package var hasRunScript = false
 
     let scripts: (any ScriptRunner)?
     package let budget: WorkBudget

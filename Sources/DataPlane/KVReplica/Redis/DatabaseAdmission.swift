@@ -16,8 +16,8 @@ struct DatabaseAdmission {
         published = replica.retention.published
     }
 
-    /// Checks a write against the limits of its databases, and takes out of `totals` what the node's limit does not
-    /// apply to.
+    /// Checks a write against the limits of its databases, and takes out of `totals` the growth that is admitted
+    /// even if the memory or the disks are full.
     @inline(never)
     func admit(_ draft: borrowing Draft, _ totals: inout Draft.Totals) throws(Refusal) {
         let growth = DatabaseGrowth(draft)
@@ -43,8 +43,11 @@ struct DatabaseAdmission {
         if growth.messages > 0 || growth.scripts > 0 || growth.isRelease { totals.leavesLimitToStore = false }
     }
 
+    /// Whether the shard's records may not grow, for lack of memory or of disk space.
+    private var isShardFull: Bool { role.isFull || role.lacksDiskRoom || !settings.budget.hasRoomForRecords }
+
     private func isNearlyFull(_ database: Int, after growth: DatabaseGrowth) -> Bool {
-        if role.isFull || role.fullDatabases >> database & 1 == 1 || !settings.budget.hasRoomForRecords { return true }
+        if isShardFull || role.fullDatabases >> database & 1 == 1 { return true }
         let limit = settings.cluster.limit(ofDatabase: database)
         return limit > 0 && settings.databases.dataBytes(of: database) + growth.live[database] > limit
     }
@@ -57,9 +60,7 @@ struct DatabaseAdmission {
         if RedisPartition(ofRecord: draft.item(at: 0).key)?.isSharded == true { throw .databaseFull(database) }
     }
 
-    var messageAllowance: Int {
-        settings.databases.messageAllowance(isNodeFull: role.isFull || !settings.budget.hasRoomForRecords)
-    }
+    var messageAllowance: Int { settings.databases.messageAllowance(isNodeFull: isShardFull) }
 
     /// Whether a database can publish so much. It can, unless dropping its older messages does not make room.
     private func admits(messageBytes growth: Int, in database: Int) -> Bool {

@@ -69,6 +69,7 @@ package final class RunExecutor {
     package func decode(_ payload: Bytes, from caller: Caller) throws(Refusal) {
         current = nil
         interpreter.costliest = nil
+        interpreter.hasRunScript = false
         decoder.reset(firstPayloadBytes: payload.count)
         guard let request = RunRequest.Borrowed(payload, decoder) else { throw .malformed }
         guard table.settings.routing.hashTags || table.shardCount == 1 else {
@@ -135,6 +136,7 @@ package final class RunExecutor {
             }
         }
         draft = try keyspace.result()
+        draft.hasRunScript = interpreter.hasRunScript
         draft.returnBytes(replies.bytes, in: response)
         if request.withVersion { response.version = draft.version }
         return keyspace.newestVersionRead

@@ -68,6 +68,11 @@ extension ShardReplica {
     private static var smallResponseBytes: Int { 1024 }
     /// Uncommitted writes up to this total size never cause backpressure from the disk.
     private static var minBackpressureBytes: Int { 1 << 20 }
+    /// How many bytes of values a write that frees nothing may add to the log of a nearly full disk. This is enough
+    /// for a lock's owner, a counter or a notification.
+    private static var maxRewrittenBytes: Int { 256 }
+    /// The same for a script. Releasing a shared or reentrant lock rewrites a collection, or some of its pages.
+    private static var maxBytesRewrittenByScript: Int { 16 << 10 }
     /// How many version numbers at the end of each view are not available to writes.
     private static var reservedVersionCount: UInt32 { 1 << 24 }
 
@@ -125,9 +130,11 @@ extension ShardReplica {
     ) throws(Refusal) {
         let renews = !hasJoiningReplica || !keeps(.wholeRecords)
         var totals = draft.totals(response, renews: renews)
-        if role.lacksDiskRoom, totals.growth >= 0, draft.writesValue { throw .disksNearlyFull(shard: shard) }
         let isSingleKey = draft.count == 1
         try applyRedisDatabaseLimits(to: draft, &totals)
+        if role.lacksDiskRoom, !fitsNearlyFullDisks(draft, growth: totals.growth) {
+            throw .disksNearlyFull(shard: shard)
+        }
         if let refusal = refusal(of: &totals) {
             // A change of deadline is normally replicated without the value (`renews`), but a joining replica may lack
             // the value and must be sent it. If the entry is too large only for that reason, report "not ready",
@@ -298,6 +305,17 @@ extension ShardReplica {
         }
         // The store may still have a free block.
         return totals.leavesLimitToStore ? nil : .memoryFull
+    }
+
+    /// Whether nearly full disks admit a write (R17). As with full memory, it must not grow the records, apart from
+    /// what `DatabaseAdmission` has exempted from `growth`. Unless it frees something, it must not overwrite large
+    /// values either, because that would fill the log, whose remaining room is for deletes.
+    @inline(never)
+    private func fitsNearlyFullDisks(_ draft: borrowing Draft, growth: Int) -> Bool {
+        if growth != 0 { return growth < 0 }
+        if draft.deletesValue { return true }
+        let limit = draft.hasRunScript ? Self.maxBytesRewrittenByScript : Self.maxRewrittenBytes
+        return draft.rewrittenBytes <= limit
     }
 
     /// Whether there is memory for another unreplicated entry, and a version number for it in the current view.

@@ -1,5 +1,6 @@
 import CKeyValueProto
 import KVCore
+import KVRedisKeys
 import KVStorage
 import KVWire
 
@@ -94,6 +95,8 @@ package struct Draft {
     /// Whether the call is a Run that has published a message, stored a script or a page, or deleted a key. A full
     /// node may then have to admit it although it grows (see `DatabaseBudget`).
     var mayUseAllowances = false
+    /// Whether the call is a Run that has executed a script.
+    var hasRunScript = false
     /// Whether the write names its key events itself. Otherwise the replica derives them from the records.
     var namesEvents = false
 
@@ -298,12 +301,23 @@ package struct Draft {
         Response.fixedBytes * (1 + response.pointer.pointee.n_results) + returnedBytes
     }
 
-    /// Whether the call does more than delete keys and change their times to live.
-    var writesValue: Bool {
+    /// Whether the call deletes a record that had a value.
+    var deletesValue: Bool {
         for index in 0..<count where items[index].isWritten {
-            if items[index].hasValue, items[index].storedVersion.isNone { return true }
+            if items[index].hadValue, !items[index].hasValue { return true }
         }
         return false
+    }
+
+    /// The total size of the call's new values, except for those that shrink, and for Redis scripts, which are stored
+    /// only once.
+    var rewrittenBytes: Int {
+        var bytes = 0
+        for index in 0..<count where items[index].isWritten && items[index].storedVersion.isNone {
+            let item = item(at: index)
+            if item.growth >= 0, RecordGroup(ofRecord: item.key)?.kind != .script { bytes += item.value.count }
+        }
+        return bytes
     }
 
     /// Whether the response has stored values that the entry refers to instead of carrying them.
