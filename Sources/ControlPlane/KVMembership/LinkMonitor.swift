@@ -121,6 +121,8 @@ struct LinkMonitor: Sendable {
     /// The minimum response delay at which a peer counts as slow. Its delay must also be at least four times the median
     /// of all peers.
     private static let slowMilliseconds: UInt64 = 20
+    /// How long Linux retransmits unacknowledged bytes by default before it closes their connection, rounded up.
+    private static let retransmissionMilliseconds: UInt64 = 16 * 60_000
 
     private let times: ReplicationTimes
     private let disabled: Ablations
@@ -548,6 +550,13 @@ struct LinkMonitor: Sendable {
     var silentNodes: [(node: String, since: MonotonicTime, isRefused: Bool)] {
         links.filter { $0.isCalled && (!isAnswering($0) || isDown($0)) }
             .map { ($0.node, max($0.contactAt, $0.knownSince), $0.isRefused) }
+    }
+
+    /// The nodes that no longer get heartbeats, but whose old requests may still arrive, each with the time of its last
+    /// answer. For example, the planner removes a node from the shard map while it is cut off.
+    var departedNodes: [(node: String, since: MonotonicTime)] {
+        links.filter { !$0.isCalled && now < max($0.heardAt, $0.requestReceivedAt) + Self.retransmissionMilliseconds }
+            .map { ($0.node, max($0.contactAt, $0.knownSince)) }
     }
 
     /// The peers of the shard map, without their shards.

@@ -308,7 +308,7 @@ package struct MembershipStatus: Sendable {
     /// The other nodes whose requests may be held up, each with the time of its last answer.
     package var silentNodes: [String: MonotonicTime] {
         let silent = links.silentNodes.filter { !links.getsAnswers($0.node, from: known.node) }
-        return Dictionary(uniqueKeysWithValues: silent.map { ($0.node, $0.since) })
+        return Dictionary(uniqueKeysWithValues: silent.map { ($0.node, $0.since) } + links.departedNodes)
     }
 
     /// Whether this node's own network may be at fault: it hears no majority, and cannot serve. A host that refuses a

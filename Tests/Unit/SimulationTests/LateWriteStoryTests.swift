@@ -1,5 +1,6 @@
 import KVCore
 import KVMembership
+import KVShardMap
 import KVWire
 import Simulation
 import Testing
@@ -135,6 +136,26 @@ import Testing
                 cluster.mendAll()
             }
             #expect(late == (rule == nil ? [] : kinds), story.log)
+            expectTrust(in: writer, story)
+        }
+
+        /// The primary sends no heartbeats to a node that has left the shard map, but its writes are still in transit.
+        @Test(arguments: [nil, Ablation.absences])
+        func aPrimaryDiscardsHeldWritesOfARemovedNode(without rule: Ablation?) throws {
+            let story = try Story(all, without: rule)
+            let cluster = story.cluster
+            let writer = LateWriter(cluster)
+            let remainingNodes = story.map.nodes.filter { $0.key != "n3" }
+            let smallerMap = try ShardMap(numShards: 1, nodes: remainingNodes, members: [1: ["n1", "n2"]])
+            cut("n3", from: ["n1", "n2"], in: cluster)
+            let late = executedKinds(of: writer, at: "n3", in: story) {
+                story.waitForMembers(["n1", "n2"])
+                cluster.publish(smallerMap)
+                cluster.run(milliseconds: 2 * absenceMilliseconds)
+                cluster.mendAll()
+            }
+            #expect(late == (rule == nil ? [] : kinds), story.log)
+            cluster.publish(story.map)
             expectTrust(in: writer, story)
         }
 
