@@ -133,11 +133,18 @@ package final class MemoryBudget: Sendable {
     var maxSnapshotBytes: Int { min(256 << 20, workingBytes / 4) }
     package var maxForwardedBytes: Int { min(256 << 20, workingBytes / 8) }
 
-    /// Whether tombstones take more memory than is left for records. They are then removed as soon as that is safe
-    /// (rule R11 of docs/replication.md).
-    package var hasCrowdedTombstones: Bool {
-        pool.limitBytes > 0 && pool.tombstoneBytes > max(0, pool.limitBytes - pool.allocatedBytes)
+    /// The bytes that are left for records, minus a reserve for the writes that arrive while background work frees
+    /// memory. It is `Int.max` if there is no limit.
+    package var spareRecordBytes: Int {
+        let limit = pool.limitBytes
+        guard limit > 0 else { return .max }
+        let reserve = min(limit / 8, max(limit / 32, 2 << 20))
+        return max(0, limit - reserve - pool.allocatedBytes)
     }
+
+    /// Whether tombstones take more memory than the records can spare. They are then removed as soon as that is safe
+    /// (rule R11 of docs/replication.md).
+    package var hasCrowdedTombstones: Bool { pool.tombstoneBytes > spareRecordBytes }
 
     /// Whether records and tombstones take over half of their limit.
     package var isHalfFull: Bool { pool.limitBytes > 0 && pool.allocatedBytes > pool.limitBytes / 2 }

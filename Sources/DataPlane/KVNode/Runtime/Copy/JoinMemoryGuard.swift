@@ -30,10 +30,7 @@ final class JoinMemoryGuard: Sendable {
     }
 
     /// Whether the records leave no more room than the writes need that arrive during an eviction.
-    private var isShort: Bool {
-        let limit = node.pool.limitBytes
-        return limit > 0 && node.pool.allocatedBytes >= limit - min(limit / 8, max(limit / 32, 2 << 20))
-    }
+    private var isShort: Bool { node.budget.spareRecordBytes == 0 }
 
     private var isOverLimit: Bool { node.pool.allocatedBytes > node.pool.limitBytes }
 
