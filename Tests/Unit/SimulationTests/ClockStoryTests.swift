@@ -120,6 +120,30 @@ import Testing
         #expect(cluster.run(atMost: 8000) { cluster.get("lock", on: "n1") == "value" })
     }
 
+    /// The monotonic clock of n1 gains 72 s. Without a majority, n1 cannot tell that from a step of its wall clock.
+    @Test func aCutoffFromADriftedClockIsLoweredButStillCoversLostCalls() throws {
+        let story = try Story(["n2"], others: ["n1", "n3", "n4"], isLocal: true) {
+            $0.clocks["n1"] = MachineClock(pace: 1020)
+        }
+        let cluster = story.cluster
+        let node = try #require(cluster.processes["n1"]?.node)
+        for name in ["n3", "n4"] { cluster.crash(name) }
+        cluster.sleep(3_600_000)
+        cluster.run(milliseconds: 3000)
+        let lostCall = story.request("key", "old")
+        #expect(cluster.write(lostCall, on: "n2") == "done")
+        cluster.crash("n2")
+        cluster.publish(try makeMap([["n1"]]))
+        story.waitForMembers(["n1"])
+        #expect(cluster.run(atMost: 5000) { node.observedReplica(of: 1).callCutoff > cluster.now + 60_000 }, story.log)
+
+        for name in ["n2", "n3"] { cluster.start(name) }
+        cluster.run(milliseconds: 20_000)
+        #expect(cluster.write(story.request("key", "new", client: 2), on: "n1") == "done")
+        #expect(cluster.write(lostCall, on: "n1").contains("began_ms"))
+        #expect(cluster.get("key", on: "n1") == "new")
+    }
+
     /// The monotonic clock loses 12 s. If that counted as a jump of the time, a restart would add it to each deadline.
     @Test func driftDuringALongSleepDelaysNoExpiry() throws {
         let (cluster, _) = try makeCluster([["n1"]], ["n1"]) {

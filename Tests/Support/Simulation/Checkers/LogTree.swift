@@ -40,6 +40,8 @@ struct LogTree {
         var state: State
         /// The deduplication table's cutoff after the entries of its replication log (S5).
         var callCutoff: UInt64 = 0
+        /// The lowest value to which a replica may correct that cutoff.
+        var lastingCutoff: UInt64 = 0
         var call = CallID.none
         /// Only for a root without a previous entry: the newest version that may have removed each key by then.
         var removals = State()
@@ -78,12 +80,20 @@ struct LogTree {
 
     // MARK: Growing
 
+    /// The part of an entry's cutoff that no replica may undo. A primary that is unsure of the time uses the latest
+    /// possible one, and each replica lowers a cutoff that turns out to be over 30 s ahead. The result must still cover
+    /// the earlier calls, which were at most 5 s ahead (S5).
+    private static func lastingCutoff(of entry: ObservedEntry, now: UInt64) -> UInt64 {
+        entry.callCutoff > now + 30_000 ? now + 5000 : entry.callCutoff
+    }
+
     /// - Returns: the violation, or nil if the entry is valid.
     mutating func append(_ observed: ObservedEntry, now: UInt64) -> String? {
         guard let previous = entries[observed.previous] else { return "follows an entry that no primary appended" }
         guard entries[observed.version] == nil else { return "has the version of another entry" }
         var entry = Entry(previous: observed.previous, logStart: previous.logStart, time: now, state: previous.state)
         entry.callCutoff = max(previous.callCutoff, observed.callCutoff)
+        entry.lastingCutoff = max(previous.lastingCutoff, Self.lastingCutoff(of: observed, now: now))
         entry.call = observed.call
         for record in observed.records {
             let key = index(of: record.key)

@@ -162,7 +162,7 @@ final class ShardChecker {
             return
         }
         let cutoff = node.observedReplica(of: shard).callCutoff
-        guard cutoff < entry.callCutoff else { return }
+        guard cutoff < entry.lastingCutoff else { return }
         fail(.lowCallCutoff, "has the call cutoff \(entry.callCutoff), but its new member \(member.node) has \(cutoff)")
     }
 
