@@ -107,6 +107,7 @@ class Incidents:
             commands = [f"SET {SECRET}{number} {10_000 * 'v'}" for number in range(200)]
             eventually("writes are refused", lambda: wire.ask(*commands).count("-OOM") > 20)
         self.browser.wait_for("#databases .critical", "Database 3")
+        self.browser.wait_for("#problems .critical", "database 3 has reached its memory limit")
         self.browser.wait_for(".tile.errors", "Redis port", "OOM")
         return self.shown(".is-problem.ongoing .text", "database 3 has reached its memory limit")
 

@@ -23,7 +23,9 @@ def test_an_overdue_failover_is_logged_and_shown() -> None:
         cluster.etcd.kill(*cluster.etcd.addresses)
         cluster.kill("n1")
         eventually("n2 logs it", lambda: "the failover from n1 is overdue" in cluster.nodes["n2"].process.errors)
-        assert ["n1"] in [problem["nodes"] for problem in cluster.problems("failover_overdue")]
+        assert (["n1"], "critical") in [
+            (each["nodes"], each["severity"]) for each in cluster.problems("failover_overdue")
+        ]
         cluster.etcd.start(*cluster.etcd.addresses)
         eventually("the report goes", lambda: not cluster.problems("failover_overdue"))
 

@@ -73,6 +73,39 @@ def test_a_limit_stops_only_the_new_data_of_its_database(small: Cluster, databas
         client.flushdb()
 
 
+def test_a_database_that_refuses_writes_is_critical_but_blocks_no_restart(small: Cluster) -> None:
+    def exit_code() -> int:
+        with small.launch("status") as status:
+            return status.finish()
+
+    with connect(small, db=9) as client:
+        small.run("redis", "limit", 9, "1MiB")
+        # Three values fit, and fill the database to only 80%.
+        for number in range(3):
+            client.set(str(number), bytes(280_000))
+        assert not small.problems("database_full")
+        with pytest.raises(redis.exceptions.OutOfMemoryError):
+            client.set("3", bytes(280_000))
+        assert [problem["severity"] for problem in small.problems("database_full")] == ["critical"]
+        assert exit_code() == 3
+        node = small.nodes["n1"]
+        series = b'kind="database_full",severity="critical"'
+        eventually("the metrics show it", lambda: series in fetch(node.admin_url("/metrics")))
+        assert not json.loads(fetch(node.admin_url("/status.json")))["ready"]
+        nodes = small.nodes.values()
+        eventually("it is logged", lambda: any("database 9 has reached" in each.process.errors for each in nodes))
+
+        small.wait_ready()
+        for each in nodes:
+            assert fetch(each.admin_url("/readyz")).startswith(b"ready")
+            assert "may stop" in small.run("node", "may-stop", each.name)
+
+        client.delete("0")
+        assert not small.problems("database_full") and exit_code() == 0
+        small.run("redis", "limit", 9, "none")
+        client.flushdb()
+
+
 def test_leases_are_renewed_and_released_far_above_a_lowered_limit(small: Cluster) -> None:
     leases = [f"lease {number:020}" for number in range(1000)]
     with connect(small, db=7) as client:

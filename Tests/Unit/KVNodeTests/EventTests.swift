@@ -74,6 +74,26 @@ import Testing
         #expect(scene.lines() == ["\(start); stood still; was out for 2.0 s"])
     }
 
+    @Test func aStallReplacesEventsThatBlameTheNetwork() {
+        var scene = Scene()
+        scene.note(NodeEvent(.network, at: "n3", topic: "n1", "late messages"))
+        let start = scene.now
+        scene.failOver { _ in }
+        #expect(scene.lines().count == 2 && scene.lines()[0].contains("one of its links failed"))
+        scene.logs["n1"]?.note(NodeEvent(.stall, at: "n1", "stood still"), from: start, to: scene.now)
+        #expect(scene.lines()[0].hasPrefix("n2: was dropped while n1 stalled; 256 shards failed over"))
+        #expect(scene.lines().dropFirst() == ["n1: stood still"])
+    }
+
+    @Test func onlySustainedRefusalsAreAProblem() {
+        var window = RefusalWindow()
+        let verdicts = [1000, 1001, 1002, 1003, 1004, 1004, 1004].map { total in
+            window.record(total: total)
+            return window.isSustained
+        }
+        #expect(verdicts == [false, false, false, false, true, true, false])
+    }
+
     @Test func aShutdownIsNoFailoverEvenIfNoHeartbeatToldOfIt() {
         var scene = Scene()
         scene.failOver { ($0.isSilent, $0.hasExited, $0.hasResigned) = (true, true, true) }

@@ -93,6 +93,36 @@ import Testing
         )
     }
 
+    @Test(arguments: ["stall", "overload"]) func aBusyNodeExplainsOnlyItsOwnUnstableLinks(kind: String) throws {
+        var cluster = try ObservedCluster(nodes: 3)
+        cluster.statuses["n2"]?.events = [EventReport(kind: kind, node: "n2", ageMilliseconds: 8000)]
+        #expect(cluster.lines == [])
+        cluster.observe("n2", at: "n3") { $0.isUnstable = true }
+        #expect(cluster.status.problems.map(\.kind) == [.nodeSlow] && cluster.status.problems[0].nodes == ["n2"])
+        cluster.observe("n1", at: "n3") { $0.isUnstable = true }
+        #expect(cluster.status.problems.map(\.kind) == [.linkUnstable, .nodeSlow])
+        cluster.statuses["n2"]?.events[0].ageMilliseconds = 60_000
+        #expect(cluster.status.problems.map(\.kind) == [.linkUnstable])
+    }
+
+    @Test func onlyACurrentStallExplainsALinkThatIsDown() throws {
+        var cluster = try ObservedCluster(nodes: 3)
+        cluster.cut(["n1"], from: ["n2", "n3"])
+        cluster.wait("n1", for: ["n2", "n3"])
+        cluster.statuses["n1"]?.events = [EventReport(kind: "stall", node: "n1", ageMilliseconds: 1000)]
+        #expect(cluster.lines.count == 2 && !cluster.lines.contains { $0.contains("network") })
+        cluster.statuses["n1"]?.events[0].ageMilliseconds = 8000
+        #expect(cluster.status.problems.map(\.kind) == [.linkDown, .shardsWait])
+    }
+
+    @Test func aWaitIsCriticalIfNoNodeServesTheShard() throws {
+        var cluster = try ObservedCluster(nodes: 2)
+        cluster.wait("n1", for: ["n2"])
+        #expect(cluster.status.problems.map(\.severity) == [.warning])
+        cluster.wait("n2", for: ["n1"])
+        #expect(cluster.status.problems.map(\.severity) == [.critical, .critical])
+    }
+
     @Test func aNodeIsPausedOrHasEnded() throws {
         let replace = "replace it: shardkv node replace n2 NEW --address HOST:PORT"
         let summary = "n2 does not answer, and 1 shard lacks a replica"
