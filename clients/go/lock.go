@@ -170,13 +170,14 @@ func (l *Lock) acquire(ctx context.Context, poll time.Duration) (mayBeGranted bo
 			}
 			sleep(ctx, maxBackoff, nil)
 		case response.ConditionFailed && poll == 0:
-			return false, lockBusy(nil)
+			return mayBeGranted, lockBusy(nil)
 		case response.ConditionFailed:
-			mayBeGranted, busyAt = false, time.Now()
+			// An earlier request with an unknown outcome may still be queued, so mayBeGranted stays as it is.
+			busyAt = time.Now()
 			request.Ticket = response.Ticket
 			if hasDeadline && busyAt.After(lastPoll) {
 				l.client.awaitEnd(ctx)
-				return false, lockBusy(ctx.Err())
+				return mayBeGranted, lockBusy(ctx.Err())
 			}
 		case time.Since(sent) < l.ttl/2:
 			l.token = response.Version

@@ -32,8 +32,16 @@ func (n *fakeNode) Increment(ctx context.Context, request *kvpb.IncrementRequest
 }
 
 func (n *fakeNode) Lock(ctx context.Context, request *kvpb.LockRequest) (*kvpb.WriteResponse, error) {
-	isBusy := string(request.Key) == "busy"
+	isBusy := strings.HasPrefix(string(request.Key), "busy")
 	return &kvpb.WriteResponse{Version: 1, ConditionFailed: isBusy}, n.answer(ctx, request.Call.String())
+}
+
+// Delete reports itself with the id "delete" if the test has asked for that in its key.
+func (n *fakeNode) Delete(ctx context.Context, request *kvpb.DeleteRequest) (*kvpb.DeleteResponse, error) {
+	if !strings.HasSuffix(string(request.Key), "report deletes") {
+		return n.UnimplementedKvServer.Delete(ctx, request)
+	}
+	return &kvpb.DeleteResponse{}, n.answer(ctx, "delete")
 }
 
 func (n *fakeNode) Touch(ctx context.Context, request *kvpb.TouchRequest) (*kvpb.WriteResponse, error) {
@@ -258,6 +266,23 @@ func TestALockWaitThatEndsDuringAPollIsBusyUnlessTheNodeHangs(t *testing.T) {
 		expect(t, errors.Is(err, ErrLocked), isBusy)
 		expect(t, errors.Is(err, ErrUnavailable), !isBusy)
 		expect(t, errors.Is(err, ErrOutcomeUnknown), !isBusy)
+	}
+}
+
+func TestABusyLockWithdrawsAnEarlierRequestWithAnUnknownOutcome(t *testing.T) {
+	var requests, deletes atomic.Int32
+	client := fakeClient(t, func(_ context.Context, id string) error {
+		if id == "delete" {
+			deletes.Add(1)
+		} else if requests.Add(1) == 1 {
+			return refusal(codes.Unknown, "INDETERMINATE")
+		}
+		return nil
+	})
+	// The second wait has no unknown outcome, and needs no Delete.
+	for wait := 0; wait < 2; wait++ {
+		expectError(t, failure(client.TryLock(background, "busy, report deletes", time.Hour)), ErrLocked)
+		expect(t, deletes.Load(), 1)
 	}
 }
 
