@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import secrets
+import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from itertools import cycle
@@ -108,6 +110,23 @@ class WaitingTests(unittest.TestCase):
             store.Delete(kv.DeleteRequest(key=key), timeout=60)
             request = kv.LockRequest(key=key, owner=b"next", ttl_ms=1000, wait_ms=10_000)
             self.assertFalse(store.Lock(request, timeout=60).condition_failed)
+
+    def test_a_cancelled_waiter_with_a_request_id_does_not_get_the_lock(self) -> None:
+        def new_id() -> str:
+            return f"{int(time.time() * 1000):012x}{secrets.token_hex(10)}"
+
+        def lock(key: bytes, owner: bytes) -> kv.LockRequest:
+            return kv.LockRequest(key=key, owner=owner, ttl_ms=600_000, wait_ms=10_000, request_id=new_id())
+
+        for node, store in self.stores.items():
+            key = b"withdrawn at " + node.encode()
+            store.Lock(lock(key, b"first"), timeout=60)
+            waiter = store.Lock.future(lock(key, b"left"))
+            store.Get(kv.GetRequest(key=key), timeout=60)
+            waiter.cancel()
+            for owner in (b"left", b"first"):
+                store.Delete(kv.DeleteRequest(key=key, condition={"value": owner}, request_id=new_id()), timeout=60)
+            self.assertFalse(store.Lock(lock(key, b"next"), timeout=60).condition_failed)
 
 
 class RevokedTokenTests(unittest.TestCase):

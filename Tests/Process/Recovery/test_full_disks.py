@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shutil
 from pathlib import Path
 
 import pytest
-from direct import keys_of
+from direct import keys_of, restart_all, settled_members, three_ports
 from harness import Cluster, Process, eventually
+from harness.callers import RedisCaller
 
 from shardkv import Client, Options, ShardKVError
 
@@ -113,3 +115,55 @@ def test_nodes_restart_on_disks_that_another_program_keeps_full() -> None:
             assert client.get_many(values) == values
             client.set("later", "value")
         assert cluster.problems("records_lost") == []
+
+
+def test_nearly_full_disks_admit_the_releases_of_locks() -> None:
+    delete, publish = "redis.call('del', KEYS[1])", "redis.call('publish', 'waiters', string.rep('released', 20))"
+    publish_much = "redis.call('publish', 'others', string.rep('x', 20000))"
+    readers = [word for number in range(150) for word in (f"{number:040}", 1)]
+    scripts = {
+        "long script": f"{delete} --[[{'comment ' * 1000}]]",
+        "publishes": f"{delete} {publish}",
+        "signals": f"redis.call('lpush', KEYS[2], 1) redis.call('pexpire', KEYS[2], 60000) {delete}",
+        "signals and publishes": f"{delete} redis.call('set', 'woken', 1, 'EX', 60) {publish_much}",
+    }
+    with three_ports(start=False) as cluster:
+        disks = start_on_small_disks(cluster)
+        follower = settled_members(cluster)[1]
+        with RedisCaller(cluster, follower) as client, RedisCaller(cluster, follower) as waiter:
+            for key in (*scripts, "transaction"):
+                assert client.ask("SET", key, "me", "EX", 600).code == "OK"
+            assert client.ask("HSET", "reentrant", "me", 2, *readers).code == "OK"
+            assert client.set("session", "a" * 500).code == "OK"
+            assert waiter.ask("SUBSCRIBE", "waiters").code == "OK"
+            for disk in disks:
+                with (disk / "other").open("wb") as file:
+                    os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(disk).free - (32 << 20))
+            eventually("new data is refused", lambda: client.ask("APPEND", "probe", "x").code == "OOM", pause=0.2)
+
+            for key, script in scripts.items():
+                assert client.ask("SET", key, "me", "XX", "EX", 700).content == "OK"
+                assert client.ask("EVAL", f"{script} return 1", 2, key, "signal").content == 1
+            assert waiter.answer().content == [b"message", b"waiters", b"released" * 20]
+            for words in (["MULTI"], ["DEL", "transaction"], ["PUBLISH", "waiters", "released"]):
+                client.ask(*words)
+            assert client.ask("EXEC").content == [1, 1]
+            sha = client.ask("SCRIPT", "LOAD", "return redis.call('hincrby', KEYS[1], 'me', -1)").content.decode()
+            assert client.ask("EVALSHA", sha, 1, "reentrant").content == 1
+
+            for words in (
+                ["SET", "new", "me", "EX", 600],
+                ["SET", "session", "b" * 500],
+                ["EVAL", publish_much, 0],
+                ["PUBLISH", "waiters", "b" * 2000],
+                ["EVAL", f"{publish} redis.call('set', KEYS[1], 'me')", 1, "new"],
+            ):
+                assert "are nearly full" in str(client.ask(*words).content), words
+
+        cluster.kill()
+        for disk in disks:
+            (disk / "other").unlink()
+        restart_all(cluster)
+        with RedisCaller(cluster, follower) as client:
+            assert client.ask("EXISTS", *scripts, "transaction", "new").content == 0
+            assert client.get("session").content == b"a" * 500

@@ -53,10 +53,10 @@ class Caller(contextlib.ExitStack):
         self._input = self.enter_context(self.socket.makefile("rb"))
 
     def send_get(self, key: str, seconds: float = 30) -> None:
-        self._send_call("Get", field(1, key.encode()), seconds)
+        self.send_call("Get", field(1, key.encode()), seconds)
 
     def send_set(self, key: str, value: str, seconds: float = 30, request_id: bytes = b"") -> None:
-        self._send_call("Set", field(1, key.encode()) + field(2, value.encode()) + field(12, request_id), seconds)
+        self.send_call("Set", field(1, key.encode()) + field(2, value.encode()) + field(12, request_id), seconds)
 
     def answer(self) -> Answer:
         """Waits for the next answer. Raises OSError if the connection ends."""
@@ -73,7 +73,7 @@ class Caller(contextlib.ExitStack):
     def stop_sending(self) -> None:
         socket.socket.shutdown(self.socket, socket.SHUT_WR)
 
-    def _send_call(self, method: str, message: bytes, seconds: float) -> None:
+    def send_call(self, method: str, message: bytes, seconds: float) -> None:
         raise NotImplementedError
 
     def _read(self, count: int) -> bytes:
@@ -97,12 +97,12 @@ class NativeCaller(Caller):
         super().__init__(cluster, cluster.nodes[node].address, token)
         self._id = 0
         self.socket.sendall(b"ShardKV\x02")
-        self._send_call("Authenticate", field(1, self._token.encode()), 60)
+        self.send_call("Authenticate", field(1, self._token.encode()), 60)
         self._expect_login()
 
-    def _send_call(self, method: str, message: bytes, seconds: float) -> None:
+    def send_call(self, method: str, message: bytes, seconds: float) -> None:
         self._id += 1
-        number = {"Get": 0, "Set": SET, "Authenticate": AUTHENTICATE}[method]
+        number = {"Get": 0, "Set": SET, "Delete": 0x02, "Lock": 0x0E, "Authenticate": AUTHENTICATE}[method]
         header = self._HEADER.pack(len(message), self._REQUEST, self._ROUTED, number, self._id, int(1000 * seconds))
         self.socket.sendall(header + message)
 
@@ -175,7 +175,7 @@ class GRPCCaller(Caller):
         header = self._read(9)
         return header[3], self._read(int.from_bytes(header[:3], "big"))
 
-    def _send_call(self, method: str, message: bytes, seconds: float) -> None:
+    def send_call(self, method: str, message: bytes, seconds: float) -> None:
         headers = {":method": "POST", ":scheme": "https", ":path": f"/kv.Kv/{method}", ":authority": "kv"}
         headers |= {"te": "trailers", "content-type": "application/grpc", "authorization": f"Bearer {self._token}"}
         headers |= {"grpc-timeout": f"{int(1000 * seconds)}m"} if seconds else {}

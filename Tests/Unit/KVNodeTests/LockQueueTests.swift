@@ -31,6 +31,11 @@ import Testing
         replicas.settle()
     }
 
+    private func giveUp(_ owner: UInt8, call: CallID) {
+        _ = n1.submit(DeleteRequest(key: [1], call: call, condition: .value([owner])))
+        replicas.settle()
+    }
+
     private var owner: UInt8? { n1.record([1])?.value?.first }
 
     @Test func waitersGetTheLockByTheirTicketsWithoutEntries() throws {
@@ -124,6 +129,85 @@ import Testing
         n1.handler.cancel(left.requestID, of: 1)
         release()
         #expect(left.error?.code == .cancelled && next.response?.isConditionFailed == false && owner == 3)
+    }
+
+    @Test(arguments: [nil, Ablation.lockWithdrawal], [false, true])
+    mutating func aDeleteWithdrawsItsOwnersEarlierLock(without rule: Ablation?, isOvertaken: Bool) {
+        replicas = Replicas(ablations: Ablations(only: rule))
+        _ = send(request(1))
+        let lock = request(2)
+        let queued = isOvertaken ? nil : send(lock)
+        giveUp(2, call: replicas.call())
+        let waiter = queued ?? send(lock)
+        release()
+        guard rule == nil else { return #expect(owner == 2) }
+        #expect(waiter.response?.isConditionFailed == true && owner == nil)
+        #expect(send(request(2)).response?.isConditionFailed == false)
+    }
+
+    @Test func aDeleteWithoutAnIDEndsOnlyItsOwnersWait() {
+        _ = send(request(1))
+        let other = send(request(2))
+        let waiter = send(request(3))
+        giveUp(3, call: .none)
+        #expect(waiter.response?.isConditionFailed == true && other.isWaiting)
+    }
+
+    @Test func aLateRetryOfADeleteDoesNotEndItsOwnersNextWait() {
+        _ = send(request(1))
+        let call = replicas.call()
+        giveUp(2, call: call)
+        let waiter = send(request(2))
+        giveUp(2, call: call)
+        release()
+        #expect(waiter.response?.isConditionFailed == false)
+    }
+
+    @Test func aDeleteThatWithdrawsItsWholeMillisecondIsAnsweredAfterIt() {
+        let server = Server(shardCount: 1)
+        let time = server.world.wall.milliseconds
+        func isGranted(client: UInt64, began: UInt64) -> Bool? {
+            let call = CallID(client: client, number: 0, firstOpen: 0, began: began)
+            let lock = server.submit(LockRequest(key: [1], owner: [1], ttlMilliseconds: 9000, call: call))
+            return lock.response.map { !$0.isConditionFailed }
+        }
+        let call = CallID(client: 1, number: 0, firstOpen: 0, began: time)
+        let delete = server.submit(DeleteRequest(key: [1], call: call, condition: .value([1])))
+        server.now += 1
+        #expect(isGranted(client: 2, began: time) == false && delete.isWaiting)
+        server.now += 1
+        #expect(isGranted(client: 3, began: time + 1) == true && delete.response?.isConditionFailed == true)
+    }
+
+    @Test func otherWaitersDoNotProlongTheDelayOfADelete() {
+        let server = Server(shardCount: 1)
+        for number in 0...600 {
+            let owner = Array("\(number)".utf8)
+            _ = server.submit(LockRequest(key: [2], owner: owner, ttlMilliseconds: 9000, waitMilliseconds: 5000))
+        }
+        for client in UInt64(1)...3 {
+            let call = CallID(client: client, number: 0, firstOpen: 0, began: server.world.wall.milliseconds)
+            let delete = server.submit(DeleteRequest(key: [1], call: call, condition: .value([1])))
+            server.now += 2
+            for timer in server.world.takeTimers() { timer() }
+            _ = server.submit(GetRequest(key: [1]))
+            #expect(delete.response?.isConditionFailed == true)
+        }
+    }
+
+    @Test func withdrawalsAreBoundedAndReleasesDoNotEvictCancellations() {
+        let withdrawals = LockWithdrawals()
+        let delete = CallID(client: 1, number: 0, firstOpen: 0, began: 2)
+        let lock = CallID(client: 2, number: 0, firstOpen: 0, began: 1)
+        func id(_ number: Int) -> LockOwnerID {
+            withUnsafeBytes(of: number) { LockOwnerID(key: $0, owner: $0, n1.handler.loop.pool) }
+        }
+        let last = 2 * LockWithdrawals.capacity + 1
+        for number in 0...last {
+            withdrawals.record(LockWithdrawal(call: delete, hasReleased: number > 0), of: id(number))
+        }
+        let kept = [0, 1, last - LockWithdrawals.capacity].map { withdrawals.covers(lock, of: id($0)) }
+        #expect(kept == [true, false, true])
     }
 
     @Test func aFormerPrimarySendsItsWaitersOn() {
