@@ -1,0 +1,127 @@
+"""After a stall that is shorter than a write's timeout, a node refuses the writes of clients that have left."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import signal
+import socket
+import ssl
+import struct
+import time
+
+import pytest
+from direct import settled_members, three_ports
+from harness import Cluster, eventually
+from harness.callers import CALLERS, Caller
+from harness.floods import command
+
+STALL_SECONDS = 1.0
+"""Long enough to be dropped, but no longer than the sleep of an idle event loop."""
+
+
+def reset_on_close(link: socket.socket) -> None:
+    link.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+
+
+def leave(caller: Caller, ending: str) -> None:
+    if ending == "half-close":
+        caller.stop_sending()
+    elif ending == "close_notify":
+        caller.socket.setblocking(False)
+        with contextlib.suppress(ssl.SSLWantReadError):
+            caller.socket.unwrap()
+        caller.socket.settimeout(60)
+    else:
+        if ending == "reset":
+            reset_on_close(caller.socket)
+        caller.close()
+
+
+@pytest.mark.waits
+@pytest.mark.parametrize(("place", "threads"), [(0, 4), (1, 1)], ids=["primary", "follower"])
+def test_a_short_hang_undoes_no_write(place: int, threads: int) -> None:
+    with three_ports(options={"threads": threads}) as cluster:
+        members = settled_members(cluster)
+        hung, other = members[place], members[2]
+        survivors = {port: cluster.enter_context(kind(cluster, other)) for port, kind in CALLERS.items()}
+        cases = list(itertools.product(CALLERS, ["close", "reset", "half-close", "close_notify"]))
+        callers = {case: cluster.enter_context(CALLERS[case[0]](cluster, hung)) for case in cases}
+        patient = cluster.enter_context(CALLERS["native"](cluster, hung))
+        worker = cluster.enter_context(CALLERS["redis"](cluster, hung))
+        worker.send("BLPOP", "jobs", 0)
+        for (port, ending), caller in callers.items():
+            assert caller.set(f"{port} {ending}", "new").code == "OK"
+
+        cluster.send(signal.SIGSTOP, hung)
+        time.sleep(0.1)
+        patient.send_set("patient", "1")
+        for (port, ending), caller in callers.items():
+            caller.send_set(f"{port} {ending}", "pending")
+            leave(caller, ending)
+        worker.close()
+        time.sleep(STALL_SECONDS)
+        eventually("the failover is complete", lambda: survivors["redis"].set("probe", "1").code == "OK")
+        for port, ending in cases:
+            assert survivors[port].set(f"{port} {ending}", "paid").code == "OK"
+        assert survivors["redis"].ask("RPUSH", "jobs", "one").content == 1
+        cluster.send(signal.SIGCONT, hung)
+
+        codes = {port: callers[port, "half-close"].answer().code for port in CALLERS}
+        assert patient.answer().code == "OK"
+        settled_members(cluster)
+        assert [case for case in cases if b"paid" not in survivors[case[0]].get(" ".join(case)).content] == []
+        assert survivors["redis"].ask("LLEN", "jobs").content == 1
+        assert codes == {"native": "UNAVAILABLE", "grpc": "UNAVAILABLE", "redis": "TRYAGAIN"}
+
+
+def connect(cluster: Cluster, node: str) -> socket.socket:
+    address = cluster.nodes[node].host, cluster.nodes[node].redis_port
+    return cluster.enter_context(socket.create_connection(address, 60))
+
+
+def send_and_half_close(link: socket.socket, commands: bytes) -> None:
+    """Sends the FIN in the same packet as the last command, so that the node cannot read the command first."""
+    link.sendall(commands, socket.MSG_MORE)
+    link.shutdown(socket.SHUT_WR)
+
+
+def reply_codes(link: socket.socket) -> list[bytes]:
+    with link.makefile("rb") as replies:
+        return [line.split()[0] for line in replies]
+
+
+@pytest.mark.waits
+def test_only_a_stalled_node_refuses_a_client_that_sends_and_closes() -> None:
+    """Runs without TLS, so that a client can also send before the node has accepted its connection."""
+    policy = {"shards": 1, "replicas": 1}
+    with Cluster(1, policy=policy, etcd_members=0, secure=False, redis=True, options={"threads": 4}) as cluster:
+        node = "n1"
+        idle = [connect(cluster, node) for _ in range(4)]
+        time.sleep(1.9)
+        for link in idle:
+            send_and_half_close(link, command("SET", "served", 1) * 300)
+            assert reply_codes(link) == [b"+OK"] * 300
+
+        accepted = [connect(cluster, node) for _ in range(5)]
+        for link in accepted:
+            link.sendall(command("PING"))
+            assert link.recv(7) == b"+PONG\r\n"
+        cluster.send(signal.SIGSTOP, node)
+        time.sleep(0.1)
+        for link in (accepted.pop(), connect(cluster, node)):
+            link.sendall(command("SET", "late", 1))
+            reset_on_close(link)
+            link.close()
+        links = [*accepted, connect(cluster, node)]
+        for link in links:
+            send_and_half_close(link, command("PING") + command("SET", "late", "x" * 100) * 300)
+        time.sleep(STALL_SECONDS)
+        cluster.send(signal.SIGCONT, node)
+        for link in links:
+            assert reply_codes(link) == [b"+PONG"] + [b"-TRYAGAIN"] * 300
+
+        time.sleep(0.5)
+        fresh = connect(cluster, node)
+        send_and_half_close(fresh, command("SET", "served", 2) + command("EXISTS", "late"))
+        assert reply_codes(fresh) == [b"+OK", b":0"]
