@@ -24,6 +24,7 @@ CALLS: dict[type, tuple[int, Any]] = {
     kv.GetRequest: (Method.GET, kv.GetResponse),
     kv.SetRequest: (Method.SET, kv.SetResponse),
     kv.DeleteRequest: (Method.DELETE, kv.DeleteResponse),
+    kv.IncrementRequest: (Method.INCREMENT, kv.WriteResponse),
     kv.TransactRequest: (Method.TRANSACT, kv.WriteResponse),
     kv.GetViewRequest: (Method.GET_VIEW, kv.View),
     kv.ReplicateRequest: (Method.REPLICATE, kv.Receipt),

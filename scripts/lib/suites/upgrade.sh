@@ -65,8 +65,9 @@ if [ "$commit" = $last_release ]; then
     swift build --package-path .build/unsupported --product shardkv "${compiler_options[@]}"
     export SHARDKV_UNSUPPORTED_BINARY=$PWD/.build/unsupported/.build/debug/shardkv
 
-    step "Redis tests with earlier releases"
+    step "tests with earlier releases"
     SHARDKV_BINARY=$new SHARDKV_OLDER_BINARY=$old check scripts/test.sh redis -m upgrade
+    SHARDKV_BINARY=$new SHARDKV_OLDER_BINARY=$old check scripts/test.sh recovery -m upgrade
 fi
 
 step "upgrade and rollback"
