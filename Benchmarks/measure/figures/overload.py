@@ -13,6 +13,10 @@ share of a core in real time. In both cases, a pause replaces fsync.
 
 Calls share 30 connections. A Redis pool has up to 200 with one call each, and drops the calls that find none free. A
 shared Redis connection, here with 500 callers for the capacity, looks like a deep pipeline, which is never shed.
+Its batches grow with the backlog, so its goodput can exceed that capacity. It recovers quickly only from a short
+burst, such as the default of 6 s. After bursts of 10 s, an earlier run took over 15 s to recover.
+
+A gRPC caller resets a stream at its timeout, so *answered late* misses most of the work that is wasted on that port.
 """
 
 from __future__ import annotations
