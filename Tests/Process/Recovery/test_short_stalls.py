@@ -13,8 +13,8 @@ import time
 import pytest
 from direct import settled_members, three_ports
 from harness import Cluster, eventually
-from harness.callers import CALLERS, Caller
-from harness.floods import command
+from harness.callers import CALLERS, Caller, new_request_id
+from harness.floods import command, field
 
 STALL_SECONDS = 1.0
 """Long enough to be dropped, but no longer than the sleep of an idle event loop."""
@@ -73,6 +73,39 @@ def test_a_short_hang_undoes_no_write(place: int, threads: int) -> None:
         assert [case for case in cases if b"paid" not in survivors[case[0]].get(" ".join(case)).content] == []
         assert survivors["redis"].ask("LLEN", "jobs").content == 1
         assert codes == {"native": "UNAVAILABLE", "grpc": "UNAVAILABLE", "redis": "TRYAGAIN"}
+
+
+@pytest.mark.waits
+def test_a_waking_node_grants_no_lock_to_a_waiter_that_has_left() -> None:
+    def send_lock(caller: Caller, key: str, owner: bytes, times: bytes) -> None:
+        caller.send_call("Lock", field(1, key.encode()) + field(2, owner) + times + field(9, new_request_id()), 60)
+
+    # The encoded fields `ttl_ms: 2000`, and `ttl_ms: 60000, wait_ms: 60000`.
+    brief, patient = b"\x18\xd0\x0f", b"\x18\xe0\xd4\x03\x38\xe0\xd4\x03"
+    with three_ports() as cluster:
+        for place in (1, 0):
+            members = settled_members(cluster)
+            hung, holder = members[place], cluster.enter_context(CALLERS["native"](cluster, members[2]))
+            ports = ["native", "grpc"]
+            waiters = {f"{port} {place}": cluster.enter_context(CALLERS[port](cluster, hung)) for port in ports}
+            for key, waiter in waiters.items():
+                send_lock(holder, key, b"holder", patient)
+                assert holder.answer().code == "OK"
+                send_lock(waiter, key, b"waiter", patient)
+            time.sleep(0.2)
+            cluster.send(signal.SIGSTOP, hung)
+            time.sleep(0.1)
+            for key, waiter in waiters.items():
+                # The unread request precedes the end of the connection.
+                waiter.send_get(key)
+                waiter.stop_sending()
+                # The lock expires during the stall, but after any attempt that has already been forwarded.
+                send_lock(holder, key, b"holder", brief)
+                assert holder.answer().code == "OK"
+            eventually("the locks expire", lambda key=key, holder=holder: b"holder" not in holder.get(key).content)
+            cluster.send(signal.SIGCONT, hung)
+            settled_members(cluster)
+            assert [key for key in waiters if b"waiter" in holder.get(key).content] == []
 
 
 def connect(cluster: Cluster, node: str) -> socket.socket:

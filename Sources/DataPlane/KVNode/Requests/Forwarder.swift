@@ -12,7 +12,7 @@ final class ConnectionLiveness: Sendable {
     let hasEnded: Atomic<Bool>
     /// The client has closed its side. It may still read, or may have sent its write to another node by now (S11).
     let hasStoppedSending = Atomic(false)
-    private let probe: (any ConnectionProbe)?
+    let probe: (any ConnectionProbe)?
 
     init(hasEnded: Bool = false, probe: (any ConnectionProbe)? = nil) {
         self.hasEnded = Atomic(hasEnded)
@@ -254,6 +254,7 @@ final class Forwarder: Sendable {
                 }
                 return end(origin, response)
             case .failure(let error) where write.waitEnd != nil && error.reason == .lockIsHeld:
+                if origin.connection?.isClosedByClient == true { return fail(write, origin, error) }
                 var origin = origin
                 origin.attempts = 0
                 return attempt(write, origin)

@@ -98,7 +98,7 @@ final class RequestRouter {
         var lock = lock
         lock.waitMilliseconds = Int(wait)
         lock.ticket = node.lockTicket(lock.ticket, for: lock.key, of: frame.caller).ticket
-        let waiter = ForwardedLock(in: waiting.room)
+        let waiter = ForwardedLock(in: waiting.room, probe: openConnections[frame.connection]?.probe)
         waiting.room.park(waiter, for: frame)
         let timeout = frame.timeoutMilliseconds == 0 ? MonotonicTime.max : now + UInt64(frame.timeoutMilliseconds)
         var origin = loop.responder.origin(of: frame, shard: shard, connection: waiter.liveness, now: now)

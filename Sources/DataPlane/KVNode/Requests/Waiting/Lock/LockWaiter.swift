@@ -133,7 +133,12 @@ final class LockWaiter: Waiter {
 /// Represents a Lock that this node has forwarded to the primary. It tells the forwarder to stop retrying when the wait
 /// is interrupted.
 final class ForwardedLock: Waiter {
-    private(set) var liveness = ConnectionLiveness()
+    private(set) var liveness: ConnectionLiveness
+
+    init(in room: WaitingRoom, probe: (any ConnectionProbe)?) {
+        liveness = ConnectionLiveness(probe: probe)
+        super.init(in: room)
+    }
 
     override func run(now: MonotonicTime, budget: inout Int) {
         if interruption != nil { liveness.hasEnded.store(true, ordering: .relaxed) }
