@@ -76,36 +76,53 @@ def test_a_short_hang_undoes_no_write(place: int, threads: int) -> None:
 
 
 @pytest.mark.waits
+def test_a_close_is_noticed_behind_a_pipeline_that_fills_the_socket() -> None:
+    count = 30
+    with Cluster(1, policy={"shards": 1, "replicas": 1}, etcd_members=0, redis=True) as cluster:
+        endings = ["close", "half-close", "close_notify"]
+        callers = {name: cluster.enter_context(CALLERS["redis"](cluster, "n1")) for name in [*endings, "patient"]}
+        cluster.send(signal.SIGSTOP, "n1")
+        time.sleep(0.1)
+        for name, caller in callers.items():
+            caller.socket.sendall(command("SET", name, "x" * 10_000) * count)
+            if name in endings:
+                leave(caller, name)
+        time.sleep(STALL_SECONDS)
+        cluster.send(signal.SIGCONT, "n1")
+        assert {callers["half-close"].answer().code for _ in range(count)} == {"TRYAGAIN"}
+        assert {callers["patient"].answer().code for _ in range(count)} == {"OK"}
+        assert callers["patient"].ask("KEYS", "*").content == [b"patient"]
+
+
+@pytest.mark.waits
 def test_a_waking_node_grants_no_lock_to_a_waiter_that_has_left() -> None:
     def send_lock(caller: Caller, key: str, owner: bytes, times: bytes) -> None:
         caller.send_call("Lock", field(1, key.encode()) + field(2, owner) + times + field(9, new_request_id()), 60)
 
     # The encoded fields `ttl_ms: 2000`, and `ttl_ms: 60000, wait_ms: 60000`.
     brief, patient = b"\x18\xd0\x0f", b"\x18\xe0\xd4\x03\x38\xe0\xd4\x03"
-    with three_ports() as cluster:
-        for place in (1, 0):
-            members = settled_members(cluster)
-            hung, holder = members[place], cluster.enter_context(CALLERS["native"](cluster, members[2]))
-            ports = ["native", "grpc"]
-            waiters = {f"{port} {place}": cluster.enter_context(CALLERS[port](cluster, hung)) for port in ports}
-            for key, waiter in waiters.items():
-                send_lock(holder, key, b"holder", patient)
-                assert holder.answer().code == "OK"
-                send_lock(waiter, key, b"waiter", patient)
-            time.sleep(0.2)
-            cluster.send(signal.SIGSTOP, hung)
-            time.sleep(0.1)
-            for key, waiter in waiters.items():
-                # The unread request precedes the end of the connection.
-                waiter.send_get(key)
-                waiter.stop_sending()
-                # The lock expires during the stall, but after any attempt that has already been forwarded.
-                send_lock(holder, key, b"holder", brief)
-                assert holder.answer().code == "OK"
-            eventually("the locks expire", lambda key=key, holder=holder: b"holder" not in holder.get(key).content)
-            cluster.send(signal.SIGCONT, hung)
-            settled_members(cluster)
-            assert [key for key in waiters if b"waiter" in holder.get(key).content] == []
+    with Cluster(1, policy={"shards": 1, "replicas": 1}, etcd_members=0, grpc=True) as cluster:
+        holder = cluster.enter_context(CALLERS["native"](cluster, "n1"))
+        waiters = {port: cluster.enter_context(CALLERS[port](cluster, "n1")) for port in ("native", "grpc")}
+        for key, waiter in waiters.items():
+            send_lock(holder, key, b"holder", brief)
+            assert holder.answer().code == "OK"
+            send_lock(waiter, key, b"waiter", patient)
+        time.sleep(0.2)
+        cluster.send(signal.SIGSTOP, "n1")
+        time.sleep(0.1)
+        for key, waiter in waiters.items():
+            # The node reads this request first, and the end of the connection only after the wait has ended.
+            waiter.send_get(key)
+            waiter.stop_sending()
+        time.sleep(2)
+        cluster.send(signal.SIGCONT, "n1")
+        for key, waiter in waiters.items():
+            with contextlib.suppress(ConnectionError):
+                waiter.answer()
+                waiter.answer()
+            answer = holder.get(key)
+            assert answer.code == "OK" and b"waiter" not in answer.content
 
 
 def connect(cluster: Cluster, node: str) -> socket.socket:

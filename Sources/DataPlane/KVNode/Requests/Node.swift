@@ -403,6 +403,9 @@ package final class Node: Sendable {
     /// The latest calls that have kept an event loop busy, oldest first.
     package var expensiveCalls: [SlowCall] { info.slowLog.culprits }
 
+    /// When the last stall ended that was long enough for this node to be dropped, or zero if there was none.
+    package var lastStallEnd: MonotonicTime { stalls.lastStall(now: environment.now).end }
+
     package var flushLatency: LatencyHistogram { log?.flushLatency ?? LatencyHistogram() }
 
     /// How far the disk is behind, not counting the pauses of this process.
