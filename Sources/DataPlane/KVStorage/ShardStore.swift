@@ -67,10 +67,19 @@ public final class ShardStore: Sendable {
     @inlinable
     public var purgeVersion: Version { Version(rawValue: purgeVersionWord.load(ordering: .relaxed)) }
 
-    package func raisePurgeVersion(to version: Version) { purgeVersionWord.max(version.rawValue, ordering: .relaxed) }
+    package func raisePurgeVersion(to version: Version) { updatePurgeVersion { max($0, version.rawValue) } }
 
     /// Records that the store has been given all tombstones above this version.
-    package func lowerPurgeVersion(to version: Version) { purgeVersionWord.min(version.rawValue, ordering: .relaxed) }
+    package func lowerPurgeVersion(to version: Version) { updatePurgeVersion { min($0, version.rawValue) } }
+
+    /// In Swift 6.3, `max` and `min` of `Atomic<UInt64>` compare as signed integers, but a version may use all 64 bits.
+    private func updatePurgeVersion(_ transform: (UInt64) -> UInt64) {
+        while true {
+            let old = purgeVersionWord.load(ordering: .relaxed)
+            let result = purgeVersionWord.compareExchange(expected: old, desired: transform(old), ordering: .relaxed)
+            if result.exchanged { return }
+        }
+    }
 
     /// The store's counters. They are not an atomic snapshot, because the stripes are read one by one.
     package var statistics: ShardStatistics {

@@ -137,6 +137,17 @@ struct MemoryTests {
     }
 
     @Test
+    func purgeVersionUsesAll64Bits() {
+        let store = ShardStore(pool: MemoryPool(hashSeed: 5), stripeCount: 1)
+        let low = Version(view: 1, count: 1)
+        let high = Version(view: 1 << 35, count: 1)
+        for version in [low, high, low] { store.raisePurgeVersion(to: version) }
+        #expect(store.purgeVersion == high)
+        for version in [low, high] { store.lowerPurgeVersion(to: version) }
+        #expect(store.purgeVersion == low)
+    }
+
+    @Test
     func aTombstoneGoesWhenItIsOldAndRemovable() {
         let store = ShardStore(pool: MemoryPool(hashSeed: 5), stripeCount: 1)
         let version = Version(rawValue: 7)
