@@ -65,6 +65,12 @@ package struct Shedding: Equatable {
         timeoutsOfSimple = allSimple ? .max : self.timeouts
     }
 
+    /// - Parameter timeoutsOfSimple: a higher limit for the requests of simple methods, in milliseconds.
+    package init(timeouts: UInt64, timeoutsOfSimple: UInt64) {
+        self.timeouts = UInt32(clamping: timeouts)
+        self.timeoutsOfSimple = UInt32(clamping: max(timeouts, timeoutsOfSimple))
+    }
+
     package static var none: Shedding { Shedding(timeouts: 0) }
 
     /// AppendEntries requests and authentication are never refused, because later requests on their connection depend

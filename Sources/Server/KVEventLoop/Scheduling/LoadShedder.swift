@@ -15,7 +15,7 @@ import KVWire
 /// since the last change of a view counts.
 ///
 /// A refusal costs time too. Once refusals have taken a fifth of the caller's time, each connection gets one turn
-/// for what it has sent, and only the rest is refused. So an overload never leaves a node doing nothing else.
+/// for what it has sent, and only the rest is refused. A connection with a backlog gets no such turn.
 struct LoadShedder {
     /// The caller is overloaded when its requests have been late for this long. The overload ends when they have been
     /// on time for as long.
@@ -23,6 +23,8 @@ struct LoadShedder {
     private static let timeoutFactor: UInt64 = 4
     /// A forwarded request has the timeout of one attempt, which is half of a Redis command's.
     private static let forwardedTimeoutFactor: UInt64 = 2
+    /// Behind a full socket, the client's send buffer holds several times as many requests, whose wait is unmeasured.
+    private static let backlogTimeoutFactor: UInt64 = 10
     private static let maxCreditNanoseconds = 20_000_000
 
     /// The wait after which a simple request of an overloaded caller is refused, however long its timeout. With 0,
@@ -39,6 +41,8 @@ struct LoadShedder {
 
     /// Decides which requests to refuse. Call it before each turn.
     /// - Parameter waited: how long the turn's requests have waited, in milliseconds.
+    /// - Parameter queued: the part of `waited` since the connection asked for a turn. The rest was spent in the
+    ///   socket. It counts only relative to a request's timeout, because a bulk load also fills its socket.
     /// - Parameter isForwarded: whether another node has admitted them. They are then refused only by their timeouts,
     ///   because a refusal would waste that node's work.
     /// - Parameter isUnderWay: whether earlier requests of the same read or backlog have had a turn.
@@ -46,6 +50,7 @@ struct LoadShedder {
     @inline(__always)
     mutating func shedding(
         waited: UInt64,
+        queued: @autoclosure () -> UInt64 = .max,
         isForwarded: Bool = false,
         isUnderWay: Bool = false,
         lastViewChange: @autoclosure () -> LoopTime = .zero,
@@ -62,9 +67,11 @@ struct LoadShedder {
         guard isOverloaded, creditNanoseconds > 0 || isUnderWay else {
             return Shedding(timeouts: waited)
         }
-        let allSimple = counted >= maxWaitMilliseconds && !isForwarded
         let factor = isForwarded ? Self.forwardedTimeoutFactor : Self.timeoutFactor
-        return Shedding(timeouts: max(waited, counted * factor), allSimple: allSimple)
+        let timeouts = max(waited, counted * factor)
+        guard counted >= maxWaitMilliseconds, !isForwarded else { return Shedding(timeouts: timeouts) }
+        if queued() >= maxWaitMilliseconds { return Shedding(timeouts: timeouts, allSimple: true) }
+        return Shedding(timeouts: timeouts, timeoutsOfSimple: counted * Self.backlogTimeoutFactor)
     }
 
     /// Records a turn of the caller.

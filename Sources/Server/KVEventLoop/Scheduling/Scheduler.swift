@@ -280,6 +280,7 @@ struct Scheduler: ~Copyable {
         let waited = time.milliseconds(since: connection.pointee.waitingSince)
         var shedding = caller.state.pointee.shedder.shedding(
             waited: waited,
+            queued: time.milliseconds(since: connection.pointee.schedule.queuedAt),
             isForwarded: connection.pointee.isOfNode,
             isUnderWay: exchange(&connection.pointee.schedule.isUnderWay, with: true) || connection.pointee.hasBacklog,
             lastViewChange: LoopTime(lastViewChange()),

@@ -26,7 +26,8 @@ import Testing
     }
 
     /// Returns the turns in their order.
-    private func run(turns count: Int) -> [(connection: Connection.Pointer, isShedding: Bool)] {
+    private func run(turns count: Int, timeout: UInt32 = 60_000) -> [(connection: Connection.Pointer, isShedding: Bool)]
+    {
         var turns: [(connection: Connection.Pointer, isShedding: Bool)] = []
         while turns.count < count {
             _ = scheduler.beginRound(now: now, polledAt: now)
@@ -36,7 +37,7 @@ import Testing
                     method: .get,
                     requestID: 0,
                     payload: .init(start: nil, count: 0),
-                    call: ClientCall(port: .native, command: 0, connection: 0, timeoutMilliseconds: 60_000),
+                    call: ClientCall(port: .native, command: 0, connection: 0, timeoutMilliseconds: timeout),
                     isRouted: false
                 )
                 turns.append((connection, shedding.refuses(get)))
@@ -91,9 +92,10 @@ import Testing
             scheduler.request(turnFor: flooded, now: LoopTime(now))
         }
         #expect(isOverloaded == hasBacklog)
-        #expect(run(turns: 1).map(\.isShedding) == [hasBacklog])
+        #expect(run(turns: 1, timeout: 2000).map(\.isShedding) == [hasBacklog])
+        #expect(run(turns: 1, timeout: 2100).map(\.isShedding) == [false], "a bulk load with time left is served")
         flooded.pointee.largeFrameReadAt = LoopTime(now)
-        #expect(run(turns: 1).map(\.isShedding) == [false], "the wait behind a large value does not count")
+        #expect(run(turns: 1, timeout: 2000).map(\.isShedding) == [false], "a large value resets the wait")
     }
 
     @Test(arguments: [false, true]) func onlyAuthenticatedNodesGetALargerShare(isAuthenticated: Bool) {
