@@ -16,6 +16,8 @@ struct CopyStatus {
     var bytes = 0
     /// What has last held the copy up since it advanced.
     var obstacle: CopyObstacle?
+    /// Whether only a part of the deduplication table has arrived since the last setback.
+    var hasPartialCalls = false
 
     private var advancedAt: MonotonicTime
     /// How often work had to be repeated, and why and when the last time.
@@ -37,7 +39,10 @@ struct CopyStatus {
         obstacle = nil
     }
 
-    mutating func noteSetback(_ cause: CopyObstacle, now: MonotonicTime) { setbacks = (setbacks.count + 1, cause, now) }
+    mutating func noteSetback(_ cause: CopyObstacle, now: MonotonicTime) {
+        setbacks = (setbacks.count + 1, cause, now)
+        hasPartialCalls = false
+    }
 
     mutating func noteEnd(of error: RPCError?) {
         defer { source = nil }

@@ -135,13 +135,18 @@ struct ShardCopier: Sendable {
     /// Copies the remaining pages of the deduplication table.
     private func copyCalls() async throws(RPCError) {
         var token: [UInt8] = []
-        if let next = try updateReplica({ $0.nextCallPage }), next.source == source { token = next.token }
+        let next = try updateReplica { $0.nextCallPage }
+        if let next, next.source == source { token = next.token }
+        if token.isEmpty {
+            let cause: CopyObstacle = next == nil ? .dropped : .changedSource
+            updateStatus { if $0.hasPartialCalls { $0.noteSetback(cause, now: node.environment.now) } }
+        }
         do {
             repeat { token = try await copyCallPage(at: token) } while !token.isEmpty
         } catch {
             // If the source no longer accepts the token, the next attempt starts at the first page.
             if error.reason == .stalePage || error.code == .invalidArgument {
-                try updateReplica { $0.nextCallPage = nil }
+                try updateReplica { $0.nextCallPage = (source, []) }
             }
             throw error
         }
@@ -154,7 +159,10 @@ struct ShardCopier: Sendable {
         let isWellFormed = try updateReplica { $0.merge(callPage: page.calls) }
         guard isWellFormed else { throw RPCError(.internal, "\(source) has sent a malformed deduplication table") }
         try updateReplica { $0.nextCallPage = (source, page.nextPageToken) }
-        updateStatus { $0.noteAdvance(to: 0, now: node.environment.now) }
+        updateStatus { status in
+            status.noteAdvance(to: 0, now: node.environment.now)
+            status.hasPartialCalls = !page.nextPageToken.isEmpty
+        }
         try await pace(after: page, since: start)
         return node.ablations.contains(.callPages) ? [] : page.nextPageToken
     }
