@@ -82,18 +82,25 @@ struct LogTree {
 
     /// The part of an entry's cutoff that no replica may undo. A primary that is unsure of the time uses the latest
     /// possible one, and each replica lowers a cutoff that turns out to be over 30 s ahead. The result must still cover
-    /// the earlier calls, which were at most 5 s ahead (S5).
-    private static func lastingCutoff(of entry: ObservedEntry, now: UInt64) -> UInt64 {
-        entry.callCutoff > now + 30_000 ? now + 5000 : entry.callCutoff
+    /// the earlier calls, which were at most 5 s ahead (S5). A cutoff that is further ahead than clock drift can
+    /// explain gets no such allowance.
+    private static func lastingCutoff(of entry: ObservedEntry, now: UInt64, maxDrift: UInt64) -> UInt64 {
+        let threshold = now + 30_000
+        let isExplainedByDrift = entry.callCutoff > threshold && entry.callCutoff <= threshold + maxDrift
+        return isExplainedByDrift ? now + 5000 : entry.callCutoff
     }
 
+    /// - Parameter maxDrift: the most milliseconds that a monotonic clock has gained while the machines slept.
     /// - Returns: the violation, or nil if the entry is valid.
-    mutating func append(_ observed: ObservedEntry, now: UInt64) -> String? {
+    mutating func append(_ observed: ObservedEntry, now: UInt64, maxDrift: UInt64) -> String? {
         guard let previous = entries[observed.previous] else { return "follows an entry that no primary appended" }
         guard entries[observed.version] == nil else { return "has the version of another entry" }
         var entry = Entry(previous: observed.previous, logStart: previous.logStart, time: now, state: previous.state)
         entry.callCutoff = max(previous.callCutoff, observed.callCutoff)
-        entry.lastingCutoff = max(previous.lastingCutoff, Self.lastingCutoff(of: observed, now: now))
+        entry.lastingCutoff = max(
+            previous.lastingCutoff,
+            Self.lastingCutoff(of: observed, now: now, maxDrift: maxDrift)
+        )
         entry.call = observed.call
         for record in observed.records {
             let key = index(of: record.key)

@@ -252,8 +252,7 @@ final class ShardChecker {
     /// most at the pace of the fastest steady clock, and by some rounding. Returns nil for other deadlines.
     private func earliestEndInMemory(of value: LogTree.Value) -> UInt64? {
         guard value.ttlMilliseconds > 0, !cluster.hasDisks || value.writtenAt > lastStart else { return nil }
-        let pace = cluster.clocks.values.reduce(1000) { max($0, $1.pace) }
-        let used = (cluster.now - value.writtenAt) * pace / 1000 + 5
+        let used = (cluster.now - value.writtenAt) * fastestPace / 1000 + 5
         return cluster.now + value.ttlMilliseconds - min(value.ttlMilliseconds, used)
     }
 
@@ -297,8 +296,14 @@ final class ShardChecker {
         if let better { fail(.avoidableLoss, "\(subject), though \(better.node) has a newer exact copy") }
     }
 
+    /// The milliseconds that the fastest monotonic clock counts in a second, but at least 1,000.
+    private var fastestPace: UInt64 { cluster.clocks.values.reduce(1000) { max($0, $1.pace) } }
+
     func didAppend(_ entry: ObservedEntry, by process: UInt64) {
-        if let fault = tree.append(entry, now: cluster.now) { return fail(.wrongCopy, "has an entry that \(fault)") }
+        let maxDrift = (cluster.now - cluster.awake) * (fastestPace - 1000) / 1000
+        if let fault = tree.append(entry, now: cluster.now, maxDrift: maxDrift) {
+            return fail(.wrongCopy, "has an entry that \(fault)")
+        }
         lastEntries[process] = entry.version
         guard entry.isNoOp, let recovery = recoveries.last, recovery.noOp == nil,
             tree.entries[entry.version]?.logStart == recovery.logStart
