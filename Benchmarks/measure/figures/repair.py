@@ -7,6 +7,9 @@ the callers' keys and request ids. The capacity is the throughput of 3,000 calle
 
 Each thread gets a share of a core, so that a small machine can emulate large hosts. A few large shards are the harder
 case, because the pages of one shard are copied one after another.
+
+The table omits a cluster with a single shard, which **misses the target**. That shard collects hundreds of thousands of
+request ids, the slowed nodes stall for long enough to be dropped, and the copy of the ids then restarts.
 """
 
 from __future__ import annotations

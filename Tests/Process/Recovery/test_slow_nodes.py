@@ -50,7 +50,8 @@ def test_a_flood_wastes_little_work_and_leaves_no_backlog(port: str) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("loops", [1, 4])
 def test_a_wiped_node_is_repaired_during_an_overload(loops: int) -> None:
-    with three_ports(options={"threads": loops}, start=False) as cluster:
+    """One shard has the Redis database. The load's request ids are spread over all shards."""
+    with Cluster(policy={"shards": 8}, etcd_members=1, redis=True, options={"threads": loops}, start=False) as cluster:
         cores = SlowCores(cluster)
         cluster.start()
         primary, _, wiped = settled_members(cluster)
