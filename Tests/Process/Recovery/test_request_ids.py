@@ -14,9 +14,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from direct import ALL, Connection, attempt, members_at, one_shard, wait_for_members, wait_settled
+from direct import ALL, Connection, attempt, call, members_at, one_shard, shard_at, wait_for_members, wait_settled
 from harness import Cluster, eventually
 
+from shardkv import admin_pb2 as admin
 from shardkv import kv_pb2 as kv
 
 MIN_COPIED_BYTES_PER_CALL = 72
@@ -79,6 +80,36 @@ def test_every_id_moves_with_its_shard(is_n1_older: bool) -> None:
             move_to(name)
             assert counters(cluster, name, requests) == results
         assert counters(cluster, "n1", increments_with_request_ids(1)) == [len(requests) + 1]
+
+
+def test_restarts_of_a_copy_are_reported_and_lose_no_id() -> None:
+    """While n3 copies the table, it is dropped twice, and then its source dies."""
+    with one_shard(shard_map=[ALL[:2]], nodes=3, disks=False, start=False) as cluster:
+        cluster.nodes["n3"].options["copy_rate"] = 1 << 20
+        cluster.start()
+        wait_settled(cluster)
+        requests = increments_with_request_ids(20_000) + increments_of_one_client(5000)
+        results = counters(cluster, "n1", requests)
+
+        def wait_for_pages() -> None:
+            # One page may still be in transit from the previous attempt.
+            target = shard_at(cluster, "n3").copied_bytes + 300_000
+            eventually("n3 receives two pages", lambda: shard_at(cluster, "n3").copied_bytes > target, 30)
+
+        cluster.write_map([ALL])
+        for _ in range(2):
+            wait_for_pages()
+            cluster.send(signal.SIGSTOP, "n3")
+            eventually("n3 is dropped", lambda: attempt(cluster, "n1", kv.SetRequest(key=b"without n3")))
+            cluster.send(signal.SIGCONT, "n3")
+        wait_for_pages()
+        cluster.kill(eventually("n3 has a source", lambda: shard_at(cluster, "n3").source))
+        eventually("n3 reports it", lambda: "copy_stalled" in str(call(cluster, "n3", admin.GetStatusRequest())), 30)
+
+        cluster.write_map([["n3"]])
+        wait_for_members(cluster, "n3", ["n3"])
+        eventually("n3 accepts writes", lambda: attempt(cluster, "n3", kv.SetRequest(key=b"moved")))
+        assert counters(cluster, "n3", requests) == results
 
 
 def cpu_seconds(cluster: Cluster, names: list[str]) -> float:
