@@ -132,7 +132,7 @@ def etcd_times() -> dict[str, object]:
 
 def balancer_recipe() -> str:
     """The manual's configuration of HAProxy, up to its list of servers."""
-    manual = "".join(page.read_text() for page in sorted(ROOT.glob("docs/*.md")))
+    manual = "".join(page.read_text() for page in sorted(ROOT.glob("docs/*/*.md")))
     return re.findall(r"(?s)```haproxy\n(.*?\n) +server ", manual)[0]
 
 

@@ -22,7 +22,7 @@ several cases, it shows the worst. It says nothing about later revisions.
 {measured}
 
 ## Long runs
-These have [commands of their own](../testing.md).
+These have [commands of their own](../internals/testing.md).
 
 {long_runs}
 

@@ -29,7 +29,7 @@ struct RootCommand: AsyncParsableCommand {
               2   an error, such as an unreachable cluster; see standard error
               3   a critical problem in the cluster
               64  invalid arguments
-              docs/command-line.md has the full table.
+              docs/reference/command-line.md has the full table.
             """,
         version: "shardkv \(Version.ofThisBuild)",
         groupedSubcommands: [

@@ -1,4 +1,4 @@
-# For Prometheus' rule_files. docs/monitor.md says what to do about each alert.
+# For Prometheus' rule_files. docs/guides/monitor.md says what to do about each alert.
 groups:
   - name: shardkv
     rules:

@@ -187,7 +187,7 @@ provide_redis_server() {
     ln -sf "$(command -v redis-check-rdb)" .build/tools/usr/bin/redis-server
 }
 
-# provide_grpc_stubs generates the Python stubs as docs/grpc.md describes. Call provide_python first.
+# provide_grpc_stubs generates the Python stubs as docs/guides/grpc.md describes. Call provide_python first.
 provide_grpc_stubs() {
     local stubs=.build/tools/grpc-stubs inputs=(proto/{kv,admin}.proto Tests/requirements/core.txt)
     cat "${inputs[@]}" | cmp -s - $stubs/python-inputs && return 0
@@ -234,7 +234,7 @@ provide_redis_libraries() (
     ln -sfn . usr/share/gocode/src/github.com/cespare/xxhash/v2
 )
 
-# provide_grpc_example compiles the C++ example of docs/grpc.md, as .build/tools/grpc-stubs/example.
+# provide_grpc_example compiles the C++ example of docs/guides/grpc.md, as .build/tools/grpc-stubs/example.
 provide_grpc_example() {
     local stubs=.build/tools/grpc-stubs plugin libraries
     [[ examples/grpc/example.cc -nt $stubs/example || proto/kv.proto -nt $stubs/example ]] || return 0

@@ -9,7 +9,7 @@ internal import Synchronization
 /// The methods with a completion handler need no task, so a simulation can run them on one thread.
 ///
 /// A call is one operation of the application, and may need several requests. Tags such as S10 name rules in
-/// docs/replication.md.
+/// docs/internals/replication.md.
 package final class ClusterClient<Sender: ClusterSender, Time: ClientTime>: Sendable {
     package let sender: Sender
     package let time: Time

@@ -1,7 +1,7 @@
 internal import KVCore
 internal import KVWire
 
-/// Collects the receipts for a replicating client's write (rule S10 in docs/replication.md).
+/// Collects the receipts for a replicating client's write (rule S10 in docs/internals/replication.md).
 ///
 /// The client sends a copy of the write to the followers, which are the members of the shard's view other than its
 /// primary. A follower answers with a receipt when the primary has replicated the write to it. Equal receipts from all

@@ -3,7 +3,7 @@ package import KVWire
 
 /// The client's routing table. A shard's replicas come from the newest view (list of current replicas) that any server
 /// has reported, and until then from the shard map. The view with the greater number wins (rule R2 in
-/// docs/replication.md), unless the servers have forgotten it.
+/// docs/internals/replication.md), unless the servers have forgotten it.
 package struct Routing: Sendable {
     /// The shard map, or nil if it has not been fetched yet.
     package private(set) var map: ShardMap?

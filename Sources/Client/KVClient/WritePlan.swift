@@ -2,7 +2,7 @@ internal import KVCore
 internal import KVWire
 
 /// The state machine of a write, which retries at the shard's primary until it gets an answer (rule S5 in
-/// docs/replication.md).
+/// docs/internals/replication.md).
 ///
 /// Every attempt carries the same call id, so the write takes effect once. If the primary does not answer, the client
 /// looks for a newer view (list of the shard's replicas), and also takes a detour: it sends the call to another

@@ -12,7 +12,7 @@ struct ExportCommand: AsyncParsableCommand {
             expired by this host's clock. The others keep their expiry times.
 
             With --to it writes into a Redis or a Redis Cluster, and refuses one that has old keys. Writes after the \
-            backup are not exported, so stop the writers as docs/redis-migration.md says under "Go back to Redis".
+            backup are not exported, so stop the writers as docs/guides/migrate-from-redis.md says under "Go back to Redis".
 
             EXAMPLES
               shardkv export /backups/monday --prefix session: >sessions.jsonl

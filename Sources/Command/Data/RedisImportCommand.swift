@@ -16,7 +16,7 @@ struct RedisImportCommand: AsyncParsableCommand {
             When it is ready, stop the writers, and type switch, or send it the signal USR1. It then copies the last \
             changes, compares all values and TTLs, and exits with 0. Start the writers at the cluster only after that. \
             Dump files need no switch. The command refuses a database that has keys, even those of an interrupted \
-            import: see docs/redis-migration.md#restart-an-import.
+            import: see docs/guides/migrate-from-redis.md#restart-an-import.
 
             The source may be one server, any node of a Cluster, or a sentinel. The command reads it as a client, and \
             changes neither its data nor its settings. For dump files, this host needs valkey-server or redis-server, \

@@ -1,5 +1,5 @@
 /// Switches that each disable one replication rule, for mutation tests. Each case gives the rule's number in
-/// docs/replication.md or docs/changes.md, and describes the bug that the switch introduces.
+/// docs/internals/replication.md or docs/internals/change-capture.md, and describes the bug that the switch introduces.
 ///
 /// A view is a shard's replica list, and its members are the in-sync replicas. A member's read lease needs a grant from
 /// every other replica.

@@ -70,7 +70,7 @@ struct ClusterState: Sendable {
     /// Whether the shard map assigns the shard to this node, and this process is not shutting down.
     func wants(_ shard: Int) -> Bool { !isLeaving && roster.owners(of: shard).contains(node) }
 
-    /// Whether the named node's disk has failed (rule R17 of docs/replication.md).
+    /// Whether the named node's disk has failed (rule R17 of docs/internals/replication.md).
     func diskFails(at name: String) -> Bool {
         name == node ? disk == .failed : links.condition(of: name).diskFails
     }

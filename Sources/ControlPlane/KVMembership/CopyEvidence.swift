@@ -3,7 +3,7 @@ import KVMetadata
 import KVShardMap
 
 /// What the copies that nodes have reported to a recovery prove about a shard's committed entries (rule R10 of
-/// docs/replication.md). A copy's position is the version of its last entry.
+/// docs/internals/replication.md). A copy's position is the version of its last entry.
 ///
 /// There are two proofs that a copy has all of them. Each entry is on the disks of `ShardView.copies` holders, so one
 /// is that fewer holders than that may be ahead of the copy. The other is that the copy reaches an intact voucher.

@@ -3,7 +3,7 @@ import KVMetadata
 import KVShardMap
 
 /// A replica's wait for the leases of the replicas that have been dropped from its shard (rule P3 of
-/// docs/replication.md).
+/// docs/internals/replication.md).
 ///
 /// Suppose that n1 and n2 drop n3, which is cut off and still answers reads. Each of them makes and takes no entry
 /// until its own last grant to n3 is no longer fresh. A commit needs both, so by then n3 lacks two fresh grants. A lone

@@ -46,7 +46,7 @@ struct LinkMatrix: Sendable, Equatable {
         down.isEmpty || !others.contains { down.contains(Link(node, $0)) }
     }
 
-    /// Chooses the members that stay in a shard during a partition (rule R8 of docs/replication.md).
+    /// Chooses the members that stay in a shard during a partition (rule R8 of docs/internals/replication.md).
     ///
     /// A group is a set of members with no down link between them. Larger groups rank first, then those whose nodes
     /// have fewer down links in the whole cluster, then fewer late links. All nodes break ties in the same way.

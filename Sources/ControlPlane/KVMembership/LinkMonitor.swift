@@ -5,7 +5,7 @@ import KVWire
 
 /// Measures a node's links to the other nodes with heartbeats. Each node's measurements form a row, which it includes
 /// in its heartbeat responses. The rows make up the `LinkMatrix`, which decides which replicas stay in a shard during a
-/// partition (rule R8 of docs/replication.md).
+/// partition (rule R8 of docs/internals/replication.md).
 ///
 /// Partners, the nodes that share a shard, exchange several heartbeats in each lease. The others exchange rare ones,
 /// unless one of the two makes a `survey`, or a third node reports one of them as down.

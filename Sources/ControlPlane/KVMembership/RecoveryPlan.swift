@@ -15,7 +15,7 @@ struct CopyReport: Sendable, Hashable {
 /// wins, and which writes may be lost (R10). A copy's position is the version of the last write that it has applied.
 ///
 /// A view is a numbered list of the shard's replicas, and each version contains the number of the view in which it was
-/// written. Tags such as R10 name rules of docs/replication.md.
+/// written. Tags such as R10 name rules of docs/internals/replication.md.
 struct RecoveryPlan: Sendable {
     /// The nodes and disks that an operator has declared permanently lost, with `shardkv recover`.
     struct WriteOffs: Sendable {

@@ -31,7 +31,7 @@ package struct ReplicaRole: Hashable, Sendable {
 /// The membership state of one shard, which the coordinator publishes to the node's request path.
 ///
 /// Members are the shard's in-sync replicas, and entries are the writes in its replication log. Tags such as R17 name
-/// rules of docs/replication.md.
+/// rules of docs/internals/replication.md.
 package struct ReplicaState: Sendable, Equatable {
     package var role = ReplicaRole()
     /// The number of the shard's view (its current replica list), or 0 if this node has no replica.

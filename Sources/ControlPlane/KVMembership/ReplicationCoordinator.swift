@@ -1,7 +1,7 @@
 // Terms: a view is the numbered list of a shard's replicas, stored in the registry. Its members are the in-sync
 // replicas, and the first member is the primary. A member serves reads under a lease, which needs a grant from every
 // other replica. A kept copy is the data that a node retains after leaving a view. A step is the handling of one input.
-// Tags such as R7 name rules of docs/replication.md.
+// Tags such as R7 name rules of docs/internals/replication.md.
 
 package import KVCore
 import KVMetadata

@@ -6,7 +6,7 @@ package import KVWire
 /// An event that a `ReplicationCoordinator` processes. A view is the numbered list of a shard's replicas, and a kept
 /// copy is the data that a node retains after leaving a view.
 ///
-/// A step is the handling of one input. Tags such as R10 name rules of docs/replication.md.
+/// A step is the handling of one input. Tags such as R10 name rules of docs/internals/replication.md.
 package enum ReplicationInput: Sendable {
     /// Entries of the registry: either all of them, or those that changed.
     case registry([RegistryEntry])

@@ -3,7 +3,7 @@ import KVMetadata
 import KVShardMap
 
 /// One node's recovery of a shard whose members (in-sync replicas) are all unreachable (rule R10 of
-/// docs/replication.md). It lasts until the shard's view, its replica list, changes.
+/// docs/internals/replication.md). It lasts until the shard's view, its replica list, changes.
 ///
 /// It asks the nodes how up to date their copies are, and a `RecoveryPlan` picks one from the answers. Nothing is
 /// merged: the winner becomes the only member, and the others catch up as after any restart.

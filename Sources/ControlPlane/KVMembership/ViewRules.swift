@@ -7,7 +7,7 @@ import KVShardMap
 /// A view's members are its in-sync replicas, and the first one is the primary. A member serves reads only with a grant
 /// from every other replica. A group is a set of members that can all reach each other.
 ///
-/// Tags such as R8 and S7 name rules of docs/replication.md.
+/// Tags such as R8 and S7 name rules of docs/internals/replication.md.
 struct ViewRules {
     enum Decision: Equatable {
         case stay

@@ -11,7 +11,7 @@ package protocol RegistryStore: Registry {
     func waitWhileUnavailable(_ report: (@Sendable (RegistryError) -> Void)?)
 }
 
-/// A cluster's registry across its rebuilds (rule R19 of docs/replication.md).
+/// A cluster's registry across its rebuilds (rule R19 of docs/internals/replication.md).
 ///
 /// The store's key `generation` names the generation in force; without it, that is 0. The keys of a later generation N
 /// begin with `N/`, so a rebuild overwrites nothing, takes effect with its last write, and is out of reach of a process

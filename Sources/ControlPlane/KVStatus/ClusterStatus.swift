@@ -103,7 +103,7 @@ package struct ClusterStatus: Sendable {
     }
 
     /// The longest normal time for which a shard refuses writes with a `request_id`. A shard does so for 10 s after
-    /// losing the table that deduplicates retries (rule S5 of docs/replication.md). A longer wait indicates a wrong
+    /// losing the table that deduplicates retries (rule S5 of docs/internals/replication.md). A longer wait indicates a wrong
     /// clock, and is reported in `problems` instead of `obstacles`.
     static let longestRequestIDWaitMilliseconds: UInt64 = 15_000
 

@@ -4,7 +4,7 @@ import KVShardMap
 
 extension Problem {
     /// The kinds in the order in which `shardkv status` prints them: causes come before their consequences.
-    /// docs/monitor.md lists them.
+    /// docs/guides/monitor.md lists them.
     package enum Kind: String, Sendable, CaseIterable {
         // Nodes and the network.
         case minority
@@ -651,7 +651,7 @@ extension Problem {
                 ? "start \(nodes.listed); only if the data of \(nodes[0]) is gone for good, continue without it: "
                     + "shardkv recover --without \(nodes[0])"
                 : "a silent node may still run, so check its machine and the network; for a machine that is gone "
-                    + "for good, see \"When a shard waits\" in docs/repair.md"
+                    + "for good, see \"When a shard waits\" in docs/guides/troubleshooting.md"
         )
     }
 
@@ -719,7 +719,7 @@ extension Problem {
             "Redis database \(database) (db\(database)) takes over \(percent / 10 * 10) % of the memory for records, and "
                 + "cannot outgrow one node",
             remedy: "raise --max-memory, or shard it while a second copy still fits: see \"Shard a full database\" in "
-                + "docs/redis.md"
+                + "docs/guides/redis-clients.md"
         )
     }
 
@@ -810,7 +810,7 @@ extension Problem {
             about: .nodes,
             nodes: [node],
             "Redis commands have recently failed at a limit that Redis lacks (\(limits.joined(separator: ", ")))",
-            remedy: "see the application's errors, and docs/redis-reference.md"
+            remedy: "see the application's errors, and docs/reference/redis.md"
         )
     }
 

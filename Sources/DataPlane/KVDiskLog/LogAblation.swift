@@ -1,5 +1,5 @@
 /// Switches that each disable one safety rule of the log, for mutation tests. Each case describes the resulting bug.
-/// docs/log.md has the rules.
+/// docs/internals/write-ahead-log.md has the rules.
 package enum LogAblation: String, Sendable, CaseIterable {
     /// After a failed flush the same file is flushed again, and trusted.
     case newSegment = "new-segment"

@@ -5,4 +5,4 @@
 // - Requests/ has what belongs to each event loop, and `Node`, which assembles everything. Runtime/ names none of it.
 //
 // Start with `NodeHandler` for the path of a request, and `CommitGate` for how its reply leaves. Numbers such as S4 and
-// R7 refer to the rules in docs/replication.md.
+// R7 refer to the rules in docs/internals/replication.md.

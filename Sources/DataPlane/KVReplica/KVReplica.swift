@@ -3,4 +3,4 @@
 //
 // Start with `ShardReplica`, which `ShardTable` keeps under the shard's lock. Other modules change it only through its
 // methods. A request ends in a `RequestDisposition`, whose `Dependency` says which commit its response must wait for.
-// Numbers such as S4 and R7 refer to the rules in docs/replication.md.
+// Numbers such as S4 and R7 refer to the rules in docs/internals/replication.md.

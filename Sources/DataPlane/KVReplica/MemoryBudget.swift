@@ -5,7 +5,7 @@ package import KVStorage
 import KVWire
 package import Synchronization
 
-/// Accounts for all memory that `--max-memory` limits, and decides which allocations to admit (docs/install.md,
+/// Accounts for all memory that `--max-memory` limits, and decides which allocations to admit (docs/guides/install.md,
 /// "Memory").
 ///
 /// Records cannot be evicted, so their pool has its own limit. All other parts share the *working memory*, which is a
@@ -87,7 +87,7 @@ package final class MemoryBudget: Sendable {
     // MARK: What may grow
 
     /// Whether the records are below their limit, with a margin for the writes in flight (rule R13 of
-    /// docs/replication.md).
+    /// docs/internals/replication.md).
     package var hasRoomForRecords: Bool {
         pool.limitBytes == 0 || pool.allocatedBytes < pool.limitBytes - pool.limitBytes / 64
     }
@@ -143,7 +143,7 @@ package final class MemoryBudget: Sendable {
     }
 
     /// Whether tombstones take more memory than the records can spare. They are then removed as soon as that is safe
-    /// (rule R11 of docs/replication.md).
+    /// (rule R11 of docs/internals/replication.md).
     package var hasCrowdedTombstones: Bool { pool.tombstoneBytes > spareRecordBytes }
 
     /// Whether records and tombstones take over half of their limit.

@@ -41,7 +41,7 @@ package enum Refusal: Error {
     case stepRefused(byLimit: Bool)
     case overflow(counter: Int64)
     /// The shard can no longer tell whether this call is a retry, or the call's start time is in the future. The shard
-    /// accepts new calls that began after `cutoff` (rule S5 of docs/replication.md).
+    /// accepts new calls that began after `cutoff` (rule S5 of docs/internals/replication.md).
     case tooOld(cutoff: UInt64)
     /// The two cases of `tooOld` for a `request_id`, with the id's time in milliseconds since 1970.
     case forgotten(idTime: UInt64)
@@ -51,7 +51,7 @@ package enum Refusal: Error {
     case notHosted(shard: Int)
     case notReady(shard: Int)
     case wrongView(shard: Int)
-    /// The caller of a write may have given up, and gone on elsewhere (rule S11 of docs/replication.md).
+    /// The caller of a write may have given up, and gone on elsewhere (rule S11 of docs/internals/replication.md).
     case expired(shard: Int)
     case memoryFull
     /// Another replica of the shard has no memory left.

@@ -9,7 +9,7 @@ struct ReadGate: ~Copyable {
     /// be sequentially consistent.
     let store = Atomic<UInt>(0)
     /// The end of the replica's lease. Until then it may serve reads without asking the other replicas (rule R7 of
-    /// docs/replication.md).
+    /// docs/internals/replication.md).
     let readsUntil = Atomic(MonotonicTime.zero)
     /// The raw value of `ShardReplica.readable`.
     let readable = Atomic<UInt64>(0)
@@ -104,7 +104,7 @@ package struct ShardTable: @unchecked Sendable {
         return true
     }
 
-    /// Lets the shard's replica answer reads until `end` (rule R7 of docs/replication.md).
+    /// Lets the shard's replica answer reads until `end` (rule R7 of docs/internals/replication.md).
     package func setLease(of shard: Int, until end: MonotonicTime) {
         gate(shard).pointee.readsUntil.store(end, ordering: .relaxed)
     }

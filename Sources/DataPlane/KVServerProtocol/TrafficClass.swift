@@ -6,7 +6,7 @@ package import KVWire
 /// behind another kind. So has each caller, so that the other node can let the callers take turns.
 ///
 /// A class's first request opens its connection. That may fail while the open connections work, as when DNS is down.
-/// The request then takes a `Detour` (docs/replication.md, "Connections").
+/// The request then takes a `Detour` (docs/internals/replication.md, "Connections").
 package struct TrafficClass: Hashable, Sendable {
     /// In the order in which their connections are offered to the requests of other classes.
     package enum Kind: Int, Sendable {

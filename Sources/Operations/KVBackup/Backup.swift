@@ -152,7 +152,7 @@ package struct Backup {
     }
 
     /// Copies all shards, and does so again if a database has become sharded meanwhile. The shards that were read first
-    /// could lack its keys (rule M5 of docs/changes.md).
+    /// could lack its keys (rule M5 of docs/internals/change-capture.md).
     private func copyWithStableLayouts(_ map: ShardMap, status: ClusterStatus, to backup: BackupWriter)
         async throws(CommandFailure)
         -> [CopiedShard]

@@ -2,7 +2,7 @@ import KVDiskLog
 import KVOperations
 import Synchronization
 
-/// Decides which backups of one cluster are deleted from a series (rule A4 of docs/changes.md).
+/// Decides which backups of one cluster are deleted from a series (rule A4 of docs/internals/change-capture.md).
 ///
 /// A *chain* is a full backup with the incremental backups up to the next full one. It is deleted only after a newer
 /// full backup has been verified. A doubtful backup displaces only doubtful ones. Sizes are in bytes, and times are in

@@ -8,7 +8,7 @@ import ShardKV
 package enum RestoreRule: Sendable {
     case overwrite
     case ifAbsent
-    /// The value is replaced if its version is below the archive's (rule B1 of docs/changes.md).
+    /// The value is replaced if its version is below the archive's (rule B1 of docs/internals/change-capture.md).
     case ifOlder
 }
 

@@ -38,7 +38,7 @@ package struct Rollout {
 
         var description: String {
             "\(host.label) has changes that this folder lacks: make your change in the newest copy of the folder. "
-                + "If that is lost, see docs/install.md, \"The cluster's folder\""
+                + "If that is lost, see docs/guides/install.md, \"The cluster's folder\""
         }
     }
 
@@ -58,7 +58,7 @@ package struct Rollout {
         if let schedule = inventory.backups, schedule.isContinuous == nil {
             throw CommandFailure(
                 "nothing was changed: the scheduled backups are about to become continuous. They then need more room, "
-                    + "and their copy command gets a single file every 10 s. Check both by docs/backups.md, "
+                    + "and their copy command gets a single file every 10 s. Check both by docs/guides/backup-and-restore.md, "
                     + "and confirm with: shardkv setup backups FOLDER"
             )
         }

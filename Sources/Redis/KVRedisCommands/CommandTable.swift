@@ -1,4 +1,4 @@
-/// Every command of the Redis port. The session, the interpreter, COMMAND and docs/redis-reference.md follow it.
+/// Every command of the Redis port. The session, the interpreter, COMMAND and docs/reference/redis.md follow it.
 package enum CommandTable {
     private typealias Row = CommandInfo.Row
 
@@ -22,7 +22,7 @@ package enum CommandTable {
     /// The error reply to a command that is not in the table. It begins with Redis' exact wording, which clients match.
     package static func unknownCommandError(_ arguments: Arguments) -> String {
         let name = String(decoding: (arguments.first ?? .empty).prefix(128), as: UTF8.self)
-        return "ERR unknown command '\(name)': ShardKV does not support it; docs/redis-reference.md lists the commands"
+        return "ERR unknown command '\(name)': ShardKV does not support it; docs/reference/redis.md lists the commands"
     }
 
     /// A hash table with linear probing.

@@ -5,4 +5,4 @@
 // A large collection is a B+tree whose pages are records: see `LargeCollection`, and `TreeCollector` for their
 // deletion.
 //
-// `CommandTable` lists the commands, and docs/redis-reference.md the differences from Redis.
+// `CommandTable` lists the commands, and docs/reference/redis.md the differences from Redis.

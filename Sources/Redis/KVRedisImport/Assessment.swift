@@ -33,7 +33,7 @@ final class Assessment {
                 calls[name.uppercased().replacing("|", with: " "), default: 0] += server.info.calls(of: name)
             }
             if server.info.usedCommands.isEmpty {
-                warn("the source has no INFO commandstats", "look up your commands in docs/redis-reference.md")
+                warn("the source has no INFO commandstats", "look up your commands in docs/reference/redis.md")
             }
             if try !server.ask(command("FUNCTION", "LIST")).elements.isEmpty {
                 warn("the source has functions, which are not imported: the Redis port has no FCALL")

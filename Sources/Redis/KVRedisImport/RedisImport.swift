@@ -30,11 +30,11 @@ package struct RedisImport: Sendable {
     }
 
     /// Explains how to start over without deleting keys that exist nowhere else.
-    static let restartGuide = "docs/redis-migration.md#restart-an-import"
+    static let restartGuide = "docs/guides/migrate-from-redis.md#restart-an-import"
     /// The advice for a source that could evict keys. It omits `noeviction`, with which a full source refuses writes.
     static let memoryAdvice =
         "raise its maxmemory by that much, plus what its writers will add, or use a dump if it is a cache that fills "
-        + "any limit (docs/redis-migration.md#free-memory-at-the-source)"
+        + "any limit (docs/guides/migrate-from-redis.md#free-memory-at-the-source)"
 
     private let source: Source
     private let choice: Choice

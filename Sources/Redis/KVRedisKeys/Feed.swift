@@ -3,7 +3,7 @@ package import KVWire
 
 /// What the Redis port waits for with a Watch request. The request's key is a hash tag, `!`, the letter of the feed's
 /// kind, and a name. The tag `{dbN.*}` stands for all slots of a sharded database, and `{db*}` for all databases. Rules
-/// F1 to F4 of docs/replication.md say what a node answers.
+/// F1 to F4 of docs/internals/replication.md say what a node answers.
 package struct Feed: Sendable {
     package enum Kind: Unicode.Scalar, Sendable {
         /// The published messages of the channels that begin with the name.

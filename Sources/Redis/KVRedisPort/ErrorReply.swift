@@ -80,7 +80,7 @@ struct ErrorReply: Error {
     static func unknownSubcommand(_ arguments: Arguments) -> Self {
         let name = arguments[1].word
         return Self(
-            "ERR unknown subcommand '\(name)' or wrong number of arguments: docs/redis-reference.md lists what "
+            "ERR unknown subcommand '\(name)' or wrong number of arguments: docs/reference/redis.md lists what "
                 + "ShardKV supports of \(arguments[0].text.uppercased())"
         )
     }

@@ -2,4 +2,4 @@
 // event loops. The node then routes each request and checks its permissions, so generated stubs can call any server
 // without knowing about shards.
 //
-// docs/grpc.md describes its use.
+// docs/guides/grpc.md describes its use.

@@ -103,7 +103,7 @@ package struct ServerSecurity: Sendable {
     var advice: String {
         let missing =
             if credentials == nil || !knowsCallers {
-                "give --tls-certificate, --tls-key, --tls-ca and --tokens (docs/security.md)"
+                "give --tls-certificate, --tls-key, --tls-ca and --tokens (docs/guides/security.md)"
             } else if mode != .require {
                 "--tls-mode \(mode) admits connections without TLS: leave it out"
             } else {

@@ -1,7 +1,7 @@
 import KVCore
 
 /// The assignment of shards to nodes. Every value is valid, because maps are built through `ShardMapReader`, which
-/// checks the rules of docs/shard-map.md and reports all violations.
+/// checks the rules of docs/reference/shard-map.md and reports all violations.
 ///
 /// Shards are numbered 1…`numShards`. A shard may have no nodes, and a node may have no shards.
 package struct ShardMap: Sendable, Equatable {

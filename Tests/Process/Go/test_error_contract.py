@@ -1,4 +1,4 @@
-"""The Swift, Python, Go and C clients follow docs/errors.md."""
+"""The Swift, Python, Go and C clients follow docs/reference/errors.md."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Scenario(NamedTuple):
 
 
 def read_scenarios() -> list[Scenario]:
-    section = (ROOT / "docs/errors.md").read_text().split("## Scenarios")[1]
+    section = (ROOT / "docs/reference/errors.md").read_text().split("## Scenarios")[1]
     _, *rows = (line.strip("| ").split(" | ") for line in section.splitlines() if line.startswith("| "))
     return [Scenario(title, answers.split(", "), end, int(ids), int(most)) for title, answers, end, ids, most in rows]
 

@@ -13,7 +13,7 @@ from client_programs import STUB_PYTHON, STUBS
 from harness import ROOT, Cluster, Process, free_port
 from test_client_faults import ACTIVITIES, FAULTS, GRPC_CLIENTS, WAYS, check
 
-RUBY = "".join(re.findall("```ruby\n(.*?)```", (ROOT / "docs/grpc.md").read_text(), re.DOTALL))
+RUBY = "".join(re.findall("```ruby\n(.*?)```", (ROOT / "docs/guides/grpc.md").read_text(), re.DOTALL))
 RECIPES = {
     "Python": ([*STUB_PYTHON, ROOT / "examples/grpc/example.py"], "fencing token", "watch: logged out"),
     "Ruby": (["ruby", "-I", STUBS, "-e", f"$stdout.sync = true\n{RUBY}puts 'released'"], "fencing token", "released"),

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/containers.md, as they stand there, on a kubelet. scripts/test.sh containers runs it."""
+"""Runs the commands of docs/guides/kubernetes.md, as they stand there, on a kubelet. scripts/test.sh containers runs it."""
 
 import argparse
 import base64
@@ -17,7 +17,7 @@ from kubelet import Kubernetes, enter_namespaces
 from pages import save_page
 from service_load import ServiceLoad
 
-PAGE = (ROOT / "docs/containers.md").read_text()
+PAGE = (ROOT / "docs/guides/kubernetes.md").read_text()
 CHART = "packaging/helm/shardkv"
 ETCD_IMAGE = re.search(r"image: (\S+etcd\S+)", (ROOT / CHART / "values.yaml").read_text())[1]
 INSTALLED_IMAGE = re.search(r"helm install .* image=([^\s,]+)", PAGE)[1]
@@ -423,7 +423,7 @@ def main():
     if arguments.save:
         text = f"""`scripts/test.sh containers --save` ran these steps on Kubernetes {version} in
             {(time.monotonic() - began) / 60:.0f} minutes, and wrote this page.
-            [Containers](../containers.md#what-is-tested) says what the test leaves out."""
+            [Containers](../guides/kubernetes.md#what-is-tested) says what the test leaves out."""
         save_page("containers", "Containers on a real kubelet", text, ["part", "what held"], operator.passed)
 
 

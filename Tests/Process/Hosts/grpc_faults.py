@@ -45,7 +45,7 @@ def build(folder):
 
     plugin = f"--plugin=protoc-gen-grpc={shutil.which('grpc_ruby_plugin')}"
     call("protoc", f"--ruby_out={folder}", f"--grpc_out={folder}", plugin, *protoc)
-    page = (ROOT / "docs/grpc.md").read_text()
+    page = (ROOT / "docs/guides/grpc.md").read_text()
     (folder / "page.rb").write_text("".join(re.findall("```ruby\n(.*?)```", page, re.DOTALL)))
     ruby = ["ruby", "-I", folder, folder / "page.rb"]
     return (

@@ -4,7 +4,7 @@ import TestTiers
 import Testing
 
 extension ProcessTests {
-    /// The cluster that docs/install.md installs: planned, three nodes with disks, etcd, TLS and tokens.
+    /// The cluster that docs/guides/install.md installs: planned, three nodes with disks, etcd, TLS and tokens.
     @Suite(.slow) struct ReferenceClusterTests {
         @Test func itNeedsATokenAndSurvivesTheLossOfAMachine() async throws {
             let cluster = try await Cluster.started()

@@ -1,4 +1,4 @@
-"""The conventions of docs/command-line.md, and the option spellings that scripts rely on."""
+"""The conventions of docs/reference/command-line.md, and the option spellings that scripts rely on."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ from harness.floods import command
 from harness.metrics import MetricGrowth
 
 ABSENCE_SECONDS = 10
-"""Beyond the promise of docs/consistency.md: the 4 s of a Redis command, and 5 s more."""
+"""Beyond the promise of docs/concepts/consistency.md: the 4 s of a Redis command, and 5 s more."""
 
 
 class Orders:

@@ -1,4 +1,4 @@
-"""A waiter that gives up never gets the lock, through any node and port (rule L4 of docs/replication.md).
+"""A waiter that gives up never gets the lock, through any node and port (rule L4 of docs/internals/replication.md).
 
 The Lock calls here are never cancelled, as if the cancellation were lost. Only the waiter's Delete ends the wait.
 """

@@ -94,7 +94,7 @@ def have_equal_scores(ours: Reply, theirs: Reply) -> bool:
 
 
 def change_since_redis_7_0(command: Command, ours: Reply, theirs: Reply) -> str | None:
-    """Names a difference from "Newer servers" in docs/redis-reference.md. Beside Redis 7.0, none is accepted."""
+    """Names a difference from "Newer servers" in docs/reference/redis.md. Beside Redis 7.0, none is accepted."""
     name = command[0].upper()
     if name.startswith("Z") and have_equal_scores(ours, theirs):
         return "digits of a score"

@@ -19,7 +19,7 @@ from imports import contents
 from servers import connect
 from test_following import Follower, monitored, one_node, show, token_options
 
-GUIDE = Path(__file__).parents[3] / "docs/backups.md"
+GUIDE = Path(__file__).parents[3] / "docs/guides/backup-and-restore.md"
 LARGE_HASH = {str(number): "x" * 100 for number in range(200)}
 
 

@@ -1,4 +1,4 @@
-"""Runs the recipe "Go back to Redis" of docs/redis-migration.md."""
+"""Runs the recipe "Go back to Redis" of docs/guides/migrate-from-redis.md."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from harness import ROOT, Cluster, call
 def go_back(cluster: Cluster, port: int, folder: Path) -> None:
     """The nodes follow the operator's own tokens file here, so `setup install` has nothing to copy."""
     assert cluster.credentials
-    page = (ROOT / "docs/redis-migration.md").read_text()
+    page = (ROOT / "docs/guides/migrate-from-redis.md").read_text()
     recipe = re.findall(r"(?s)## Go back to Redis.*?```sh\n(.*?)```", page)[0]
     for documented, actual in {
         "shardkv setup install cluster": "true",

@@ -34,7 +34,7 @@ TITLES = {"address": "AddressSanitizer", "thread": "ThreadSanitizer"}
 HEADING = """# {title}
 
 `scripts/test.sh sanitizers {sanitizer} --seconds {seconds}`, revision {revision}, {date}.
-[Testing](../testing.md#sanitizers) describes the run, and what the sanitizer cannot see.
+[Testing](../internals/testing.md#sanitizers) describes the run, and what the sanitizer cannot see.
 
 """
 SUMMARY = """**Findings: none.**

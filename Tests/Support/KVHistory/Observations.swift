@@ -1,5 +1,5 @@
 /// What clients saw of transactions, locks, scans and watches. A `History` checks each key alone; these checks cover
-/// the promises of docs/consistency.md that span several keys or several calls.
+/// the promises of docs/concepts/consistency.md that span several keys or several calls.
 package struct Observations: Sendable {
     package typealias Key = [UInt8]
 

@@ -16,7 +16,7 @@ package final class Cluster: Sendable {
     /// or `etcd-` and the name of a member.
     package typealias Launcher = @Sendable (String) throws -> [String]
 
-    /// The defaults are the reference cluster, which docs/install.md installs: `shardkv init` with its defaults,
+    /// The defaults are the reference cluster, which docs/guides/install.md installs: `shardkv init` with its defaults,
     /// three nodes with disks, an etcd of three members, TLS and tokens.
     package struct Options: Sendable {
         package enum Placement: Sendable {

@@ -1,4 +1,4 @@
-"""The steps of the drill that upgrade.sh runs. docs/testing.md explains them, and which calls may fail.
+"""The steps of the drill that upgrade.sh runs. docs/internals/testing.md explains them, and which calls may fail.
 
 The cluster begins with the older program, SHARDKV_BINARY, and the load with the older Python client.
 """

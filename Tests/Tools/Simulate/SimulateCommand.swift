@@ -132,7 +132,7 @@ struct SimulateCommand: AsyncParsableCommand {
                 head: """
                     # Simulated histories
 
-                    Each row is a run of `scripts/test.sh simulate --result` ([how it works](../testing.md#simulation)).
+                    Each row is a run of `scripts/test.sh simulate --result` ([how it works](../internals/testing.md#simulation)).
                     """
             )
             try page.add([("revision", revision), ("seeds", seeds)] + totals.columns)

@@ -42,7 +42,7 @@ import Testing
         }
     }
 
-    /// By the tables of docs/log.md, not by the module's own reader.
+    /// By the tables of docs/internals/write-ahead-log.md, not by the module's own reader.
     @Test func bytesAreAsDocumented() throws {
         let log = try Loaded(disk).logReplay.start(now: 0)
         let appender = log.makeAppender()

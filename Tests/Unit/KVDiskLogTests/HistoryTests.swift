@@ -56,7 +56,7 @@ import Testing
     }
 
     @Test func everyRuleIsDocumented() throws {
-        let text = try Repository.text(of: "docs/log.md")
+        let text = try Repository.text(of: "docs/internals/write-ahead-log.md")
         for rule in LogAblation.allCases { #expect(text.contains("- `\(rule.rawValue)`: ")) }
     }
 }

@@ -7,7 +7,7 @@ import SimulatedDisk
 /// A node's shards and its log through several lives on a disk at its worst. After each life, every shard must be
 /// exactly as it was at one moment, and not older than the log has promised.
 struct LogHistory {
-    /// What a program that uses the log must not do (docs/log.md).
+    /// What a program that uses the log must not do (docs/internals/write-ahead-log.md).
     enum Mistake: CaseIterable {
         case appendsBeforeItStores
         case changesAppenders

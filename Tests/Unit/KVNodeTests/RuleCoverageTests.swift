@@ -3,7 +3,7 @@ import KVMembership
 import KVNode
 import Testing
 
-/// Checks the claim of README.md and docs/testing.md that mutation tests cover the rules of docs/replication.md.
+/// Checks the claim of README.md and docs/internals/testing.md that mutation tests cover the rules of docs/internals/replication.md.
 @Suite struct RuleCoverageTests {
     /// The rules that cannot be disabled, each with the test that covers it instead. Both documents count them.
     private let exceptions = [
@@ -30,14 +30,14 @@ import Testing
     @Test func everyRuleHasASwitchOrIsAnException() throws {
         // A rule's paragraph starts with its number, and so does the comment of each of its switches.
         let (heading, comment) = (#/\*\*([A-Z]\d+)\. /#, #/\s+\/\/\/ ([A-Z]\d+): /#)
-        let rules = Set(try lines(of: "docs/replication.md").compactMap { $0.prefixMatch(of: heading)?.1 })
+        let rules = Set(try lines(of: "docs/internals/replication.md").compactMap { $0.prefixMatch(of: heading)?.1 })
         let switched = Set(
             try lines(of: "Sources/ControlPlane/KVMembership/Ablation.swift").compactMap {
                 $0.prefixMatch(of: comment)?.1
             }
         )
         #expect(rules.subtracting(switched).map(String.init).sorted() == exceptions.keys.sorted())
-        let ofChanges = try lines(of: "docs/changes.md").compactMap { $0.prefixMatch(of: heading)?.1 }
+        let ofChanges = try lines(of: "docs/internals/change-capture.md").compactMap { $0.prefixMatch(of: heading)?.1 }
         #expect(switched.subtracting(rules).subtracting(ofChanges) == [])
     }
 

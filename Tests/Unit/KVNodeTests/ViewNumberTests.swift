@@ -8,7 +8,7 @@ import Testing
 @testable import KVNode
 @testable import KVReplica
 
-/// The numbers of views keep versions growing (docs/replication.md, "Versions").
+/// The numbers of views keep versions growing (docs/internals/replication.md, "Versions").
 @Suite struct ViewNumberTests {
     /// The beginning of 2026, in milliseconds since 1970.
     private let newYear: UInt64 = 1_767_225_600_000

@@ -10,7 +10,7 @@ struct CommandTableTests {
             return "| \(group.rawValue) | \(names.joined(separator: " ")) |\n"
         }
         let table = "| group | commands |\n|---|---|\n\(rows.joined())\n"
-        let isCurrent = try Repository.text(of: "docs/redis-reference.md").contains(table)
-        #expect(isCurrent, "Replace the table of commands in docs/redis-reference.md with:\n\(table)")
+        let isCurrent = try Repository.text(of: "docs/reference/redis.md").contains(table)
+        #expect(isCurrent, "Replace the table of commands in docs/reference/redis.md with:\n\(table)")
     }
 }

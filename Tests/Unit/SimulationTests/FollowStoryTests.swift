@@ -4,7 +4,7 @@ import Simulation
 import TestTiers
 import Testing
 
-/// What continuous backups would restore without a rule of docs/changes.md.
+/// What continuous backups would restore without a rule of docs/internals/change-capture.md.
 @Suite struct FollowStoryTests {
     /// The shard has `a=1` and `b=1`, which are in a full backup.
     private func begin(without rule: Ablation?) throws -> (Story, FollowedArchive) {

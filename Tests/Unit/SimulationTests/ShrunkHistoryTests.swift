@@ -3,7 +3,7 @@ import Simulation
 import TestTiers
 import Testing
 
-/// Histories that `scripts/test.sh simulate` has shrunk (docs/testing.md, "Shrinking").
+/// Histories that `scripts/test.sh simulate` has shrunk (docs/internals/testing.md, "Shrinking").
 @Suite(.slow) struct ShrunkHistoryTests {
     /// Returns the symptoms of a history.
     private func replay(_ text: String, without rules: Ablation...) throws -> [Finding.Symptom] {

@@ -6,7 +6,7 @@ import Testing
 struct RuleTests {
     @Test func eachRuleThatIsCitedExists() throws {
         let texts = try Repository.texts()
-        let document = try #require(texts.first { $0.path == "docs/replication.md" })
+        let document = try #require(texts.first { $0.path == "docs/internals/replication.md" })
         let rules = Set(try Repository.matches(of: #"\*\*([RS]\d+)\. "#, in: document.text))
         #expect(rules.count >= 22)
         var citations = 0

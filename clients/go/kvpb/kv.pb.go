@@ -1,4 +1,4 @@
-// ShardKV's interface for applications. Generate stubs from this file alone, and see docs/grpc.md. Operators' calls are
+// ShardKV's interface for applications. Generate stubs from this file alone, and see docs/guides/grpc.md. Operators' calls are
 // in admin.proto, and those between servers in peer.proto. PROTOCOL.md describes the frames of the native port.
 //
 // Compatibility: fields and methods are only ever added, and a number is never used twice. The comment after a method
@@ -1625,7 +1625,7 @@ func (x *LockRequest) GetRequestId() string {
 }
 
 // Executes Redis commands on one shard, in order. All that they write becomes visible at once. A command's error is its
-// reply, and the next commands still run. docs/redis-reference.md lists the commands. In the response:
+// reply, and the next commands still run. docs/reference/redis.md lists the commands. In the response:
 // - `value` has the replies in RESP, one for each command that ran;
 // - `counter` is the number of commands at the end that did not run, because the Run grew too large: send them again;
 // - `condition_failed` says that a watched key has changed, and that no command ran;

@@ -1,4 +1,4 @@
-"""The client that docs/writing-a-client.md begins with, as it stands there, against real servers."""
+"""The client that docs/internals/writing-a-client.md begins with, as it stands there, against real servers."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def port() -> Iterator[int]:
 
 @pytest.fixture(scope="module")
 def client(port: int) -> Iterator[Any]:
-    document = (ROOT / "docs" / "writing-a-client.md").read_text()
+    document = (ROOT / "docs/internals/writing-a-client.md").read_text()
     code = re.search(r"^```python\n(.*?)^```", document, re.DOTALL | re.MULTILINE)
     assert code
     names: dict[str, Any] = {}

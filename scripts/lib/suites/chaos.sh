@@ -4,7 +4,7 @@
 #                         [--result PAGE] [--output DIRECTORY]
 #
 # Each run starts the reference cluster and about 30 callers, and draws its faults from one list: of processes, links,
-# disks, clocks, the shard map, etcd and callers (docs/testing.md). In a siege one node or link is faulty, and no call
+# disks, clocks, the shard map, etcd and callers (docs/internals/testing.md). In a siege one node or link is faulty, and no call
 # may fail. In a storm of --seconds, faults of all nodes overlap. In the last siege a machine is permanently lost. The
 # whole history has to be linearizable. An incident, such as a lost registry or days that pass, may replace a siege. The
 # seed decides what is done, and when. With --varied it also draws the cluster. Without root, the faults that need it

@@ -1,5 +1,5 @@
 # Tests the gRPC port with third-party programs: grpcio, the C++ stubs of Debian, h2load, and the examples of
-# docs/grpc.md.
+# docs/guides/grpc.md.
 #
 #   scripts/test.sh grpc [OPTION OF PYTEST…]
 #

@@ -1,4 +1,4 @@
-# Runs the commands of docs/install.md on fresh Debian hosts with systemd and SSH, each a container with its own
+# Runs the commands of docs/guides/install.md on fresh Debian hosts with systemd and SSH, each a container with its own
 # network namespace: from the package to a first write, and then each change of the hosts. Needs root, and five minutes.
 #
 #   scripts/test.sh setup

@@ -8,7 +8,7 @@
 #
 # Each history runs real nodes and the state machines of the client in one thread, on a simulated network, registry and
 # clock: messages are delayed, lost and duplicated, links cut, processes paused, crashed and restarted, maps changed
-# (docs/testing.md). The seed decides all of it: the same one gives the same history, to the last message.
+# (docs/internals/testing.md). The seed decides all of it: the same one gives the same history, to the last message.
 #
 # --minutes M runs the seeds from S on until that time is over. --jobs J histories run at a time, --verbose tells
 # everything that happens, and --unsafe-off RULE makes the servers break a rule.

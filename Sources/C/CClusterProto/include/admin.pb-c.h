@@ -82,7 +82,7 @@ typedef enum _Kv__ShardState {
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__SHARD_STATE)
 } Kv__ShardState;
 /*
- * What a write waits for before it is acknowledged; see docs/durability.md.
+ * What a write waits for before it is acknowledged; see docs/concepts/durability.md.
  */
 typedef enum _Kv__Durability {
   /*
@@ -271,7 +271,7 @@ struct  Kv__GetStatusResponse
 
 
 /*
- * Something that has happened. It never has a key or a value. docs/monitor.md lists the kinds.
+ * Something that has happened. It never has a key or a value. docs/guides/monitor.md lists the kinds.
  */
 struct  Kv__EventReport
 {
@@ -400,7 +400,7 @@ struct  Kv__EtcdMember
 
 
 /*
- * Something that an operator should know of. docs/monitor.md lists the kinds.
+ * Something that an operator should know of. docs/guides/monitor.md lists the kinds.
  */
 struct  Kv__ProblemReport
 {

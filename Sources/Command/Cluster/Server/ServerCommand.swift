@@ -67,10 +67,10 @@ struct ServerCommand: AsyncParsableCommand {
     )
     var address: NodeAddress?
 
-    @Option(help: "Also serve gRPC here, HOST:PORT: any node answers for the whole cluster (docs/grpc.md).")
+    @Option(help: "Also serve gRPC here, HOST:PORT: any node answers for the whole cluster (docs/guides/grpc.md).")
     var grpcListen: NodeAddress?
 
-    @Option(help: "Also serve the Redis protocol here, HOST:PORT: any node executes every command (docs/redis.md).")
+    @Option(help: "Also serve the Redis protocol here, HOST:PORT: any node executes every command (docs/guides/redis-clients.md).")
     var redisListen: NodeAddress?
 
     @Option(help: "The HOST:PORT that Sentinel and Cluster clients are told for this node, if not --redis-listen.")
@@ -78,7 +78,7 @@ struct ServerCommand: AsyncParsableCommand {
 
     @Option(
         help: """
-            A second Redis port, HOST:PORT, at which Cluster clients find a master of slots (docs/redis.md). \
+            A second Redis port, HOST:PORT, at which Cluster clients find a master of slots (docs/guides/redis-clients.md). \
             (default: SHARDKV_REDIS_CLUSTER_LISTEN)
             """
     )

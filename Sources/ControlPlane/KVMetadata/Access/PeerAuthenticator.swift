@@ -50,7 +50,7 @@ package struct PeerAuthenticator: Sendable {
         return Proof(request: request, claim: claim, secret: secret)
     }
 
-    /// Checks that the address led to the intended node of this cluster (R1 in docs/replication.md).
+    /// Checks that the address led to the intended node of this cluster (R1 in docs/internals/replication.md).
     private func check(_ hello: Hello, of name: String) throws(RPCError) {
         if hello.cluster != cluster {
             throw RPCError(

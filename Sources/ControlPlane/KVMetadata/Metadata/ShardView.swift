@@ -6,7 +6,7 @@ package import KVCore
 /// The view's primary orders the shard's writes into a replication log. If all members are lost, a recovery starts a
 /// new replication log from the best surviving copy.
 ///
-/// Members are the in-sync replicas. Tags such as R2 and S5 name rules of docs/replication.md.
+/// Members are the in-sync replicas. Tags such as R2 and S5 name rules of docs/internals/replication.md.
 package struct ShardView: Sendable, Hashable {
     /// A node's replica of one shard. The node counts as a new replica after it restarts, or is dropped and joins
     /// again.

@@ -73,7 +73,7 @@ struct WriteLog: ~Copyable {
         }
         let bytes = file.bytes
         // The write must survive a power failure: a shard's recovery relies on the registry to know which disks have
-        // all records (rule R10 in docs/replication.md).
+        // all records (rule R10 in docs/internals/replication.md).
         try writes.create("\(name)", bytes, flushed: true)
         guard try head.rename("\(previous)", to: "\(name)") else {
             writes.remove("\(name)")

@@ -132,7 +132,7 @@ extension EtcdRegistry {
         switch answer.code {
         case 8:
             // Omit the member's address, so that all nodes report the same text and the status lists the problem once.
-            let advice = " (if it is out of space, see docs/repair.md, \"When etcd is full\")"
+            let advice = " (if it is out of space, see docs/guides/troubleshooting.md, \"When etcd is full\")"
             return .refused(RegistryError(.unavailable, "etcd takes no writes: \(message)\(advice)"))
         case 3: return .invalid(RegistryError(.unusable, "etcd at \(endpoint) refuses: \(message)"))
         case 7, 9, 11, 12, 16: return .refused(RegistryError(.unusable, "etcd at \(endpoint) refuses: \(message)"))

@@ -30,7 +30,7 @@ package final class EtcdRegistry: Registry {
         /// The greatest revision seen for each key.
         var revisions: [String: UInt64] = [:]
         /// Whether the last full read was older than `revisions`, which means that etcd was rolled back. Writes are
-        /// refused until that is repaired (rule R12 in docs/replication.md).
+        /// refused until that is repaired (rule R12 in docs/internals/replication.md).
         var isOutdated = false
         /// The newest write that this process has seen.
         var newest: Write?

@@ -5,7 +5,7 @@ import KVServerProtocol
 import KVWire
 
 /// Works out how much time the calls of one event loop have left, so that no write is executed long after its caller
-/// has given up (rule S11 of docs/replication.md).
+/// has given up (rule S11 of docs/internals/replication.md).
 ///
 /// A call's timeout counts from the arrival of its bytes. That misses the time for which they could not arrive, or lay
 /// deep in a pipeline while the process stood still. So around `OutageHistory`, a write counts as being as old as it

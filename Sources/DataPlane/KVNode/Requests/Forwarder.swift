@@ -109,7 +109,7 @@ final class Forwarder: Sendable {
     private let budget: MemoryBudget
     private let ablations: Ablations
     /// The client number in the ids that this node gives to writes without one, so that its retries are deduplicated
-    /// (rule S5 of docs/replication.md).
+    /// (rule S5 of docs/internals/replication.md).
     private let client: UInt64
     /// Keeps the callers of the requests in flight valid.
     private let callers: Callers

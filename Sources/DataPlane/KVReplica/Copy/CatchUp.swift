@@ -2,7 +2,7 @@ package import KVCore
 import KVMembership
 package import KVStorage
 
-/// The steps that remain until a node's copy of a shard matches an in-sync replica (rule R9 of docs/replication.md).
+/// The steps that remain until a node's copy of a shard matches an in-sync replica (rule R9 of docs/internals/replication.md).
 /// This state is kept with the records when the replica is dropped, so that the next replica can resume. The first copy
 /// of a shard is a catch-up that starts empty.
 ///

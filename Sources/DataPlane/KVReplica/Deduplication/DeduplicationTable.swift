@@ -4,7 +4,7 @@ import KVCore
 import KVStorage
 
 /// Deduplicates a shard's writes by keeping the results of calls that clients may still retry (rule S5 of
-/// docs/replication.md; RIFL, SOSP 2015).
+/// docs/internals/replication.md; RIFL, SOSP 2015).
 ///
 /// A call is one write together with its retries, which share an id. A client *closes* a call by promising not to retry
 /// it. The table forgets a call only if it is closed or began at or before the cutoff time, and

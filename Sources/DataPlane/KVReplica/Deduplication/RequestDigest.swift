@@ -2,7 +2,7 @@ import CLinux
 import KVCore
 
 /// A hash of a write request's contents, by which a shard distinguishes a retry from a different request with the same
-/// id (rule S5 of docs/replication.md).
+/// id (rule S5 of docs/internals/replication.md).
 ///
 /// Generated code adds every field that kv.proto does not mark as `per_attempt`. All nodes compute the same hash, also
 /// those of neighbouring releases. It detects accidental reuse of an id by its caller.

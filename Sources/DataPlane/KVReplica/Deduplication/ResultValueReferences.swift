@@ -3,7 +3,7 @@ import KVCore
 import KVStorage
 
 /// Tracks the stored values that appear in write results which a shard keeps to answer retries (rule S5 of
-/// docs/replication.md).
+/// docs/internals/replication.md).
 ///
 /// Such a result refers to the value instead of keeping a copy. The value is copied only when a write replaces it, and
 /// all results that refer to it share that copy.

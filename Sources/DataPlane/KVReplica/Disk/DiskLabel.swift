@@ -6,7 +6,7 @@ import KVWire
 import Synchronization
 
 /// Distinguishes a data directory from any other that its node has used. Without it, a recovery could mistake an
-/// unmounted volume for a disk whose shards are empty (rule R10 of docs/replication.md).
+/// unmounted volume for a disk whose shards are empty (rule R10 of docs/internals/replication.md).
 package struct DiskLabel: Sendable {
     /// The random id of the first process that used the directory, or of the one that found it rolled back.
     package let id: UInt64

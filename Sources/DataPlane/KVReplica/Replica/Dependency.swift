@@ -1,6 +1,6 @@
 package import KVCore
 
-/// What a response must wait for before it may leave the node (rule S4 of docs/replication.md). Only a replica makes
+/// What a response must wait for before it may leave the node (rule S4 of docs/internals/replication.md). Only a replica makes
 /// one.
 package struct Dependency {
     package enum Need: Int {

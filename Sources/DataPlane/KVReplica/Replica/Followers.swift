@@ -1,7 +1,7 @@
 package import KVCore
 import KVMembership
 
-/// How far a shard's replication log has come at all of its replicas (rule S3 of docs/replication.md).
+/// How far a shard's replication log has come at all of its replicas (rule S3 of docs/internals/replication.md).
 package struct Watermarks: BitwiseCopyable, Equatable {
     /// All replicas have the entries up to this one in memory.
     package var replicated = Version.none

@@ -1,7 +1,7 @@
 package import KVCore
 
 // A shard's replication log has the same format in memory and on the wire: these structs, little-endian and without
-// padding. docs/replication.md has its rules.
+// padding. docs/internals/replication.md has its rules.
 
 /// One atomic change of a shard, usually made by a call (a client's write). The header is followed by the written
 /// records, the `Reference`s of the call's result, and the result itself.

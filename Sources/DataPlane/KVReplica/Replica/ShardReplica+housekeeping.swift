@@ -22,7 +22,7 @@ package struct RetentionHistory {
     /// The version of the newest entry at the last round.
     var last = Version.none
     /// The latest time until which a Lock with a call id may be queued. Its id must not expire before it has run (rule
-    /// L1 of docs/replication.md).
+    /// L1 of docs/internals/replication.md).
     var lockWaitsUntil = MonotonicTime.zero
     /// The table scans (passes) that watchers have in progress (W1). The key is the version after which a pass needs
     /// all tombstones. The value spans the times at which the pass was first and last seen.

@@ -115,7 +115,7 @@ struct RecordArchive: Sendable {
         var survey = Survey()
         for index in disks.indices {
             var directory = Directory()
-            // An eviction keeps the earlier records until a catch-up completes (docs/log.md).
+            // An eviction keeps the earlier records until a catch-up completes (docs/internals/write-ahead-log.md).
             var evictions: [Int: (number: Int, earlier: Int?)] = [:]
             let logReplay = try replay(index) { entry in
                 survey.greatestVersion = max(survey.greatestVersion, entry.version)

@@ -4,7 +4,7 @@ import KVOperations
 import KVWire
 
 /// Copies an ordinary database into its sharded layout: a snapshot, and then rounds of changes (rule M2 of
-/// docs/changes.md).
+/// docs/internals/change-capture.md).
 final class DatabaseCopier {
     /// The copy is of no use, and must begin again.
     struct Spoiled: Error {

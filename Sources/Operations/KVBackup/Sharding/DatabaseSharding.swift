@@ -7,7 +7,7 @@ import KVShardMap
 import KVWire
 import ShardKV
 
-/// Shards a Redis database while its clients write (rules M1 to M4 of docs/changes.md).
+/// Shards a Redis database while its clients write (rules M1 to M4 of docs/internals/change-capture.md).
 ///
 /// One write switches the layout. Until then the ordinary records are untouched, so the command may die at any step.
 /// The database's marker record has the id of the newest attempt, and after the switch the version of its block.

@@ -10,7 +10,7 @@ struct RecordChange: Sendable {
 
     var bytes: Int { key.count + (value?.count ?? 0) }
 
-    /// An expired value is a delete, or an older copy would stay (rule M2 of docs/changes.md).
+    /// An expired value is a delete, or an older copy would stay (rule M2 of docs/internals/change-capture.md).
     func operation(at now: ContinuousClock.Instant) -> TransactRequest.Operation {
         guard let value else { return .delete(key) }
         guard let deadline else { return .set(key, to: value) }

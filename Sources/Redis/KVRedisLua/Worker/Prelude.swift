@@ -28,7 +28,7 @@ let luaPrelude = #"""
     end
 
     local function unsupported(name)
-      return function() error(name .. " is not supported by ShardKV; see docs/redis-reference.md", 2) end
+      return function() error(name .. " is not supported by ShardKV; see docs/reference/redis.md", 2) end
     end
 
     local redis = {

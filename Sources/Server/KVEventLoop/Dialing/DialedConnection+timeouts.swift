@@ -69,7 +69,7 @@ extension DialedConnection {
     }
 
     /// Gives the connection up. Its requests fail as timed out, because that is how their senders notice a link that
-    /// takes new connections but loses some messages (R8 of docs/replication.md).
+    /// takes new connections but loses some messages (R8 of docs/internals/replication.md).
     ///
     /// The socket stays open if possible: the peer may only be paused, and no new connection may reach it afterwards.
     private func end(afterSilenceOf milliseconds: UInt64) {

@@ -1075,7 +1075,7 @@ package struct LockRequest: GeneratedMessage, Hashable {
 }
 
 /// Executes Redis commands on one shard, in order. All that they write becomes visible at once. A command's error is its
-/// reply, and the next commands still run. docs/redis-reference.md lists the commands. In the response:
+/// reply, and the next commands still run. docs/reference/redis.md lists the commands. In the response:
 /// - `value` has the replies in RESP, one for each command that ran;
 /// - `counter` is the number of commands at the end that did not run, because the Run grew too large: send them again;
 /// - `condition_failed` says that a watched key has changed, and that no command ran;

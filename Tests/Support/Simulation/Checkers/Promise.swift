@@ -1,4 +1,4 @@
-/// The promises of docs/consistency.md, under the names that they have there.
+/// The promises of docs/concepts/consistency.md, under the names that they have there.
 package enum Promise: String, Sendable, CaseIterable {
     case linearizability, durability, recovery, clocks, progress, membership, isolation, convergence
     case noSilentLoss = "no silent loss"

@@ -83,7 +83,7 @@ final class ChaosCluster: Sendable {
 
     // MARK: Processes
 
-    /// Starts all machines but the spare at the same moment, and installs the cluster as docs/install.md does.
+    /// Starts all machines but the spare at the same moment, and installs the cluster as docs/guides/install.md does.
     func boot() async throws {
         try publishNextMap()
         for member in base.etcd?.names ?? [] { try base.etcd?.launch(member) }

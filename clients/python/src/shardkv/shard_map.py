@@ -1,4 +1,4 @@
-"""The shard map: which nodes host which shard. docs/shard-map.md is the contract."""
+"""The shard map: which nodes host which shard. docs/reference/shard-map.md is the contract."""
 
 from __future__ import annotations
 

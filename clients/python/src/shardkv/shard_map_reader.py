@@ -1,4 +1,4 @@
-"""Reads a shard map's file and finds all that is wrong with it. docs/shard-map.md is the contract."""
+"""Reads a shard map's file and finds all that is wrong with it. docs/reference/shard-map.md is the contract."""
 
 from __future__ import annotations
 

@@ -8,7 +8,7 @@
 {{- fail "backups.every must be a time such as 30m or 6h" }}
 {{- end }}
 {{- if and $backups.copy (not $backups.image) }}
-{{- fail "backups.copy needs backups.image: one with shardkv, a shell and your program (docs/containers.md)" }}
+{{- fail "backups.copy needs backups.image: one with shardkv, a shell and your program (docs/guides/kubernetes.md)" }}
 {{- end }}
 {{- $keep := dig "keep" 7 $backups | int }}
 {{- if lt $keep 1 }}

@@ -7,7 +7,7 @@ import Synchronization
 
 /// Builds a GetShardContents response in small steps, for clients and for servers that copy the shard.
 ///
-/// Like any read, the page is sent only once its newest record is committed (rule S4 of docs/replication.md).
+/// Like any read, the page is sent only once its newest record is committed (rule S4 of docs/internals/replication.md).
 final class ContentsPageBuilder: ShardPage {
     static let maxPageBytes = 4 << 20
     /// An upper bound on a record's encoding overhead, in addition to its key and value.

@@ -7,7 +7,7 @@ import KVWire
 import Synchronization
 
 /// Serves GetShardContents, which returns a shard's records, whole or in pages, to clients and to joining replicas.
-/// Rules such as S6 are those of docs/replication.md.
+/// Rules such as S6 are those of docs/internals/replication.md.
 struct ContentsService {
     private let loop: LoopContext
     private let gate: CommitGate

@@ -4,7 +4,7 @@ import KVStorage
 import KVWire
 
 /// Chooses what the page of a joining replica says of each record: nothing, its summary, or all (rule R9 of
-/// docs/replication.md).
+/// docs/internals/replication.md).
 struct CopyRecordFilter {
     /// What a record counts towards the page's size if it is summarized, or left out as known. The same count for both
     /// lets the two pages end at about the same place.

@@ -5,7 +5,7 @@ import KVStorage
 import KVWire
 
 /// Expires the values that a client's page leaves out because of their deadlines. Otherwise a later primary, whose
-/// deadlines may be later, could return them (rule S6 of docs/replication.md).
+/// deadlines may be later, could return them (rule S6 of docs/internals/replication.md).
 struct PageExpiry {
     private let loop: LoopContext
     /// The size of the keys that the page may still expire. The next page begins after their commit, so a scan cannot

@@ -39,7 +39,7 @@ extension ScanToken {
 /// Builds one page of a Scan in small steps. It continues into the next shard if the page has room and this node can
 /// serve that shard.
 ///
-/// Like any read, the page is sent only once its newest record is committed (rule S4 of docs/replication.md).
+/// Like any read, the page is sent only once its newest record is committed (rule S4 of docs/internals/replication.md).
 final class ScanPageBuilder: ShardPage {
     struct Place {
         let shard: Int

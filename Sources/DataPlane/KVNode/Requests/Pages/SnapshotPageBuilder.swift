@@ -5,7 +5,7 @@ import KVStorage
 import KVWire
 
 /// Builds a page of a `ShardSnapshot` in short steps, between which the shard takes writes (rule C4 of
-/// docs/changes.md).
+/// docs/internals/change-capture.md).
 ///
 /// The page token has the snapshot's id and the number of pages so far. Each token is valid only once, because the
 /// snapshot frees the records that it has returned.

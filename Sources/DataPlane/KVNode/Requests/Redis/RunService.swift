@@ -6,7 +6,7 @@ import KVServerProtocol
 import KVWire
 
 /// Answers Run, a batch of Redis commands. A Run is executed like any other write, unless it only reads (rule S6 of
-/// docs/replication.md).
+/// docs/internals/replication.md).
 final class RunService {
     private let loop: LoopContext
     private let runs: RunExecutor

@@ -7,7 +7,7 @@ import KVStorage
 import KVWire
 
 /// A replica's side of the replication log: it applies the entries that primaries send in AppendEntries requests (rule
-/// S2 of docs/replication.md).
+/// S2 of docs/internals/replication.md).
 ///
 /// An entry is one write. An AppendEntries request has a batch of entries for each of its shards.
 final class ReplicationReceiver {

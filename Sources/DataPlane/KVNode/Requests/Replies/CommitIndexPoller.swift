@@ -5,7 +5,7 @@ import KVReplica
 import KVWire
 
 /// Asks primaries whether the versions that one event loop's reads and watchers wait for are committed (rule S3 of
-/// docs/replication.md).
+/// docs/internals/replication.md).
 ///
 /// At most one request is in flight to each node, so a busy replica batches many shards into the next one. The
 /// completions run on the event loop.

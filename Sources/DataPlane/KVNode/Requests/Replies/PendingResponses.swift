@@ -5,7 +5,7 @@ import KVWire
 import Synchronization
 
 /// One event loop's encoded responses that are held back until the writes they depend on are committed
-/// (rule S4 of docs/replication.md).
+/// (rule S4 of docs/internals/replication.md).
 struct PendingResponses: ~Copyable {
 
     /// The header of a queued response. The RESPONSE frame, the request and the start of the key follow it.

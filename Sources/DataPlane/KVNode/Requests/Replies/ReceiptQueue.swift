@@ -5,7 +5,7 @@ import KVServerProtocol
 import KVWire
 
 /// Answers the copies of writes that replicating clients send to a shard's followers, which are its members other than
-/// the primary (rule S10 of docs/replication.md). It is a private part of the `CommitGate`.
+/// the primary (rule S10 of docs/internals/replication.md). It is a private part of the `CommitGate`.
 ///
 /// A copy is never executed or forwarded. It waits until the primary's replication log has brought the same call, and
 /// is then answered from the deduplication table, like a retry. Declining is always safe, because the client also waits

@@ -7,7 +7,7 @@ import KVShardMap
 import KVWire
 
 /// Handles the requests that concern the cluster instead of keys: handshakes, the shard map, views, and queries between
-/// replicas. Rules such as R1 are those of docs/replication.md.
+/// replicas. Rules such as R1 are those of docs/internals/replication.md.
 ///
 /// A view is a numbered list of a shard's replicas. An entry is one write in the shard's replication log, and the
 /// commit is the newest version that may be shown to clients.

@@ -4,7 +4,7 @@ import KVStorage
 import KVWire
 
 /// Serves Get and other reads of a single key. Any in-sync replica that holds a lease can answer them without appending
-/// a log entry (rule S6 of docs/replication.md).
+/// a log entry (rule S6 of docs/internals/replication.md).
 struct ReadService {
     let gate: CommitGate
     let locator: KeyLocator

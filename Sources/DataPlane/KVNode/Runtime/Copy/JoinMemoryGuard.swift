@@ -5,7 +5,7 @@ import KVStorage
 import Synchronization
 
 /// Keeps a node from filling up while it joins shards, so that it makes none of them refuse a write (rule R13 of
-/// docs/replication.md).
+/// docs/internals/replication.md).
 ///
 /// Suppose that a node returns with sessions that fill 70 % of its memory, and that others have replaced all of them.
 /// A catch-up learns only at its end which old records are dead. So when the records come close to their limit, the

@@ -7,7 +7,7 @@ import KVStorage
 import KVWire
 
 /// One attempt to fill a joining replica from a member, page by page, with GetShardContents (rules S8, S9 and R9 of
-/// docs/replication.md). New writes arrive meanwhile as the primary's entries.
+/// docs/internals/replication.md). New writes arrive meanwhile as the primary's entries.
 ///
 /// The replica's `CatchUp` chooses the next step and records the progress. An attempt may therefore fail at any point,
 /// and the next attempt resumes from there.

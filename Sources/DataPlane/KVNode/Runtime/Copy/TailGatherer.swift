@@ -5,7 +5,7 @@ import KVReplica
 import KVWire
 
 /// Fetches, for a new primary, the entries that one other replica has and the primary lacks (rule S7 of
-/// docs/replication.md).
+/// docs/internals/replication.md).
 ///
 /// Entries are the writes in the shard's replication log, and a replica's tail consists of its unreplicated entries,
 /// which other replicas may lack. A view is a numbered list of the shard's replicas.

@@ -29,7 +29,7 @@ package struct CheckpointSliceStatistics: Sendable {
 /// works shard by shard, in short slices, while requests continue.
 ///
 /// The last consistent copy of a shard that is catching up is only in the files that a checkpoint replaces. So the
-/// checkpoint first carries those copies over (rule R9 of docs/replication.md).
+/// checkpoint first carries those copies over (rule R9 of docs/internals/replication.md).
 final class Checkpointer: Sendable {
     /// A checkpoint in progress.
     private struct CheckpointRun {

@@ -8,7 +8,7 @@ import KVStorage
 import Synchronization
 
 /// Undoes unfinished catch-ups for a recovery: it replaces inconsistent copies in memory with the consistent ones that
-/// the disk has kept (rule R9 of docs/replication.md).
+/// the disk has kept (rule R9 of docs/internals/replication.md).
 ///
 /// It appends each copy to the write-ahead log again, like the pages of a catch-up that completes at the old position.
 /// So a crash at any moment leaves that copy on the disk.

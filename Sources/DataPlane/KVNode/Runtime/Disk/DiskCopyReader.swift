@@ -4,7 +4,7 @@ import KVReplica
 import KVShardMap
 
 /// Reads the consistent copies that the disk has kept of shards whose memory is inconsistent (rule R9 of
-/// docs/replication.md).
+/// docs/internals/replication.md).
 ///
 /// Such a copy has no file of its own: it is the part of the shard's entries that precedes the catch-up. So a survey of
 /// all files finds where each copy begins and ends, and a second pass reads it. Both block on the disk, for one file at

@@ -10,7 +10,7 @@ import KVWire
 import Synchronization
 
 /// Flushes the node's write-ahead log, monitors the disk's health, and marks the start and the clean stop of the
-/// process on it. Rules such as R17 are those of docs/replication.md.
+/// process on it. Rules such as R17 are those of docs/internals/replication.md.
 final class NodeDisk: Sendable {
     private let node: NodeContext
     private let log: NodeLog?

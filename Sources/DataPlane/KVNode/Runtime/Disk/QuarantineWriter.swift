@@ -25,7 +25,7 @@ package protocol QuarantineFolder: Sendable {
 }
 
 /// Saves a kept copy as a backup, so that an operator can restore writes that the shard lost in a recovery (rule R16 of
-/// docs/replication.md). A kept copy is the data that remains on a node after its replica was dropped.
+/// docs/internals/replication.md). A kept copy is the data that remains on a node after its replica was dropped.
 final class QuarantineWriter: Sendable {
     private typealias Delete = (key: [UInt8], version: Version)
 

@@ -28,7 +28,7 @@ struct ShardReplayTracker: Sendable {
     private var kept: Consistent?
 
     /// The last consistent copy: the present one, or the one from before an unfinished catch-up (rule R9 of
-    /// docs/replication.md).
+    /// docs/internals/replication.md).
     var consistent: Consistent? {
         guard let position, !position.version.isNone else { return nil }
         return position.isInconsistent

@@ -13,7 +13,7 @@ import Synchronization
 ///
 /// `step` gives the coordinator one input, and performs the actions that it returns. Changes to local replicas happen
 /// in order, under the coordinator's lock. I/O starts after the lock is released, and its result is a later input.
-/// Rules such as R10 are those of docs/replication.md.
+/// Rules such as R10 are those of docs/internals/replication.md.
 ///
 /// A view is a numbered list of a shard's replicas. A kept copy is
 /// the data that remains after a replica is dropped; a copy's position is its last version.

@@ -1,7 +1,7 @@
 import KVCore
 import Synchronization
 
-/// The recent periods in which packets did not get through on some path (rule S11 of docs/replication.md).
+/// The recent periods in which packets did not get through on some path (rule S11 of docs/internals/replication.md).
 ///
 /// TCP sends lost packets again, even after their program has closed its socket, and doubles its pause each time. So
 /// old bytes may still arrive for as long after an outage as that has lasted.

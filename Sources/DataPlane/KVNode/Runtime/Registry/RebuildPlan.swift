@@ -6,7 +6,7 @@ import KVShardMap
 import KVWire
 
 /// Computes the next generation of a registry from the copies that nodes have reported (rule R19 of
-/// docs/replication.md). It does no I/O.
+/// docs/internals/replication.md). It does no I/O.
 ///
 /// A *witness* is a node that has reported, and remembers each view in which it has acknowledged anything: its process
 /// has run all along, or it has restarted with its disk intact. Every other node counts as restarted without its disk.

@@ -6,7 +6,7 @@ import KVReplica
 import KVWire
 import Synchronization
 
-/// Every entry of the registry passes this gate before the node acts on it (rule R19 of docs/replication.md).
+/// Every entry of the registry passes this gate before the node acts on it (rule R19 of docs/internals/replication.md).
 ///
 /// The gate adds the entry to the node's `RegistryCopy`, and to the write-ahead log. So the flush that makes a write
 /// durable also covers the view in which it was made. The gate refuses a registry of any generation but the copy's.

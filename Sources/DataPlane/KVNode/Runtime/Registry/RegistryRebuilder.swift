@@ -7,7 +7,7 @@ import KVReplica
 import KVShardMap
 import KVWire
 
-/// Rebuilds a lost or stale registry from the nodes' copies (rule R19 of docs/replication.md), and answers another node
+/// Rebuilds a lost or stale registry from the nodes' copies (rule R19 of docs/internals/replication.md), and answers another node
 /// that does so.
 ///
 /// The node that an operator asks makes two rounds. The first changes nothing: it finds out whether the registry needs
@@ -234,7 +234,7 @@ final class RegistryRebuilder: Sendable {
         case .failure(let error):
             throw refusal(
                 "the registry does not answer (\(error.message)). Repair it, or start an empty one in its place "
-                    + "(docs/repair.md, \"When the registry is lost\")"
+                    + "(docs/guides/troubleshooting.md, \"When the registry is lost\")"
             )
         case .success(let entries):
             let owner = entries.first { $0.key == "cluster" }.flatMap { try? ClusterIdentity(json: $0.value) }

@@ -5,7 +5,7 @@ import Synchronization
 
 /// For each shard, the newest entry that this node has ever known to be committed. A note in the write-ahead log keeps
 /// them, so that a disk which returns can tell whether a recovery has lost acknowledged writes (rule R16 of
-/// docs/replication.md). A mark may be late, but is never early.
+/// docs/internals/replication.md). A mark may be late, but is never early.
 final class CommitMarks: Sendable {
     /// The interval between two updates of the note, in milliseconds.
     static let period: UInt64 = 400

@@ -14,7 +14,7 @@ import Synchronization
 ///
 /// Only `MembershipDriver` creates, changes and drops replicas, and requests continue meanwhile. Event loops reach the
 /// replicas through their `LoopContext`; other threads use `withReplica` and `withStores`. Rules such as R15 are those
-/// of docs/replication.md.
+/// of docs/internals/replication.md.
 final class LocalReplicas: Sendable {
     let table: ShardTable
     let directory: ShardDirectory

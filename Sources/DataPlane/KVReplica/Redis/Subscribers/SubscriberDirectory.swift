@@ -5,7 +5,7 @@ package import KVRedisCommands
 import Synchronization
 
 /// Knows the Redis subscriptions at all nodes, so that PUBLISH can count them without asking anybody (rule F4 of
-/// docs/replication.md). It does no I/O: `SubscriberReporter` carries its reports to the other nodes.
+/// docs/internals/replication.md). It does no I/O: `SubscriberReporter` carries its reports to the other nodes.
 ///
 /// Nothing of it is durable. A node repeats a report once in a lease period while it has subscribers, and the others
 /// forget those after four periods of silence. The reports also spread what clients have set with CONFIG SET.

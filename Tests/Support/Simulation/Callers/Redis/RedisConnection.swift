@@ -24,7 +24,7 @@ final class RedisConnection: PortPeer {
         let done: ([RedisReply]) -> Void
     }
 
-    /// The read timeout that docs/redis.md recommends.
+    /// The read timeout that docs/guides/redis-clients.md recommends.
     private static let timeoutMilliseconds: UInt64 = 5000
 
     /// Gets the channel and the text of each message, if the client is a subscriber.

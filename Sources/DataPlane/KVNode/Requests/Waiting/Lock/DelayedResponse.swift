@@ -4,7 +4,7 @@ import KVWire
 
 /// Delays the response to a Delete by at least a millisecond, the resolution of the time in a request id. A Lock that
 /// the caller begins after this response therefore has a later time than the Delete, and is not withdrawn by it (rule
-/// L4 of docs/replication.md).
+/// L4 of docs/internals/replication.md).
 final class DelayedResponse: Waiter {
     /// Two, because the clock's current millisecond may be about to end.
     private static let delayMilliseconds: UInt64 = 2

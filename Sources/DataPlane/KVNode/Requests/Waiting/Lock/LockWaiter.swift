@@ -6,7 +6,7 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// A Lock request that waits for its turn at the primary (rule L1 of docs/replication.md). Nothing is written until its
+/// A Lock request that waits for its turn at the primary (rule L1 of docs/internals/replication.md). Nothing is written until its
 /// wait ends and it is executed.
 final class LockWaiter: Waiter {
 

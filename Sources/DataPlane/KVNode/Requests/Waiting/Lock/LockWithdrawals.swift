@@ -12,7 +12,7 @@ struct LockOwnerID: Hashable, Sendable {
 }
 
 /// A Delete whose condition names a lock's owner. It withdraws the Locks that this owner began earlier (rule L4 of
-/// docs/replication.md).
+/// docs/internals/replication.md).
 struct LockWithdrawal: Sendable {
     let call: CallID
     /// Whether the owner held the lock.

@@ -33,7 +33,7 @@ struct ShardChanges {
     }
 }
 
-/// Reads the changes of one shard since a watcher's position (rules W1 to W3 of docs/replication.md).
+/// Reads the changes of one shard since a watcher's position (rules W1 to W3 of docs/internals/replication.md).
 ///
 /// For one key it looks up the record. For a prefix it follows the journal of recent writes. If the journal does not
 /// reach back far enough, it makes a *pass*: a scan of the whole table, in slices.

@@ -6,7 +6,7 @@ import KVServerProtocol
 import KVWire
 
 /// Collects the changes of a watch from all its shards, and answers its requests (rules W1 to W4 of
-/// docs/replication.md).
+/// docs/internals/replication.md).
 ///
 /// It reads a shard locally if this node has an in-sync replica with a read lease. For the other shards it asks their
 /// primaries, with one request per node. Between two requests, the watcher is cached briefly with the changes that it
