@@ -11,8 +11,8 @@ struct RootCommand: AsyncParsableCommand {
         commandName: "shardkv",
         abstract: "A sharded, replicated key-value store.",
         discussion: """
-            Commands find their cluster by --url, or by the environment variable SHARDKV_URL. Without either, they ask \
-            the server at 127.0.0.1:9000. They can also read a shard map's file: --shardmap, or SHARDKV_SHARDMAP.
+            Select a cluster with --url or the SHARDKV_URL environment variable. Alternatively, pass a shard map file \
+            with --shardmap or SHARDKV_SHARDMAP. By default, commands connect to 127.0.0.1:9000.
 
             EXAMPLES
               export SHARDKV_URL=shardkv://10.0.0.1:9000,10.0.0.2:9000

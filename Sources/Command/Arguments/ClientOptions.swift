@@ -9,14 +9,14 @@ import ShardKV
 struct ClientOptions: ParsableArguments {
     @Option(
         help: """
-            Servers of the cluster: shardkv://a:9000,b:9000. (default: SHARDKV_URL, or the file in SHARDKV_SHARDMAP, \
-            or shardkv://127.0.0.1:9000)
+            The cluster's URL, such as shardkv://a:9000,b:9000. (default: SHARDKV_URL, or the file in \
+            SHARDKV_SHARDMAP, or shardkv://127.0.0.1:9000)
             """
     )
     var url: String?
 
     @Option(
-        help: "Read the shard map from this file, instead of the servers.",
+        help: "Read the shard map from this file instead of fetching it from the servers.",
         completion: .file(extensions: ["json"])
     )
     var shardmap: String?
@@ -28,13 +28,17 @@ struct ClientOptions: ParsableArguments {
     @Option(
         parsing: .unconditional,
         help: """
-            How long a call may take: 250ms, 1s, 2m. (default: 3s, plus 1s for each 8MiB that is set; 10s for reads, \
-            except in shardkv stress)
+            The timeout of each request, such as 250ms, 1s or 2m. (default: 3s, plus 1s per 8MiB written; 10s for \
+            reads, except in shardkv stress)
             """
     )
     var timeout: Duration?
 
-    @Option(help: "Send requests only to this node, without failover. A read then shows its copy, which may be stale.")
+    @Option(
+        help: """
+            Send requests only to this node, without failover. Reads return the node's local copy, which may be stale.
+            """
+    )
     var node: String?
 
     @OptionGroup(title: "Security") var security: ClientSecurityOptions

@@ -4,12 +4,12 @@ import ShardKV
 
 /// The TLS and authentication options of client commands.
 struct ClientSecurityOptions: ParsableArguments {
-    @Flag(help: "Use TLS, and trust this system's CAs.")
+    @Flag(help: "Use TLS, and trust the system's certificate authorities (CAs).")
     var tls = false
 
     @Option(
         help: ArgumentHelp(
-            "Use TLS, and trust this CA. (default: SHARDKV_TLS_CA)",
+            "Use TLS, and trust the CA certificate in this file. (default: SHARDKV_TLS_CA)",
             valueName: "file"
         ),
         completion: .file()
@@ -18,7 +18,7 @@ struct ClientSecurityOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "This client's certificate, for servers that require one. (default: SHARDKV_TLS_CERTIFICATE)",
+            "The client certificate, for servers that require mutual TLS (mTLS). (default: SHARDKV_TLS_CERTIFICATE)",
             valueName: "file"
         ),
         completion: .file()
@@ -27,7 +27,7 @@ struct ClientSecurityOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "The certificate's private key, if it is not in the same file. (default: SHARDKV_TLS_KEY)",
+            "The private key, if the certificate file does not include it. (default: SHARDKV_TLS_KEY)",
             valueName: "file"
         ),
         completion: .file()
@@ -36,8 +36,10 @@ struct ClientSecurityOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "The name in the servers' certificates, as behind a forwarded port. "
-                + "(default: SHARDKV_TLS_SERVER_NAME, or else the host that is dialled)",
+            """
+            The name to expect in server certificates, for example when you connect through a forwarded port. \
+            (default: SHARDKV_TLS_SERVER_NAME, or the host in the server's address)
+            """,
             valueName: "name"
         )
     )
@@ -45,7 +47,10 @@ struct ClientSecurityOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "The file that holds this client's token. (default: the token in SHARDKV_TOKEN, or else SHARDKV_TOKEN_FILE)",
+            """
+            The file that contains the access token. (default: the token in SHARDKV_TOKEN, or the file in \
+            SHARDKV_TOKEN_FILE)
+            """,
             valueName: "file"
         ),
         completion: .file()

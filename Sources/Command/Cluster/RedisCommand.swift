@@ -3,7 +3,7 @@ import ArgumentParser
 struct RedisCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "redis",
-        abstract: "Manage the databases of the Redis port.",
+        abstract: "Import, limit, protect and shard Redis databases.",
         discussion: """
             EXAMPLES
               shardkv redis import redis://old-host:6379

@@ -8,11 +8,12 @@ import KVWire
 struct RedisLimitCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "limit",
-        abstract: "Show the memory of the Redis databases, or change the limit of one.",
+        abstract: "Show the memory usage of Redis databases, or set a memory limit.",
         discussion: """
-            A database that has reached its limit refuses new data with OOM, and the others go on. Nothing is evicted. \
-            The limit of a sharded database applies at each node, and the table shows the node that has the most. A \
-            change needs the permission administer, and no restart.
+            A database that reaches its limit rejects new data with an OOM error. Other databases are not affected, \
+            and no keys are evicted. For a sharded database, the limit applies per node, and the table shows the node \
+            with the highest usage. Changing a limit requires the administer permission, and takes effect without a \
+            restart.
 
             EXAMPLES
               shardkv redis limit
@@ -47,7 +48,7 @@ struct RedisLimitCommand: AsyncParsableCommand {
     @Argument(help: "The database, from 0 to 15.")
     var database: Int?
 
-    @Argument(help: "Its new limit, such as 512MiB, or none.")
+    @Argument(help: "The new limit, such as 512MiB, or none.")
     var size: Limit?
 
     @OptionGroup var json: JSONOption

@@ -8,11 +8,12 @@ import KVWire
 struct RedisProtectCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "protect",
-        abstract: "Protect a Redis database against bulk deletions, or show the protected ones.",
+        abstract: "Protect a Redis database from bulk deletion, or list the protected databases.",
         discussion: """
-            A protected database refuses FLUSHDB, and shardkv delete with --all or --prefix, even with --yes. While \
-            any database is protected, FLUSHALL and publishing a shard map that erases a shard are refused too. DEL \
-            still works. A change needs the permission administer, and no restart.
+            A protected database rejects FLUSHDB, and shardkv delete with --all or --prefix, even with --yes. While \
+            any database is protected, you also cannot run FLUSHALL or publish a shard map that erases a shard. DEL \
+            still works. Changing the protection requires the administer permission, and takes effect without a \
+            restart.
 
             EXAMPLES
               shardkv redis protect

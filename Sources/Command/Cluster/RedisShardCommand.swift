@@ -9,15 +9,15 @@ import Synchronization
 struct RedisShardCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "shard",
-        abstract: "Spread a Redis database over all shards while it is in use, so that it can outgrow a node.",
+        abstract: "Shard a Redis database online, so that it can grow beyond one node.",
         discussion: """
-            Keys are then placed by their hash slots, as in Redis Cluster, and a transaction or a script must stay \
-            within one slot, or it gets CROSSSLOT. It cannot be undone. If the database has keys, the command says \
-            whether the applications have sent such commands, and asks.
+            Sharding cannot be undone. A sharded database distributes keys over all shards by hash slot, like Redis \
+            Cluster. A transaction or script that spans several slots fails with CROSSSLOT. If the database contains \
+            keys, the command reports whether applications have sent such requests, and asks for confirmation.
 
-            It copies the keys, so the nodes need memory for both layouts. Commands wait for a moment at the switch. \
-            An interruption loses nothing: run the command again, or add --cancel. It needs the permissions write \
-            and administer.
+            The command copies the keys, so the nodes need enough memory for both copies. Redis commands pause briefly \
+            during the cutover. An interruption loses no data: run the command again to finish, or add --cancel. \
+            Requires the write and administer permissions.
 
             EXAMPLES
               shardkv redis shard 1
@@ -33,10 +33,13 @@ struct RedisShardCommand: AsyncParsableCommand {
     @Argument(help: "The database, from 0 to 15.")
     var database: Int
 
-    @Option(parsing: .unconditional, help: "The longest wait at the switch. After 4 s, waiting commands get TRYAGAIN.")
+    @Option(
+        parsing: .unconditional,
+        help: "The maximum pause during the cutover. Commands that wait for 4 seconds fail with TRYAGAIN."
+    )
     var pause = DatabaseSharding.defaultPause
 
-    @Flag(help: "Stop a sharding that has not switched yet, and free the memory of its copy.")
+    @Flag(help: "Cancel sharding before the cutover, and free the memory of the copied keys.")
     var cancel = false
 
     @OptionGroup var confirmation: Confirmation

@@ -7,14 +7,15 @@ import KVShardMap
 extension RegistryCommand {
     struct PrepareEtcd: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Wait until a member of etcd may start, and write its configuration. The Helm chart runs this.",
+            abstract: "Wait until an etcd member can start, and write its configuration. Used by the Helm chart.",
             discussion: """
-                The member's settings come from etcd's own variables, such as ETCD_DATA_DIR. A member that has its \
-                data starts at once. One without joins as a new member, as soon as the others have a quorum. It \
-                founds a cluster only if every node says that it is new.
+                The member's settings come from etcd's environment variables, such as ETCD_DATA_DIR. A member that has \
+                data starts immediately. A member without data joins as a new member once the other members have a \
+                quorum. It bootstraps a new etcd cluster only if every ShardKV node reports being new.
 
-                If etcd has lost its quorum for good, erase all members. While they wait, run the command beside two \
-                of them with --found and the same new name. Then run shardkv registry rebuild.
+                If etcd has permanently lost its quorum, erase the data of all members. While the members are waiting, \
+                run this command for two of them, with --found and the same new name. Then run shardkv registry \
+                rebuild.
 
                 EXAMPLES
                   shardkv registry prepare-etcd /data/etcd.yaml --registry etcd://a:2379,b:2379 --nodes-file nodes
@@ -27,13 +28,20 @@ extension RegistryCommand {
         @Argument(help: "The file to write, for etcd --config-file.", completion: .file())
         var file: String
 
-        @Option(help: "All members: etcd://HOST:PORT,HOST:PORT.")
+        @Option(help: "The addresses of all etcd members, as etcd://HOST:PORT,HOST:PORT.")
         var registry: String?
 
-        @Option(help: .init("The admin ports of all nodes, one HOST:PORT in each line.", valueName: "file"))
+        @Option(
+            help: .init("A file that lists the admin ports of all nodes, one HOST:PORT per line.", valueName: "file")
+        )
         var nodesFile: String?
 
-        @Option(help: .init("Found an empty etcd, with a name that no earlier one has had.", valueName: "name"))
+        @Option(
+            help: .init(
+                "Bootstrap an empty etcd cluster with this name, which must not have been used before.",
+                valueName: "name"
+            )
+        )
         var found: String?
 
         func validate() throws {

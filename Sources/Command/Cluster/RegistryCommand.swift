@@ -6,7 +6,7 @@ import KVOperations
 struct RegistryCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "registry",
-        abstract: "Repair the registry, the store of the cluster's metadata.",
+        abstract: "Repair the registry, which stores the cluster's metadata.",
         discussion: """
             EXAMPLES
               shardkv registry rebuild
@@ -18,18 +18,18 @@ struct RegistryCommand: ParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Rebuild a lost or stale registry from the nodes.",
             discussion: """
-                Every node keeps a copy of the registry. This command merges those copies, and writes them to the \
-                registry that the servers use, which must answer: it may be empty, or an old snapshot. The nodes may \
-                be running, or restarted and waiting. Data, settings and credentials stay. The command \
-                refuses while the registry is sound. It needs the permission administer.
+                Every node keeps a copy of the registry. This command merges the copies and writes the result to the \
+                registry that the servers use. That registry must be reachable, and can be empty or restored from an \
+                old snapshot. The nodes can be running, or waiting after a restart. Data, settings and credentials are \
+                preserved. The command refuses to rebuild a healthy registry. Requires the administer permission.
 
-                If nodes have moved, give their present addresses with --url, in any order, or with --shardmap. Each \
-                node must prove its name and the cluster's secret there.
+                If node addresses have changed, pass the current addresses with --url, in any order, or with \
+                --shardmap. Each node must authenticate at that address with its name and the cluster secret.
 
-                Each node that answers first rejects the old registry for good. A silent node cannot be made to, so \
-                name it with --without only when it is switched off. If it comes back, it is refused until it joins \
-                anew. A node that has restarted without its intact disk must be named too, which gives that disk up. \
-                After an interruption, run the command again.
+                First, each reachable node permanently stops accepting the old registry. An unreachable node cannot do \
+                so. Therefore, pass a node to --without only if it is powered off. If that node returns, it is \
+                rejected until it joins as a new node. You must also pass any node that restarted with a missing or \
+                damaged disk, which abandons the data on that disk. If the command is interrupted, run it again.
 
                 EXAMPLES
                   shardkv registry rebuild
@@ -38,7 +38,7 @@ struct RegistryCommand: ParsableCommand {
                 """
         )
 
-        @Option(help: ArgumentHelp("A node whose disk is lost for good. May be repeated.", valueName: "node"))
+        @Option(help: ArgumentHelp("A node whose disk is permanently lost. May be repeated.", valueName: "node"))
         var without: [String] = []
 
         @OptionGroup var confirmation: Confirmation

@@ -5,19 +5,19 @@ import KVWire
 
 /// The arguments with which `restore` and `export` name their directories, and select keys from them.
 struct ArchiveOptions: ParsableArguments {
-    @Argument(help: "The directories.", completion: .directory)
+    @Argument(help: "The backup directories or data directories to read.", completion: .directory)
     var directories: [String]
 
     @Option(
         name: .customLong("prefix"),
-        help: ArgumentHelp("Only keys that begin with this. May be repeated.", valueName: "prefix")
+        help: ArgumentHelp("Include only keys with this prefix. May be repeated.", valueName: "prefix")
     )
     var prefixes: [String] = []
 
     @Option(
         name: .customLong("database"),
         help: ArgumentHelp(
-            "Only this Redis database; --prefix then applies to its keys. May be repeated.",
+            "Include only this Redis database. --prefix then applies to the keys in the database. May be repeated.",
             valueName: "number"
         )
     )
@@ -25,13 +25,16 @@ struct ArchiveOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "For a series of backups: the last state before this time, such as 2027-03-01T14:02:00Z.",
+            """
+            For point-in-time recovery from a series of backups, use the last state before this time, such as \
+            2027-03-01T14:02:00Z.
+            """,
             valueName: "time"
         )
     )
     var at: String?
 
-    @Flag(help: "Use what is left of a damaged directory, of an unfinished backup, or of a series with a gap.")
+    @Flag(help: "Use the readable data of a damaged directory, an unfinished backup, or a series with a gap.")
     var allowDamage = false
 
     private var time: CalendarTime? { at.flatMap { CalendarTime(parsing: $0) } }

@@ -7,23 +7,26 @@ import KVStatus
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "backup",
-        abstract: "Copy all values of a running cluster into a directory.",
+        abstract: "Back up a running cluster to a directory.",
         discussion: """
-            Reads each shard from one of its in-sync replicas while the cluster runs. The backup is a point-in-time \
-            snapshot of each shard, so it holds whole transactions, and every write that returned before it began. The \
-            directory must be new or empty. shardkv log check verifies a backup, and shows its date and cluster. \
-            shardkv status shows the age of the last good backup: one that was finished and copied, with the \
-            permission backup or administer, and is not doubtful. A backup is doubtful with --stale, or while the \
-            cluster reports a loss. With --keep, it then displaces only other doubtful ones.
+            Reads each shard from an in-sync replica. The backup is a point-in-time snapshot of each shard. It \
+            contains only whole transactions, and every write that was acknowledged before the backup began. The \
+            directory must be new or empty. To verify a backup and show its date and cluster, run shardkv log check.
 
-            The command adapts to the network's speed, and retries through pauses and failovers. After an \
-            interruption, run it again: it replaces an unfinished backup of the same cluster.
+            shardkv status shows the age of the last good backup. A good backup was completed and copied, was taken \
+            with the backup or administer permission, and is not doubtful. A backup is doubtful if it was taken with \
+            --stale, or while the cluster reported data loss. With --keep, a doubtful backup replaces only other \
+            doubtful backups.
 
-            With --follow it runs until it is stopped. It writes the changes of all shards into a file every 10 s, \
-            takes full backups beside those, and runs --copy for each. shardkv restore --at then goes back to any time.
+            The command adapts to the network speed, and retries during pauses and failovers. If it is interrupted, \
+            run it again. It replaces an unfinished backup of the same cluster.
 
-            If space is short, --keep and --follow delete the oldest backups early, but only after a newer full backup \
-            has been verified. The volume needs room for at least two full backups.
+            With --follow, the command runs until you stop it. It takes an incremental backup every 10 seconds in \
+            addition to periodic full backups, and runs --copy for each backup. You can then use shardkv restore --at \
+            for point-in-time recovery.
+
+            If disk space is low, --keep and --follow delete the oldest backups early, but only after a newer full \
+            backup has been verified. The volume needs space for at least two full backups.
 
             EXAMPLES
               shardkv backup /backups/monday
@@ -32,28 +35,31 @@ struct BackupCommand: AsyncParsableCommand {
             """
     )
 
-    @Argument(help: "The directory.", completion: .directory)
+    @Argument(help: "The destination directory.", completion: .directory)
     var directory: String
 
     @Option(
         parsing: .unconditional,
         help: ArgumentHelp(
-            "Write into a subdirectory that is named after the time, and keep only so many backups of this cluster.",
+            "Write to a timestamped subdirectory, and keep only this many backups of the cluster.",
             valueName: "count"
         )
     )
     var keep: Int?
 
-    @Flag(help: "Take backups continuously. --keep counts the scheduled full ones, and is 7 by default.")
+    @Flag(help: "Take backups continuously. --keep then counts scheduled full backups, and defaults to 7.")
     var follow = false
 
-    @Option(parsing: .unconditional, help: "With --follow: how often a full backup is scheduled. (default: 6h)")
+    @Option(parsing: .unconditional, help: "The interval between full backups with --follow. (default: 6h)")
     var every: Duration?
 
     @Option(
         name: .customLong("copy"),
         help: ArgumentHelp(
-            "A shell command that copies the finished backup off the site. It gets $BACKUP and $BACKUP_NAME.",
+            """
+            A shell command that copies each finished backup off-site. It receives the variables $BACKUP and \
+            $BACKUP_NAME.
+            """,
             valueName: "command"
         )
     )
@@ -61,9 +67,9 @@ struct BackupCommand: AsyncParsableCommand {
 
     @Flag(
         help: ArgumentHelp(
-            "Also copy shards that cannot commit, such as those of a lone survivor.",
+            "Also back up shards that cannot commit writes, for example on the only surviving node.",
             discussion:
-                "The backup may then have writes that were never acknowledged, or lack those that a cut-off node missed."
+                "The backup may then contain unacknowledged writes, or lack writes that an isolated node missed."
         )
     )
     var stale = false

@@ -11,9 +11,9 @@ struct ContentsCommand: AsyncParsableCommand {
         abstract: "Print all keys and values of a shard.",
         usage: "shardkv contents <shard> [--url <url> | --shardmap <file>] [--timeout <timeout>] [--node <node>]",
         discussion: """
-            Prints one line for each record: key, value, and the remaining TTL in milliseconds, or none. With set in \
-            front, a line is input for shardkv shell. It reads one of the shard's nodes page by page, so it may miss \
-            concurrent writes.
+            Prints one line per record with the key, the value, and the remaining TTL in milliseconds (or none). To \
+            use a line as input for shardkv shell, prefix it with set. The command reads one replica page by page, so \
+            it may miss concurrent writes.
 
             EXAMPLES
               shardkv contents 3
@@ -23,7 +23,7 @@ struct ContentsCommand: AsyncParsableCommand {
     )
 
     // Parse a negative number as a value, not as an option, so that the error message explains it.
-    @Argument(parsing: .allUnrecognized, help: ArgumentHelp("The shard's number, from 1.", valueName: "shard"))
+    @Argument(parsing: .allUnrecognized, help: ArgumentHelp("The shard number, starting at 1.", valueName: "shard"))
     var words: [String] = []
 
     @OptionGroup var json: JSONOption

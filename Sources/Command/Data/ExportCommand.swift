@@ -6,13 +6,15 @@ import KVRedisImport
 struct ExportCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "export",
-        abstract: "Print the keys of a backup, or write them into a Redis.",
+        abstract: "Print the keys of a backup, or write them to a Redis server.",
         discussion: """
-            Needs no cluster. It reads the same directories as shardkv restore, and leaves out values that have \
-            expired by this host's clock. The others keep their expiry times.
+            The command does not need a running cluster. It reads the same directories as shardkv restore. It skips \
+            values that have expired according to this host's clock, and preserves the expiry times of all other \
+            values.
 
-            With --to it writes into a Redis or a Redis Cluster, and refuses one that has old keys. Writes after the \
-            backup are not exported, so stop the writers as docs/guides/migrate-from-redis.md says under "Go back to Redis".
+            With --to, the command writes to a Redis server or Redis Cluster, and rejects a target that contains old \
+            keys. Writes made after the backup are not exported, so stop all writers first. See the rollback procedure \
+            in docs/guides/migrate-from-redis.md.
 
             EXAMPLES
               shardkv export /backups/monday --prefix session: >sessions.jsonl
@@ -27,33 +29,44 @@ struct ExportCommand: AsyncParsableCommand {
 
     @OptionGroup var source: ArchiveOptions
 
-    @Option(help: "One JSON object a line, or commands for redis-cli --pipe. (default: json)")
+    @Option(help: "The output format: one JSON object per line, or commands for redis-cli --pipe. (default: json)")
     var format: Format?
 
-    @Option(help: ArgumentHelp("The Redis database that gets the native keys.", valueName: "number"))
+    @Option(help: ArgumentHelp("The Redis database to export native keys to.", valueName: "number"))
     var nativeDatabase = 0
 
     @Option(
         help: ArgumentHelp(
             """
-            Write into this Redis, or into the Cluster of this node: redis://[USER:PASSWORD@]HOST[:PORT], or \
-            rediss://… for TLS. The password may also be in REDISCLI_AUTH.
+            Write to this Redis server, or to the Redis Cluster that it belongs to. Use \
+            redis://[USER:PASSWORD@]HOST[:PORT], or rediss://… for TLS. You can also set the password in \
+            REDISCLI_AUTH.
             """,
             valueName: "url"
         )
     )
     var to: String?
 
-    @Option(help: ArgumentHelp("With --to: write the one --database into this database.", valueName: "number"))
+    @Option(
+        help: ArgumentHelp(
+            "Write to this database of the target. Requires --to and exactly one --database.",
+            valueName: "number"
+        )
+    )
     var into: Int?
 
-    @Option(help: ArgumentHelp("The authority of the target's certificate. (default: the system's)", valueName: "file"))
+    @Option(
+        help: ArgumentHelp(
+            "The CA certificate for verifying the target. (default: the system's CAs)",
+            valueName: "file"
+        )
+    )
     var targetCa: String?
 
-    @Option(help: ArgumentHelp("The client certificate, if the target demands one.", valueName: "file"))
+    @Option(help: ArgumentHelp("The client certificate, if the target requires one.", valueName: "file"))
     var targetCertificate: String?
 
-    @Option(help: ArgumentHelp("The key of --target-certificate.", valueName: "file"))
+    @Option(help: ArgumentHelp("The private key of --target-certificate.", valueName: "file"))
     var targetKey: String?
 
     func validate() throws {

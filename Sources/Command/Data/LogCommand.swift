@@ -17,11 +17,12 @@ struct LogCommand: ParsableCommand {
 
     struct Check: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Read a data directory or a backup, and report its contents and any damage.",
+            abstract: "Verify a data directory or a backup, and report its contents and any damage.",
             discussion: """
-                The command is read-only, and the node must be stopped. The exit code is 0 if nothing is missing or \
-                damaged. Otherwise it is 2, with one line for each fault on standard error. A backup shows its date. \
-                The folder of shardkv backup --follow shows the times that it covers, its gaps, and bursts of deletes.
+                Stop a node before you check its data directory. The command is read-only. It exits with code 0 if \
+                nothing is missing or damaged. Otherwise it prints each error on standard error and exits with code 2. \
+                For a backup, the output includes the date. For a directory written by shardkv backup --follow, it \
+                includes the time range covered, any gaps, and bursts of deletes.
 
                 EXAMPLES
                   $ shardkv log check /var/lib/shardkv/n1
@@ -35,7 +36,7 @@ struct LogCommand: ParsableCommand {
                 """
         )
 
-        @Argument(help: "The directory.", completion: .directory)
+        @Argument(help: "The data directory or backup directory.", completion: .directory)
         var directory: String
 
         @OptionGroup var json: JSONOption

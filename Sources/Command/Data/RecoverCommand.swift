@@ -9,33 +9,35 @@ import KVStatus
 struct RecoverCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "recover",
-        abstract: "Recover a shard without a permanently lost node, or acknowledge a loss.",
+        abstract: "Recover shards after a permanent node loss, or acknowledge data loss.",
         discussion: """
-            A shard waits for a node that may have records which no other node has. If that node is lost for good, \
-            this command ends the wait. It refuses while that node answers, or any node serves the shard. It first \
-            shows which copy the shard will resume from and how old that copy is, and asks for confirmation. It needs \
-            the permission administer, or access to the registry: run it as the servers' user on their machine, or add \
-            their --registry.
+            A shard waits for a missing node if that node may have the only copy of some records. If the node is \
+            permanently lost, use --without to resume the shard. The command refuses while the node responds, or while \
+            any node serves the shard. It shows which copy the shard will resume from and how old that copy is, and \
+            then asks for confirmation.
 
-            A shard also waits if its members have started without their data directories. Mount those, and start the \
-            nodes again. If the directories are lost for good, or damaged, --without-disks ends the wait.
+            Requires the administer permission or access to the registry. For registry access, run the command on the \
+            servers' machine as the same user, or pass the servers' --registry.
 
-            A durable shard never accepts a loss by itself. Without any of these options, the command changes nothing, \
-            and shows what each choice would lose.
+            A shard also waits if its in-sync replicas started without their data directories. Mount the directories \
+            and restart the nodes. If the directories are permanently lost or damaged, use --without-disks.
 
-            A recovery that may have lost acknowledged writes is reported by shardkv status and by the alert \
-            ShardKVRecordsLost. The report survives restarts until you clear it with --acknowledge.
+            A durable shard never accepts data loss automatically. Without any of these options, the command changes \
+            nothing and shows what each choice would lose.
+
+            If a recovery may have lost acknowledged writes, shardkv status and the ShardKVRecordsLost alert report \
+            the loss. The report persists across restarts until you clear it with --acknowledge.
 
             EXAMPLES
               shardkv recover                            # what each choice would lose
               shardkv recover --shard 3 --without n2
               shardkv recover --without n2               # all shards that wait for n2
-              shardkv recover --without-disks            # all shards whose members have lost their disks
+              shardkv recover --without-disks            # all shards whose replicas have lost their disks
               shardkv recover --acknowledge              # all shards that report a loss
             """
     )
 
-    @Option(help: "The shard's number. (default: all shards that wait for the node)")
+    @Option(help: "The shard to recover. (default: all shards that wait for the node)")
     var shard: Int?
 
     @Option(help: "The node whose data is lost.")
@@ -44,15 +46,15 @@ struct RecoverCommand: AsyncParsableCommand {
     @Flag(help: "Declare the missing or damaged records of running nodes permanently lost.")
     var withoutDisks = false
 
-    @Flag(help: "Stop reporting the losses that shardkv status shows. No record changes.")
+    @Flag(help: "Clear the data loss reports in shardkv status. No records are changed.")
     var acknowledge = false
 
     @OptionGroup var confirmation: Confirmation
 
-    @Flag(help: "Print everything, even if the text is longer than a screen.")
+    @Flag(help: "Print the full output, even if it is longer than one screen.")
     var all = false
 
-    @Flag(help: "Print JSON, and do not ask. Without --yes nothing is changed.")
+    @Flag(help: "Print JSON, and do not prompt. Nothing is changed unless you add --yes.")
     var json = false
 
     @OptionGroup var credentials: RecoveryCredentials

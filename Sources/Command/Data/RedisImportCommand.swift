@@ -10,17 +10,19 @@ import KVWire
 struct RedisImportCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "import",
-        abstract: "Import a running Redis or Valkey, or dump files, into empty Redis databases.",
+        abstract: "Import data from Redis, Valkey or RDB files into empty Redis databases.",
         discussion: """
-            The command checks that the cluster can store all keys, copies them, and follows the source's changes. \
-            When it is ready, stop the writers, and type switch, or send it the signal USR1. It then copies the last \
-            changes, compares all values and TTLs, and exits with 0. Start the writers at the cluster only after that. \
-            Dump files need no switch. The command refuses a database that has keys, even those of an interrupted \
-            import: see docs/guides/migrate-from-redis.md#restart-an-import.
+            The command checks that the cluster can store all keys, copies the keys, and then replicates changes from \
+            the source. When it reports that it is ready, stop all writers. To start the cutover, type switch or send \
+            SIGUSR1. The command copies the last changes, compares all values and TTLs, and exits with code 0. Only \
+            then start the writers against ShardKV. RDB files need no cutover.
 
-            The source may be one server, any node of a Cluster, or a sentinel. The command reads it as a client, and \
-            changes neither its data nor its settings. For dump files, this host needs valkey-server or redis-server, \
-            and memory for their data.
+            The command rejects a target database that contains keys, including keys from an interrupted import. See \
+            docs/guides/migrate-from-redis.md#restart-an-import.
+
+            The source can be a standalone server, any Redis Cluster node, or a Sentinel. The command connects as a \
+            normal client, and does not change the source's data or settings. To import RDB files, this host needs \
+            valkey-server or redis-server, and enough memory to load the data.
 
             EXAMPLES
               shardkv redis import redis://old-host:6379 --dry-run
@@ -38,46 +40,56 @@ struct RedisImportCommand: AsyncParsableCommand {
 
     @Argument(
         help: """
-            redis://[USER:PASSWORD@]HOST[:PORT], rediss://… for TLS, or the paths of dump files. The password may also \
-            be in REDISCLI_AUTH.
+            The source: redis://[USER:PASSWORD@]HOST[:PORT], rediss://… for TLS, or the paths of RDB files. You can \
+            also set the password in REDISCLI_AUTH.
             """,
         completion: .file()
     )
     var source: [String]
 
-    @Flag(help: "Only tell whether the source can move, and exit with 1 after any finding. It needs no cluster.")
+    @Flag(help: "Only check compatibility, and exit with code 1 if there are findings. Does not need a cluster.")
     var dryRun = false
 
-    @Option(name: .customLong("prefix"), help: "Only the keys that begin with this text. May be repeated.")
+    @Option(name: .customLong("prefix"), help: "Import only keys with this prefix. May be repeated.")
     var prefixes: [String] = []
 
-    @Option(help: ArgumentHelp("The group to import, if the source is a sentinel of several.", valueName: "name"))
+    @Option(
+        help: ArgumentHelp(
+            "The master to import, if the source is a Sentinel that monitors several.",
+            valueName: "name"
+        )
+    )
     var sentinelMaster: String?
 
     @Option(
         name: .customLong("database"),
         help: ArgumentHelp(
-            "Only this database of the source; with 0:3, into database 3. May be repeated.",
+            "Import only this database. Use 0:3 to import database 0 into database 3. May be repeated.",
             valueName: "number[:number]"
         )
     )
     var databases: [String] = []
 
-    @Flag(help: "Compare all keys while the writers still run, and only the changed ones during their pause.")
+    @Flag(help: "Compare all keys while the writers are running, and only changed keys during the cutover.")
     var compareFirst = false
 
-    @Option(help: ArgumentHelp("The authority of the source's certificate. (default: the system's)", valueName: "file"))
+    @Option(
+        help: ArgumentHelp(
+            "The CA certificate for verifying the source. (default: the system's CAs)",
+            valueName: "file"
+        )
+    )
     var sourceCa: String?
 
-    @Option(help: ArgumentHelp("The client certificate, if the source demands one.", valueName: "file"))
+    @Option(help: ArgumentHelp("The client certificate, if the source requires one.", valueName: "file"))
     var sourceCertificate: String?
 
-    @Option(help: ArgumentHelp("The key of --source-certificate.", valueName: "file"))
+    @Option(help: ArgumentHelp("The private key of --source-certificate.", valueName: "file"))
     var sourceKey: String?
 
     @Option(
         help: ArgumentHelp(
-            "The program that reads dump files. (default: valkey-server, or else redis-server)",
+            "The program that loads RDB files. (default: valkey-server, or else redis-server)",
             valueName: "path"
         )
     )

@@ -8,33 +8,36 @@ import Synchronization
 struct RestoreCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "restore",
-        abstract: "Restore backups, or stopped nodes' data directories, into a running cluster.",
+        abstract: "Restore backups or data directories into a running cluster.",
         discussion: """
-            The cluster may have any number of nodes and shards. If several directories have a key, the newest value \
-            wins. A directory that is over a minute older than the others may bring deleted keys back. Values keep \
-            their expiry times. They get new versions, above all versions in the directories, so fencing tokens keep \
-            growing. Existing keys are overwritten, unless you add --if-older. Keys that were deleted since the \
-            backup come back, so restore only what was lost, with --prefix or --database. If the cluster has keys, the \
-            command asks before it writes.
+            The command reads backups, or the data directories of stopped nodes. The target cluster can have any \
+            number of nodes and shards. If several directories contain a key, the newest value wins. A directory that \
+            is more than a minute older than the others may bring back deleted keys. Restored values keep their expiry \
+            times. They receive new versions that are higher than all versions in the directories, so fencing tokens \
+            keep increasing.
 
-            The folder of shardkv backup --follow is restored to its newest state, or to the last one before --at. A \
-            backup that was taken after a loss is used only if --at selects it, or you name its directory. A time that \
-            is more than a minute beyond the backups is refused.
+            Existing keys are overwritten unless you add --if-older. Keys that were deleted after the backup reappear, \
+            so use --prefix or --database to restore only what was lost. If the cluster contains keys, the command \
+            asks for confirmation before writing.
 
-            With --if-older, the command also deletes keys whose deletes the cluster has lost, if versions prove that. \
-            It lists the keys that it cannot decide, and deletes nothing in a protected Redis database. If lost \
-            deletes remain there, it exits with 2.
+            For a directory written by shardkv backup --follow, the command restores the newest state, or the last \
+            state before --at (point-in-time recovery). A backup taken after data loss is used only if --at selects it \
+            or you pass its directory. A time more than a minute beyond the backups is rejected.
 
-            Large backups need temporary files, in TMPDIR or /var/tmp.
+            With --if-older, the command also reapplies deletes that the cluster has lost, if the versions prove the \
+            loss. It lists the keys for which it cannot tell. It never deletes keys in a protected Redis database, and \
+            exits with code 2 if lost deletes remain there.
 
-            Redis keys are written in the layout that their database has in the cluster, ordinary or sharded. An empty \
-            database becomes sharded if it is so in the backup, unless --into names it.
+            Large backups need space for temporary files in TMPDIR or /var/tmp.
 
-            The command checks the cluster's size limits and memory before its first write. If a key is refused after \
-            that, it lists the key, restores the others, and exits with 2.
+            Redis keys are written in the layout of the target database, either sharded or unsharded. An empty \
+            database becomes sharded if it is sharded in the backup, unless you select it with --into.
 
-            The command adapts to the network's speed, and retries through pauses and failovers. After an \
-            interruption, run it again with --yes.
+            The command checks the cluster's size limits and memory before the first write. If a key is rejected \
+            later, the command lists that key, restores the remaining keys, and exits with code 2.
+
+            The command adapts to the network speed, and retries during pauses and failovers. If it is interrupted, \
+            run it again with --yes.
 
             EXAMPLES
               shardkv restore /backups/monday
@@ -52,7 +55,7 @@ struct RestoreCommand: AsyncParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "Write the keys of the one --database into this Redis database, which keeps its layout.",
+            "Restore into this Redis database without changing its layout. Requires exactly one --database.",
             valueName: "number"
         )
     )
@@ -60,19 +63,20 @@ struct RestoreCommand: AsyncParsableCommand {
 
     @Flag(
         help: ArgumentHelp(
-            "Write only the keys that are absent, or older than the backup's, and apply lost deletes.",
-            discussion: "In another cluster, layout or database, each existing key counts as newer."
+            "Restore only keys that are missing or older than in the backup, and reapply lost deletes.",
+            discussion:
+                "If you restore into a different cluster, layout or database, every existing key counts as newer."
         )
     )
     var ifOlder = false
 
-    @Flag(help: "With --if-older: list all newer, deleted and recreated keys.")
+    @Flag(help: "List all newer, deleted and recreated keys. Requires --if-older.")
     var listNewer = false
 
     @Flag(help: "Skip keys that already have a value.")
     var ifAbsent = false
 
-    @Flag(help: "Only count what would be restored, and what it would overwrite or delete.")
+    @Flag(help: "Count the keys that would be restored, overwritten or deleted, without changing them.")
     var dryRun = false
 
     @OptionGroup var confirmation: Confirmation

@@ -3,7 +3,7 @@ import KVBackup
 import KVOperations
 
 struct TransferOptions: ParsableArguments {
-    @Option(help: "How long to wait for a cluster that pauses or fails over: exit after this time without progress.")
+    @Option(help: "Fail after this long without progress, for example during a pause or failover.")
     var giveUpAfter: Duration = .seconds(120)
 
     /// Shows the progress on standard error while `body` runs: on a terminal in one line, otherwise in a new

@@ -4,13 +4,13 @@ import ShardKV
 
 /// The options that make a write depend on the key's value.
 struct ConditionOptions: ParsableArguments {
-    @Flag(help: "Only if the key has a value.")
+    @Flag(help: "Apply only if the key exists.")
     var ifPresent = false
 
-    @Option(help: "Only if the value has this version; see get --show-version.")
+    @Option(help: "Apply only if the key has this version. See shardkv get --show-version.")
     var ifVersion: Entry.Version?
 
-    @Option(parsing: .unconditional, help: "Only if the key has this value.")
+    @Option(parsing: .unconditional, help: "Apply only if the key has this value.")
     var ifValue: String?
 
     func validate() throws {

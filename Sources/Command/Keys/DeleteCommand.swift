@@ -10,15 +10,15 @@ import ShardKV
 struct DeleteCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "delete",
-        abstract: "Remove a key, or all keys with a prefix.",
+        abstract: "Delete a key, or all keys with a prefix.",
         discussion: """
-            The exit code is 0 whether or not the key existed, and a note on standard error reports a missing key. The \
-            exit code is 1 if a condition does not hold, or if --get finds no value. Of concurrent commands with \
-            --if-present or --get, only one succeeds.
+            The exit code is 0 whether or not the key existed. A missing key is noted on standard error. The exit code \
+            is 1 if a condition fails, or if --get finds no value. If several commands with --if-present or --get run \
+            concurrently, only one succeeds.
 
-            --prefix and --all count the keys and ask for confirmation first. They are not atomic: keys that are \
-            written meanwhile may stay. Redis databases keep their layouts. Both are refused if they could affect a \
-            protected database.
+            With --prefix or --all, the command counts the keys and asks for confirmation. Bulk deletion is not \
+            atomic, so keys that are written concurrently may remain. It does not change the layout of Redis \
+            databases, and is rejected if it could affect a protected database.
 
             EXAMPLES
               shardkv delete greeting
@@ -33,15 +33,15 @@ struct DeleteCommand: AsyncParsableCommand {
     @Argument(help: "The key.")
     var key: String?
 
-    @Flag(help: "Print the value that the key had.")
+    @Flag(help: "Print the previous value.")
     var get = false
 
     @OptionGroup var conditions: ConditionOptions
 
-    @Option(help: "Remove all keys that begin with this.")
+    @Option(help: "Delete all keys with this prefix.")
     var prefix: String?
 
-    @Flag(help: "Remove all keys of the cluster, or of --database.")
+    @Flag(help: "Delete all keys in the cluster, or in --database.")
     var all = false
 
     @OptionGroup var confirmation: Confirmation

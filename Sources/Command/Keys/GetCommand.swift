@@ -7,10 +7,10 @@ struct GetCommand: AsyncParsableCommand {
         commandName: "get",
         abstract: "Print a key's value.",
         discussion: """
-            The value's exact bytes are written to a file or a pipe; on a terminal a newline is added. If the key has \
-            no value, the command prints nothing and exits with 1.
+            Writes the exact bytes of the value to a file or pipe, and adds a newline only on a terminal. If the key \
+            does not exist, the command prints nothing and exits with code 1.
 
-            A hash, set, list or sorted set of the Redis port is printed with one item per line.
+            A Redis hash, set, list or sorted set is printed with one item per line.
 
             EXAMPLES
               shardkv get greeting
@@ -25,10 +25,10 @@ struct GetCommand: AsyncParsableCommand {
     @Argument(help: "The key.")
     var key: String
 
-    @Flag(help: "Also print the remaining TTL, as a line on standard error: 'ttl 1500ms' or 'ttl none'.")
+    @Flag(help: "Also print the remaining TTL on standard error, as 'ttl 1500ms' or 'ttl none'.")
     var showTtl = false
 
-    @Flag(help: "Also print the version, as a line on standard error: 'version …'; see set --if-version.")
+    @Flag(help: "Also print the version on standard error, as 'version …'. See shardkv set --if-version.")
     var showVersion = false
 
     @Flag(help: "Accept a replica's local value, which may be stale.")
@@ -37,7 +37,7 @@ struct GetCommand: AsyncParsableCommand {
     @Flag(help: "Print a Redis collection as its stored bytes.")
     var raw = false
 
-    @Option(help: ArgumentHelp("Also give the value a new TTL: 250ms, 60s, 7d; or none.", valueName: "ttl"))
+    @Option(help: ArgumentHelp("Also set a new TTL, such as 250ms, 60s, 7d or none.", valueName: "ttl"))
     var touch: TTLArgument?
 
     @OptionGroup var slack: SlackOption

@@ -5,11 +5,11 @@ import ShardKV
 struct IncrementCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "incr",
-        abstract: "Add to a number that is stored as text, and print the sum.",
+        abstract: "Increment a counter, and print the new value.",
         usage: "shardkv incr <key> [<amount>] [--ttl <ttl>] [--limit <limit>] [<options>]",
         discussion: """
-            A key without a value counts as 0. Increments are atomic. If the sum would pass the limit, the command \
-            prints no sum and exits with 1.
+            Counters are stored as text, and a missing key counts as 0. Increments are atomic. If the result would \
+            exceed the limit, the command prints no value and exits with code 1.
 
             EXAMPLES
               shardkv incr visits
@@ -27,11 +27,11 @@ struct IncrementCommand: AsyncParsableCommand {
 
     @Option(
         parsing: .unconditional,
-        help: "The TTL of a new number: 250ms, 60s, 7d. An existing number keeps its TTL."
+        help: "The TTL of a new counter, such as 250ms, 60s or 7d. An existing counter keeps its TTL."
     )
     var ttl: Duration?
 
-    @Option(parsing: .unconditional, help: "Refuse a sum above this; with a negative amount, below it.")
+    @Option(parsing: .unconditional, help: "The maximum result, or the minimum result if the amount is negative.")
     var limit: Int64?
 
     @OptionGroup var json: JSONOption

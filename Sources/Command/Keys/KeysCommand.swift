@@ -8,13 +8,13 @@ import ShardKV
 struct KeysCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "keys",
-        abstract: "List the keys of the cluster, or those with a prefix.",
+        abstract: "List all keys, or the keys with a prefix.",
         discussion: """
-            Prints one key per line, unordered, and quoted where shardkv shell would need it. A key that exists \
-            throughout the scan appears at least once; after a failover or a shard move it may appear again.
+            Prints one key per line in no particular order, quoted as in shardkv shell. A key that exists throughout \
+            the scan appears at least once, and may appear again after a failover or a shard move.
 
-            The list of all keys shows a Redis key as 'database 0: KEY'. Use --database to list only the names in one \
-            Redis database, or to search it by prefix.
+            When you list all keys, Redis keys appear as 'database 0: KEY'. Use --database to list the keys of one \
+            Redis database, or to search that database by prefix.
 
             EXAMPLES
               shardkv keys session: | wc -l
@@ -25,13 +25,13 @@ struct KeysCommand: AsyncParsableCommand {
 
     private static let bufferBytes = 16 << 10
 
-    @Argument(help: "Only the keys that begin with this. It is not a pattern: * has no special meaning.")
+    @Argument(help: "List only keys with this prefix. Wildcards such as * have no special meaning.")
     var prefix: String?
 
     @Option(name: .customLong("prefix"), help: ArgumentHelp("The same as <prefix>.", valueName: "prefix"))
     var prefixOption: String?
 
-    @Flag(help: "Print the size of each value in bytes, and a tab, before its key.")
+    @Flag(help: "Start each line with the value's size in bytes and a tab.")
     var sizes = false
 
     @OptionGroup var json: JSONOption

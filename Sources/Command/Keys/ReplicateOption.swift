@@ -6,7 +6,10 @@ import ShardKV
 struct ReplicateOption: ParsableArguments {
     @Flag(
         name: .customLong("replicate"),
-        help: "Send each write to all replicas at once. That saves one of four network hops, and helps between zones."
+        help: """
+            Send each write directly to all replicas. This saves one of four network hops, which reduces latency \
+            across zones.
+            """
     )
     var isOn = false
 

@@ -8,10 +8,9 @@ struct SetCommand: AsyncParsableCommand {
         abstract: "Store a value under a key.",
         usage: "shardkv set <key> <value> [<ttl-ms> | --ttl <ttl>] [<options>]",
         discussion: """
-            The value - reads standard input to its end, whatever bytes it holds. A number after the value is its TTL \
-            in milliseconds; --ttl takes one with its unit. Without a TTL, or with the TTL none, the value never \
-            expires. A key or value that begins with a dash goes after --. The exit code is 1 if a condition does not \
-            hold.
+            Pass - as the value to read arbitrary bytes from standard input. To set a TTL, use --ttl with a unit, or \
+            add a number of milliseconds after the value. If the TTL is omitted or none, the value never expires. Put \
+            -- before a key or value that begins with a dash. The exit code is 1 if a condition fails.
 
             EXAMPLES
               shardkv set greeting hello
@@ -26,28 +25,28 @@ struct SetCommand: AsyncParsableCommand {
     @Argument(help: "The key.")
     var key: String
 
-    @Argument(help: "The value; - reads it from standard input.")
+    @Argument(help: "The value, or - to read it from standard input.")
     var value: String
 
     // Parse a negative number as a TTL, not as an option, so that the error message explains it.
     @Argument(parsing: .allUnrecognized, help: ArgumentHelp("The TTL in milliseconds, or none.", valueName: "ttl-ms"))
     var ttlMilliseconds: [String] = []
 
-    @Option(parsing: .unconditional, help: "The TTL with its unit: 250ms, 60s, 7d; or none.")
+    @Option(parsing: .unconditional, help: "The TTL, such as 250ms, 60s, 7d or none.")
     var ttl: TTLArgument?
 
-    @Flag(help: "Only if the key has no value.")
+    @Flag(help: "Apply only if the key does not exist.")
     var ifAbsent = false
 
     @OptionGroup var conditions: ConditionOptions
 
-    @Flag(help: "A key that has a value keeps its TTL.")
+    @Flag(help: "Keep the current TTL if the key exists.")
     var keepTtl = false
 
-    @Flag(help: "Print the value that the key had, if any, even if a condition does not hold.")
+    @Flag(help: "Print the previous value, if any, even if a condition fails.")
     var get = false
 
-    @Flag(help: "Print the new version, as a line on standard error: 'version …'.")
+    @Flag(help: "Print the new version on standard error, as 'version …'.")
     var showVersion = false
 
     @OptionGroup var replicate: ReplicateOption

@@ -7,8 +7,9 @@ struct TTLCommand: AsyncParsableCommand {
         commandName: "ttl",
         abstract: "Print a key's remaining TTL.",
         discussion: """
-            Prints a duration such as 9m59s, or none. A TTL of a second or more is rounded down to seconds; get \
-            --show-ttl is exact. If the key has no value, the command prints nothing and exits with 1.
+            Prints a duration such as 9m59s, or none. A TTL of one second or more is rounded down to whole seconds. \
+            For the exact TTL, use shardkv get --show-ttl. If the key does not exist, the command prints nothing and \
+            exits with code 1.
 
             EXAMPLES
               shardkv ttl session:17

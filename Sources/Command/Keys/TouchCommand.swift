@@ -5,10 +5,10 @@ import ShardKV
 struct TouchCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "touch",
-        abstract: "Give a key's value a new TTL.",
+        abstract: "Set a new TTL for a key.",
         discussion: """
-            An expired or deleted key is never revived. The exit code is 1 if the key has no value, or if a condition \
-            does not hold.
+            The command never restores an expired or deleted key. The exit code is 1 if the key does not exist or a \
+            condition fails.
 
             EXAMPLES
               shardkv touch session:17 30m --slack 3m
@@ -19,7 +19,7 @@ struct TouchCommand: AsyncParsableCommand {
     @Argument(help: "The key.")
     var key: String
 
-    @Argument(help: "The TTL with its unit: 250ms, 60s, 7d; or none.")
+    @Argument(help: "The TTL, such as 250ms, 60s, 7d or none.")
     var ttl: TTLArgument?
 
     @Option(
@@ -59,7 +59,10 @@ struct TouchCommand: AsyncParsableCommand {
 struct SlackOption: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "Write nothing while at least the TTL remains, and otherwise renew to the TTL plus this. Not for locks.",
+            """
+            Skip the write if at least the requested TTL remains. Otherwise, set the requested TTL plus this duration. \
+            Do not use this option for locks.
+            """,
             valueName: "duration"
         )
     )

@@ -10,11 +10,13 @@ struct TransactCommand: AsyncParsableCommand {
         usage:
             "shardkv transact [if <key> <test> [and …]] [then <command> [and …]] [else <command> [and …]] [<options>]",
         discussion: """
-            A test is absent, present, value VALUE, or version NUMBER. The commands are those of 'shardkv shell' that \
-            work on one key: get, set, add, getset, delete, getdelete, touch, gettouch and incr. Each prints a line. \
-            All keys must belong to one shard: give them the same {tag}. The exit code is 1 if a test failed, so that \
-            the commands after else ran. If its own test or limit refuses a command, nothing is written, the error \
-            names that command, counting from 0, and the exit code is also 1.
+            A test is absent, present, value VALUE, or version NUMBER. You can use the single-key commands of shardkv \
+            shell: get, set, add, getset, delete, getdelete, touch, gettouch and incr. Each command prints one line. \
+            All keys must belong to the same shard, so give them the same {tag}.
+
+            If a test fails, the else branch runs and the exit code is 1. If the test or limit of an individual \
+            command fails, nothing is written and the exit code is also 1. The error identifies that command by its \
+            position, starting at 0.
 
             EXAMPLES
               shardkv transact then incr {bank}eve -30 limit 0 and incr {bank}bob 30

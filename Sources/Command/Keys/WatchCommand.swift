@@ -6,12 +6,14 @@ import ShardKV
 struct WatchCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "watch",
-        abstract: "Print the changes of a key, or of all keys with a prefix.",
+        abstract: "Watch a key, or all keys with a prefix, and print the changes.",
         discussion: """
-            Each change is a line: 'set KEY VALUE', or 'delete KEY' for a key that was deleted or has expired. Keys \
-            and values are quoted as in the shell. The changes of a key arrive in order and always reach its newest \
-            state, but may skip intermediate states. The line 'reset' means that deletes may have been missed: discard \
-            your state, and the existing values follow. The watch survives failovers and shard moves.
+            Prints one line per change: 'set KEY VALUE', or 'delete KEY' if the key was deleted or has expired. Keys \
+            and values are quoted as in shardkv shell. Changes to a key arrive in order and always end with the newest \
+            state, but intermediate states may be skipped. The watch continues across failovers and shard moves.
+
+            The line 'reset' means that deletes may have been missed. Discard your state, and rebuild it from the \
+            existing values that follow.
 
             EXAMPLES
               shardkv watch config --existing
@@ -23,13 +25,13 @@ struct WatchCommand: AsyncParsableCommand {
     @Argument(help: "The key.")
     var key: String?
 
-    @Option(help: "Watch all keys that begin with this. An empty prefix matches all keys.")
+    @Option(help: "Watch all keys with this prefix. An empty prefix matches all keys.")
     var prefix: String?
 
     @Flag(help: "First print the existing values.")
     var existing = false
 
-    @Option(help: ArgumentHelp("Begin after this version; see get --show-version.", valueName: "version"))
+    @Option(help: ArgumentHelp("Start after this version. See shardkv get --show-version.", valueName: "version"))
     var after: Entry.Version?
 
     @Option(help: "Exit after this many lines.")

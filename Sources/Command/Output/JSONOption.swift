@@ -4,7 +4,7 @@ import KVStatus
 
 /// The option `--json` of a command that prints data.
 struct JSONOption: ParsableArguments {
-    @Flag(name: .customLong("json"), help: "Print JSON, one object a line. The exit code stays the same.")
+    @Flag(name: .customLong("json"), help: "Print one JSON object per line. The exit code is not affected.")
     var isOn = false
 
     /// Prints the document if the option is given, and otherwise the text.

@@ -10,11 +10,11 @@ import ShardKV
 struct ExplainCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "explain",
-        abstract: "Show where a key lives and which node a read of it would ask.",
+        abstract: "Show where a key is stored, and which node would serve a read.",
         discussion: """
-            Shows the key's shard, its replicas, and the record that each one has. It asks each replica a few times \
-            to measure the latency. For a replica that is reached only through another node, the state is `routed`, and \
-            the record is the one that a read of the cluster returns.
+            Shows the key's shard, the shard's replicas, and the record on each replica. The command sends a few \
+            requests to each replica to measure latency. A replica that is reachable only through another node has the \
+            state `routed`, and shows the record that a normal read returns.
 
             EXAMPLES
               shardkv explain greeting

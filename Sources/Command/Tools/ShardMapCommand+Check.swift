@@ -8,9 +8,9 @@ extension ShardMapCommand {
         static let configuration = CommandConfiguration(
             abstract: "Validate a shard map, and report each error with its location.",
             discussion: """
-                The exit code is 0 for a valid map. Otherwise it is 2, with one line for each fault on standard error. \
-                A note lists the shards that would be unavailable if one host or zone failed. A warning names \
-                each unknown field, which servers and clients ignore.
+                The exit code is 0 if the map is valid. Otherwise the command prints each error on standard error and \
+                exits with code 2. It also lists the shards that would be unavailable if one host or zone failed, and \
+                warns about unknown fields, which servers and clients ignore.
 
                 EXAMPLES
                   $ shardkv shardmap check map.json

@@ -5,10 +5,10 @@ import KVShardMap
 extension ShardMapCommand {
     struct Make: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Make a shard map and print it.",
+            abstract: "Generate a shard map and print it.",
             discussion: """
-                Nodes are named n1, n2, … and listen on consecutive ports. The replicas of a shard go to different \
-                zones and hosts. All nodes get equally many replicas and primaries.
+                Nodes are named n1, n2, … and listen on consecutive ports. The replicas of a shard are placed in \
+                different zones and on different hosts. Replicas and primaries are distributed evenly over the nodes.
 
                 EXAMPLES
                   shardkv shardmap make --nodes 5 --shards 10 --replicas 3 > map.json
@@ -18,34 +18,42 @@ extension ShardMapCommand {
                 """
         )
 
-        @Option(parsing: .unconditional, help: "How many nodes.")
+        @Option(parsing: .unconditional, help: "The number of nodes.")
         var nodes: Int
 
-        @Option(parsing: .unconditional, help: "How many shards; fixed for the life of the cluster.")
+        @Option(parsing: .unconditional, help: "The number of shards. It cannot be changed later.")
         var shards: Int
 
-        @Option(parsing: .unconditional, help: "How many nodes host each shard.")
+        @Option(parsing: .unconditional, help: "The replication factor: the number of nodes that store each shard.")
         var replicas: Int
 
-        @Option(parsing: .unconditional, help: "Give each shard a random number of nodes from --replicas to this.")
+        @Option(
+            parsing: .unconditional,
+            help: "Give each shard a random number of replicas between --replicas and this value."
+        )
         var maxReplicas: Int?
 
-        @Flag(help: "Give shard i the nodes i, i+1, … in turn, if that spreads it over the zones and hosts.")
+        @Flag(help: "Assign shard i to nodes i, i+1, …, provided that this spreads the shard over zones and hosts.")
         var stripe = false
 
-        @Option(help: "One host, or several with commas. The nodes are spread over them round-robin.")
+        @Option(help: "Comma-separated hosts. Nodes are assigned to the hosts round-robin.")
         var address = ShardMapGenerator.defaultAddress
 
-        @Option(help: "The zones of the hosts, with commas. They repeat if there are more hosts.")
+        @Option(help: "Comma-separated zones, one per host. The list repeats if there are more hosts than zones.")
         var zones: String?
 
-        @Option(parsing: .unconditional, help: "The port of each host's first node; its next ones have the next ports.")
+        @Option(
+            parsing: .unconditional,
+            help: "The port of the first node on each host. Further nodes use consecutive ports."
+        )
         var basePort = ShardMapGenerator.defaultBasePort
 
-        @Option(help: "The map's version, which must grow with each change. (default: the file's modification time)")
+        @Option(
+            help: "The map's version, which must increase with each change. (default: the file's modification time)"
+        )
         var epoch: UInt64?
 
-        @Option(help: "Repeat the random choices of an earlier run with this number.")
+        @Option(help: "The random seed, for reproducing an earlier run.")
         var seed: UInt64?
 
         func run() throws {

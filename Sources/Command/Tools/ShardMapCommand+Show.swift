@@ -5,7 +5,7 @@ import KVShardMap
 extension ShardMapCommand {
     struct Show: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Show a shard map as tables: nodes, shards, balance.",
+            abstract: "Show the nodes, shards and balance of a shard map.",
             discussion: """
                 EXAMPLES
                   shardkv shardmap show map.json
@@ -14,7 +14,7 @@ extension ShardMapCommand {
                 """
         )
 
-        @Flag(help: "Print only the nodes' names, a line each, for scripts.")
+        @Flag(help: "Print only the node names, one per line.")
         var names = false
 
         @OptionGroup var input: File

@@ -7,7 +7,7 @@ import KVShardMap
 extension ShardMapCommand {
     struct Get: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Print the shard map that is in force.",
+            abstract: "Print the cluster's active shard map.",
             discussion: """
                 EXAMPLES
                   shardkv shardmap get --url shardkv://10.0.0.1:9000 > map.json
@@ -26,10 +26,10 @@ extension ShardMapCommand {
 
     struct Publish: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Activate a shard map, and wait until the cluster is ready with it.",
+            abstract: "Activate a shard map, and wait until the cluster is ready.",
             discussion: """
-                Checks the map, puts it in force, and writes it to the file of --shardmap. It needs the permission \
-                administer, or --registry. shardkv node adds, removes and replaces nodes without a new file.
+                Validates the map, activates it, and writes it to the --shardmap file. Requires the administer \
+                permission or --registry. To add, remove or replace nodes without preparing a map, use shardkv node.
 
                 A shard that is left without nodes is erased. The command asks for confirmation before it erases a \
                 shard or reduces its redundancy.

@@ -5,10 +5,10 @@ import KVShardMap
 struct ShardMapCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "shardmap",
-        abstract: "Make, check, show and publish shard maps.",
+        abstract: "Generate, validate, show and publish shard maps.",
         discussion: """
-            A shard map is the JSON file that says which nodes host which shard. All servers and clients of a cluster \
-            read the same map and follow its changes.
+            A shard map is a JSON file that assigns shards to nodes. All servers and clients of a cluster use the same \
+            map, and reload it when it changes.
 
             EXAMPLES
               shardkv shardmap make --nodes 5 --shards 10 --replicas 3 > map.json
@@ -20,7 +20,7 @@ struct ShardMapCommand: ParsableCommand {
 
     /// The argument that names a subcommand's shard map file.
     struct File: ParsableArguments {
-        @Argument(help: "The shard map's file; - for standard input.", completion: .file(extensions: ["json"]))
+        @Argument(help: "The shard map file, or - for standard input.", completion: .file(extensions: ["json"]))
         var file: String
 
         func load() throws -> ShardMap {

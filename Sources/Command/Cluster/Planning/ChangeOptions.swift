@@ -8,10 +8,13 @@ import KVStatus
 
 /// The options of the commands that move shards, and their output in a cluster that follows a map file.
 struct ChangeOptions: ParsableArguments {
-    @Option(parsing: .unconditional, help: "Give up waiting after this long without progress; 0 does not wait.")
+    @Option(
+        parsing: .unconditional,
+        help: "Stop waiting after this long without progress. Use 0 to return immediately."
+    )
     var wait: Duration = .seconds(600)
 
-    @Flag(help: "With a map file: print the next shard map, and what it would move or lose; change nothing.")
+    @Flag(help: "Print the new shard map and what it would move or lose, without applying it. Requires a map file.")
     var dryRun = false
 
     @OptionGroup var confirmation: Confirmation

@@ -8,10 +8,10 @@ import KVStatus
 struct NodeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "node",
-        abstract: "Ask whether a node may stop, or remove, add or replace nodes.",
+        abstract: "Add, remove or replace nodes, or check whether one can stop.",
         discussion: """
-            remove, add and replace need the permission administer, or --registry. If the cluster follows a map file, \
-            they put a new shard map in force, and write it to the file of --shardmap.
+            The remove, add and replace subcommands require the administer permission or --registry. If the cluster \
+            uses a map file, they activate a new shard map and write it to the --shardmap file.
 
             EXAMPLES
               shardkv node may-stop n4
@@ -25,11 +25,12 @@ struct NodeCommand: ParsableCommand {
     struct MayStop: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "may-stop",
-            abstract: "Ask whether all shards keep their minimum of members if a node stops now.",
+            abstract: "Check whether a node can stop without blocking writes.",
             discussion: """
-                The exit code is 0 if the node may stop. Otherwise it is 1, and the reasons are printed. The path \
-                /may-stop of a node's admin port gives the same answer. Ask again for each node, after the one before \
-                it has stopped.
+                A node can stop if every shard keeps its minimum of in-sync replicas. In that case the command exits \
+                with code 0. Otherwise it prints the reasons and exits with code 1. The /may-stop endpoint of the \
+                admin port gives the same result. To stop several nodes, check each node after the previous one has \
+                stopped.
 
                 EXAMPLES
                   shardkv node may-stop n2 && systemctl restart shardkv@n2
@@ -37,10 +38,10 @@ struct NodeCommand: ParsableCommand {
                 """
         )
 
-        @Argument(help: ArgumentHelp("The node that is to stop. (default: this host's name)", valueName: "node"))
+        @Argument(help: ArgumentHelp("The node to check. (default: this host's name)", valueName: "node"))
         var name: String?
 
-        @Option(parsing: .unconditional, help: "Wait for a yes, and give up after this long without progress.")
+        @Option(parsing: .unconditional, help: "Wait until the node can stop. Fail after this long without progress.")
         var wait: Duration = .zero
 
         @OptionGroup var json: JSONOption
@@ -63,14 +64,15 @@ struct NodeCommand: ParsableCommand {
 
     struct Remove: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Move all shards away from nodes, and wait until they can be stopped.",
+            abstract: "Move all shards off nodes, and wait until the nodes can be stopped.",
             discussion: """
-                A dead node is replaced at once. A removed node gets no shards when it starts again, until shardkv node \
-                add. Interrupting the command does not stop the removal. It refuses, and says why, if the other nodes \
-                cannot take the shards. It asks for confirmation if the removal reduces redundancy.
+                The replicas of a dead node are replaced immediately. If a removed node restarts, it receives no \
+                shards until you run shardkv node add. Interrupting the command does not cancel the removal. The \
+                command fails with an explanation if the remaining nodes cannot take the shards, and asks for \
+                confirmation if the removal reduces redundancy.
 
-                With a map file, a shard that is already on all other nodes loses one replica. After an interruption, \
-                run the command again, to take the emptied nodes out of the map.
+                With a map file, a shard that is already on all remaining nodes loses one replica. If the command is \
+                interrupted, run it again to remove the empty nodes from the map.
 
                 EXAMPLES
                   shardkv node remove n4
@@ -91,10 +93,11 @@ struct NodeCommand: ParsableCommand {
 
     struct Add: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Give a node its share of the shards.",
+            abstract: "Add nodes, and move a share of the shards to them.",
             discussion: """
-                In a planned cluster only a node that was removed needs this, because a new one joins when it starts. \
-                With a map file, a new node needs --address: start it while the command waits for it.
+                In a planned cluster, new nodes join automatically, so you need this command only for a node that you \
+                removed earlier. With a map file, specify --address for a new node, and start the node while the \
+                command is waiting.
 
                 EXAMPLES
                   shardkv node add n4
@@ -122,11 +125,11 @@ struct NodeCommand: ParsableCommand {
 
     struct Replace: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Add a node, and remove another one.",
+            abstract: "Replace a node with a new one.",
             discussion: """
-                Start the new node while the command waits for it; stop the old one afterwards. With a map file, the \
-                new node needs --address, and gets the shards of the old one. If that is dead and had the only replica \
-                of a shard, the shard waits for shardkv recover.
+                Start the new node while the command is waiting, and stop the old node after the command finishes. \
+                With a map file, the new node requires --address and takes over the old node's shards. If the old node \
+                is dead and had the only replica of a shard, the shard is unavailable until you run shardkv recover.
 
                 EXAMPLES
                   shardkv node replace n2 n6
@@ -148,8 +151,8 @@ struct NodeCommand: ParsableCommand {
 
     /// Where a new node is. Only a map file needs this, because in a planned cluster a node registers itself.
     struct Place: ParsableArguments {
-        @Option(help: "With a map file: where the new node listens, HOST:PORT.") var address: String?
-        @Option(help: "With a map file: the new node's zone. (default: its host)") var zone: String?
+        @Option(help: "The new node's HOST:PORT. Requires a map file.") var address: String?
+        @Option(help: "The new node's zone. Requires a map file. (default: the node's host)") var zone: String?
 
         func request(adding names: [String], removing old: [String] = []) -> ChangePolicyRequest {
             ChangePolicyRequest(remove: old, add: names, address: address ?? "", zone: zone ?? "")

@@ -9,11 +9,12 @@ import KVWire
 struct PlanCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "plan",
-        abstract: "Show what the planner would move, and why it does not. Changes nothing.",
+        abstract: "Preview the planner's shard moves, and show what delays them.",
         discussion: """
-            The plan ignores a pause, and assumes that unreachable nodes do not return. The notes are those of the \
-            cluster's own planner. In a cluster that follows a map file, it shows what shardkv policy --mode planned \
-            would move. It needs the permission administer.
+            The command changes nothing. The preview ignores any pause of the planner, and assumes that unreachable \
+            nodes will not return. The notes in the output come from the cluster's running planner. If the cluster \
+            uses a map file, the command shows what shardkv policy --mode planned would move. Requires the administer \
+            permission.
 
             EXAMPLES
               shardkv plan

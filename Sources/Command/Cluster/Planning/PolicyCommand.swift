@@ -8,16 +8,25 @@ import KVWire
 
 /// The options of the placement policy that `shardkv init` and `shardkv policy` share.
 struct PolicyValues: ParsableArguments {
-    @Option(parsing: .unconditional, help: "How many nodes hold each shard. A new cluster has 3.")
+    @Option(
+        parsing: .unconditional,
+        help: "The replication factor: the number of nodes that store each shard. A new cluster uses 3."
+    )
     var replicas: Int?
 
     @Option(
         parsing: .unconditional,
-        help: "The in-sync replicas that writes need. 0 selects 2 with three or more replicas, and otherwise 1."
+        help: """
+            The minimum of in-sync replicas required for writes. The value 0 selects 2 if there are three or more \
+            replicas, and 1 otherwise.
+            """
     )
     var minMembers: Int?
 
-    @Option(parsing: .unconditional, help: "How long a node is silent before it is replaced. A new cluster has 5m.")
+    @Option(
+        parsing: .unconditional,
+        help: "How long a node can be unreachable before it is replaced. A new cluster uses 5m."
+    )
     var replaceAfter: Duration?
 
     var change: ChangePolicyRequest {
@@ -38,9 +47,9 @@ struct InitCommand: AsyncParsableCommand {
         commandName: "init",
         abstract: "Bootstrap a planned cluster, which places its shards automatically.",
         discussion: """
-            Writes the policy to the registry. The servers may start before or after it; the first shard map is \
-            created when --nodes of them are running. Once the cluster has a policy and a map, the command changes \
-            nothing: use shardkv policy.
+            Writes the placement policy to the registry. You can start the servers before or after this command. The \
+            first shard map is created when the number of running servers reaches --nodes. If the cluster already has \
+            a policy and a shard map, the command changes nothing. To change the policy, use shardkv policy.
 
             EXAMPLES
               shardkv init --registry etcd://10.0.0.1:2379 --nodes 3
@@ -48,10 +57,13 @@ struct InitCommand: AsyncParsableCommand {
             """
     )
 
-    @Option(parsing: .unconditional, help: "How many nodes the first shard map waits for. More may join at any time.")
+    @Option(
+        parsing: .unconditional,
+        help: "The number of nodes required to create the first shard map. More nodes can join later."
+    )
     var nodes: Int
 
-    @Option(parsing: .unconditional, help: "How many shards; fixed for the life of the cluster. (default: 256)")
+    @Option(parsing: .unconditional, help: "The number of shards. It cannot be changed later. (default: 256)")
     var shards: Int?
 
     @OptionGroup var values: PolicyValues
@@ -108,17 +120,18 @@ struct InitCommand: AsyncParsableCommand {
 struct PolicyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "policy",
-        abstract: "Show or change the placement policy, pause the planner, or change the cluster's mode.",
+        abstract: "Show or change the placement policy, or pause the planner.",
         discussion: """
-            It needs the permission administer. With --registry it asks no node, so it also works while the cluster is \
-            stopped. It asks for confirmation before it lowers --replicas or --min-members.
+            Requires the administer permission. With --registry, the command accesses the registry directly, so it \
+            also works while the cluster is stopped. It asks for confirmation before lowering --replicas or \
+            --min-members.
 
             EXAMPLES
               shardkv policy
               shardkv policy --replicas 5 --replace-after 10m
               shardkv policy --pause 2h                        # for host maintenance
               shardkv policy --mode planned                    # ignores the map file from now on
-              shardkv policy --mode file --shardmap map.json   # writes the map in force to the file
+              shardkv policy --mode file --shardmap map.json   # writes the active map to the file
             """
     )
 
@@ -126,15 +139,15 @@ struct PolicyCommand: AsyncParsableCommand {
         case planned, file
     }
 
-    @Option(help: "What places the shards: the planner, or a map file.")
+    @Option(help: "Whether the planner or a map file assigns shards to nodes.")
     var mode: Mode?
 
     @OptionGroup var values: PolicyValues
 
-    @Option(parsing: .unconditional, help: "Start no moves for this long, such as 2h. Running copies continue.")
+    @Option(parsing: .unconditional, help: "Pause the planner for this long, such as 2h. Copies in progress continue.")
     var pause: Duration?
 
-    @Flag(help: "End a pause.")
+    @Flag(help: "Resume a paused planner.")
     var resume = false
 
     @OptionGroup var confirmation: Confirmation

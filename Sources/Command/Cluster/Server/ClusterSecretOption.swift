@@ -9,9 +9,9 @@ struct ClusterSecretOption: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            A file with the secret by which servers authenticate each other. All nodes need the same one, from the \
-            cluster's first start. During a rotation it has two lines: the first is used, and both are accepted. \
-            (default: a random secret in the registry)
+            The file that contains the secret with which servers authenticate each other. All nodes must use the same \
+            secret, beginning with the cluster's first start. During a rotation, the file has two lines: servers use \
+            the first secret and accept both. (default: a random secret in the registry)
             """,
             valueName: "file"
         ),

@@ -10,15 +10,18 @@ struct RegistryOptions: ParsableArguments {
         name: .customLong("registry"),
         help: ArgumentHelp(
             """
-            The store of the cluster's metadata: a directory, or etcd://HOST:PORT,HOST:PORT for servers on several \
-            machines. Without it, the processes of one machine find each other by the shard map file.
+            The location of the cluster's metadata: a directory, or etcd://HOST:PORT,HOST:PORT for servers on several \
+            machines. Without this option, processes on the same machine find each other through the shard map file.
             """,
             valueName: "registry"
         )
     )
     var location: String?
 
-    @Option(help: .init("Use TLS to etcd, and trust this CA.", valueName: "file"), completion: .file())
+    @Option(
+        help: .init("Connect to etcd with TLS, and trust the CA certificate in this file.", valueName: "file"),
+        completion: .file()
+    )
     var etcdCa: String?
 
     @Option(help: .init("The client certificate for etcd.", valueName: "file"), completion: .file())

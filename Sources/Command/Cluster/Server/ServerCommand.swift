@@ -22,16 +22,18 @@ struct ServerCommand: AsyncParsableCommand {
         commandName: "server",
         abstract: "Run one node of a cluster.",
         discussion: """
-            Serves the shards that the shard map assigns to the node, and reloads the map when its file changes. The \
-            node copies new shards from other nodes, and keeps old shards until their new nodes have them. SIGTERM or \
-            SIGINT hands the shards over and stops the server. It then exits with 2 if some records could not be \
-            written to its disk, and with 3 if it held their last copy in memory. SIGHUP reloads certificates and \
-            tokens.
+            Serves the shards that the shard map assigns to this node, and reloads the map file when it changes. The \
+            node copies newly assigned shards from other nodes, and keeps reassigned shards until their new nodes have \
+            copied them.
 
-            Without --registry and --shardmap it is a cluster of one node, at 127.0.0.1:9000.
+            On SIGTERM or SIGINT, the server hands over its shards and stops. It exits with code 2 if some records \
+            could not be written to disk, and with code 3 if it held the last copy of some records in memory. On \
+            SIGHUP, the server reloads certificates and tokens.
 
-            Each option can also be an environment variable: SHARDKV_SERVER_MAX_MEMORY=4GiB, \
-            SHARDKV_SERVER_INSECURE=true. The command line takes precedence.
+            Without --registry or --shardmap, the server runs a single-node cluster at 127.0.0.1:9000.
+
+            You can also set each option with an environment variable, such as SHARDKV_SERVER_MAX_MEMORY=4GiB or \
+            SHARDKV_SERVER_INSECURE=true. Command-line options take precedence.
 
             EXAMPLES
               shardkv server
@@ -48,43 +50,53 @@ struct ServerCommand: AsyncParsableCommand {
     private static let maxDefaultThreads = 4
 
     @Option(
-        help: "The shard map's file. It is reloaded when it changes. A planned cluster needs none.",
+        help: "The shard map file, which is reloaded when it changes. Not needed in a planned cluster.",
         completion: .file(extensions: ["json"])
     )
     var shardmap: String?
 
-    @Option(help: ArgumentHelp("This node's name, by default the host's.", valueName: "name"))
+    @Option(help: ArgumentHelp("The name of this node. The default is the host name.", valueName: "name"))
     var node = ServerCommand.defaultNode
 
-    @Option(help: "In a planned cluster: this node's failure domain, such as a rack. (default: its host)")
+    @Option(help: "This node's failure domain in a planned cluster, such as a rack. (default: the node's host)")
     var zone: String?
 
     @Option(
         help: """
-            In a planned cluster: where clients and other nodes reach this one, HOST:PORT. (default: --listen, \
-            otherwise the host's name and port 9000)
+            The HOST:PORT advertised to clients and other nodes in a planned cluster. (default: --listen, or the host \
+            name with port 9000)
             """
     )
     var address: NodeAddress?
 
-    @Option(help: "Also serve gRPC here, HOST:PORT: any node answers for the whole cluster (docs/guides/grpc.md).")
+    @Option(help: "Serve gRPC at this HOST:PORT. Any node accepts requests for any key. See docs/guides/grpc.md.")
     var grpcListen: NodeAddress?
 
-    @Option(help: "Also serve the Redis protocol here, HOST:PORT: any node executes every command (docs/guides/redis-clients.md).")
+    @Option(
+        help: """
+            Serve the Redis protocol at this HOST:PORT. Any node accepts any command. See \
+            docs/guides/redis-clients.md.
+            """
+    )
     var redisListen: NodeAddress?
 
-    @Option(help: "The HOST:PORT that Sentinel and Cluster clients are told for this node, if not --redis-listen.")
+    @Option(
+        help:
+            "The HOST:PORT of the Redis port, as advertised to Sentinel and Cluster clients. (default: --redis-listen)"
+    )
     var redisAddress: NodeAddress?
 
     @Option(
         help: """
-            A second Redis port, HOST:PORT, at which Cluster clients find a master of slots (docs/guides/redis-clients.md). \
-            (default: SHARDKV_REDIS_CLUSTER_LISTEN)
+            Open a second Redis port at this HOST:PORT, where the node acts as a Redis Cluster master. See \
+            docs/guides/redis-clients.md. (default: SHARDKV_REDIS_CLUSTER_LISTEN)
             """
     )
     var redisClusterListen: NodeAddress?
 
-    @Option(help: "The HOST:PORT that Cluster clients are told for that port, if not --redis-cluster-listen.")
+    @Option(
+        help: "The HOST:PORT of the Cluster port, as advertised to Cluster clients. (default: --redis-cluster-listen)"
+    )
     var redisClusterAddress: NodeAddress?
 
     /// For tests of large Redis collections.
@@ -93,7 +105,7 @@ struct ServerCommand: AsyncParsableCommand {
 
     @Option(
         parsing: .unconditional,
-        help: "How many event loops, each on a thread of its own. The default is half of the usable cores, from 1 to 4."
+        help: "The number of event loop threads. The default is half of the usable cores, from 1 to 4."
     )
     var threads = ServerCommand.defaultThreads(cores: ControlGroup.availableCores)
 
@@ -103,8 +115,9 @@ struct ServerCommand: AsyncParsableCommand {
     @Option(
         parsing: .unconditional,
         help: """
-            While a token sends more than the server can answer, its requests are refused once they have waited this \
-            long, or a quarter of their timeout. 0 disables this load shedding.
+            The load shedding threshold. While the clients of a token send more requests than the server can handle, \
+            their requests are rejected after waiting this long, or for 25% of their timeout. Use 0 to disable load \
+            shedding.
             """
     )
     var maxWait: Duration = .milliseconds(100)
@@ -112,8 +125,9 @@ struct ServerCommand: AsyncParsableCommand {
     @Option(
         parsing: .unconditional,
         help: """
-            The memory limit for records and all work in progress, or 0 for no limit. Beyond it, writes are refused. \
-            All tokens share it. The default is three quarters of the container's or the host's memory.
+            The memory limit for records and all work in progress, or 0 for no limit. At the limit, writes are \
+            rejected. All tokens share the limit. The default is 75% of the container's memory limit or of the host's \
+            RAM.
             """
     )
     var maxMemory = ByteSize(bytes: ControlGroup.availableMemoryBytes / 4 * 3)
@@ -121,8 +135,9 @@ struct ServerCommand: AsyncParsableCommand {
     @Option(
         parsing: .unconditional,
         help: """
-            The part of --max-memory for incomplete requests and unread answers. Beyond it the server closes the \
-            connection that holds most. (default: half of what the records leave; 512MiB without a limit)
+            The part of --max-memory for incomplete requests and unread responses. Above this limit, the server closes \
+            the connection that uses the most memory. (default: half of the memory not reserved for records, or 512MiB \
+            without a memory limit)
             """
     )
     var maxConnectionMemory: ByteSize?
@@ -130,8 +145,8 @@ struct ServerCommand: AsyncParsableCommand {
     @Option(
         parsing: .unconditional,
         help: """
-            The maximum number of connections, of which a quarter (64 at the most) are reserved for other nodes and \
-            operators. (default: what the limit on open files leaves room for, and one for each 64KiB of --max-memory)
+            The maximum number of connections. Of these, 25% (at most 64) are reserved for other nodes and operators. \
+            (default: as many as the open file limit allows, up to one per 64KiB of --max-memory)
             """
     )
     var maxConnections: Int?
@@ -142,14 +157,14 @@ struct ServerCommand: AsyncParsableCommand {
     )
     var minClientRate = ByteSize(bytes: ServerConfiguration.defaultLeastBytesPerSecond)
 
-    @Option(help: "How long SIGTERM waits until other nodes have this one's shards.")
+    @Option(help: "How long to wait after SIGTERM for other nodes to take over this node's shards.")
     var drainTimeout: Duration = .seconds(10)
 
     @Option(
         parsing: .unconditional,
         help: """
-            How fast this node copies shards that lack a replica, in bytes a second, or 0 for no limit. Other shards \
-            move at a quarter of that.
+            The maximum rate at which this node copies under-replicated shards, in bytes per second, or 0 for no \
+            limit. Other shards move at 25% of this rate.
             """
     )
     var copyRate = ByteSize(bytes: 64 * 1024 * 1024)
@@ -157,8 +172,7 @@ struct ServerCommand: AsyncParsableCommand {
     @OptionGroup var registry: RegistryOptions
 
     @Option(
-        help:
-            "Also keep the records in this directory, so that they survive a restart. One for each node."
+        help: "Persist records in this directory, so that they survive a restart. Each node needs its own directory."
     )
     var dataDir: String?
 
@@ -178,7 +192,7 @@ struct ServerCommand: AsyncParsableCommand {
         var unsafeOff: [Ablation] = []
     #endif
 
-    @Option(help: "trace, debug, info, notice, warning, error or critical.")
+    @Option(help: "The log level: trace, debug, info, notice, warning, error or critical.")
     var logLevel = Logger.Level.info
 
     func validate() throws {

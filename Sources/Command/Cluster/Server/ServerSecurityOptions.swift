@@ -8,7 +8,10 @@ package import ShardKVServer
 struct ServerSecurityOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
-            "Listen here instead of at the node's address in the shard map; none = only at --tls-listen.",
+            """
+            Listen at this address instead of the node's address in the shard map. Use none to listen only at \
+            --tls-listen.
+            """,
             valueName: "host:port"
         )
     )
@@ -17,8 +20,8 @@ struct ServerSecurityOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            This server's certificate. The node's address then requires TLS, from clients and servers, unless you add \
-            --tls-listen.
+            The server certificate. With this option, clients and other servers must use TLS at the node's address, \
+            unless you also set --tls-listen.
             """,
             valueName: "file"
         ),
@@ -27,7 +30,7 @@ struct ServerSecurityOptions: ParsableArguments {
     var tlsCertificate: String?
 
     @Option(
-        help: ArgumentHelp("The certificate's private key, if it is not in the same file.", valueName: "file"),
+        help: ArgumentHelp("The private key, if the certificate file does not include it.", valueName: "file"),
         completion: .file()
     )
     var tlsKey: String?
@@ -35,8 +38,8 @@ struct ServerSecurityOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            The CA of the other servers and the clients. Clients need a certificate from it or, with --tokens, a \
-            token.
+            The CA certificate for verifying other servers and clients (mTLS). A client must present a certificate \
+            from this CA or, if --tokens is set, a token.
             """,
             valueName: "file"
         ),
@@ -46,15 +49,16 @@ struct ServerSecurityOptions: ParsableArguments {
 
     @Option(
         help: """
-            For migrating a running cluster to TLS. allow and prefer accept both kinds of connections; allow connects \
-            without TLS, and prefer with it. require uses only TLS.
+            Use this option to migrate a running cluster to TLS. The modes allow and prefer accept both TLS and \
+            plaintext connections. Outgoing connections use plaintext with allow, and TLS with prefer. The mode \
+            require uses only TLS.
             """
     )
     var tlsMode = ServerSecurity.TLSMode.require
 
     @Option(
         help: ArgumentHelp(
-            "Serve TLS here, and plain connections at the node's address.",
+            "Accept TLS connections at this address, and plaintext connections at the node's address.",
             valueName: "host:port"
         )
     )
@@ -62,14 +66,14 @@ struct ServerSecurityOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "The ACL file of tokens and permissions; see shardkv token. It is reloaded when it changes.",
+            "The ACL file of tokens and permissions, which is reloaded when it changes. See shardkv token.",
             valueName: "file"
         ),
         completion: .file()
     )
     var tokens: String?
 
-    @Flag(help: "Serve other machines without TLS, or without tokens.")
+    @Flag(help: "Allow serving other machines without TLS or without tokens.")
     var insecure = false
 
     /// Loads the certificates and the tokens file.

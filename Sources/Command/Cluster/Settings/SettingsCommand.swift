@@ -10,12 +10,12 @@ struct SettingsCommand: AsyncParsableCommand {
         commandName: "settings",
         abstract: "Show the cluster's settings, or change its size limits and format.",
         discussion: """
-            A change needs the permission administer, and no restart. It is refused if a node of the cluster cannot meet \
-            it. A lowered limit applies only to new writes. With --registry the command asks no node, so it also works \
-            while the cluster is stopped.
+            Changing a setting requires the administer permission, and takes effect without a restart. A change is \
+            rejected if any node cannot support it. A lowered limit applies only to new writes. With --registry, the \
+            command accesses the registry directly, so it also works while the cluster is stopped.
 
-            The command asks for confirmation before it lowers --max-value-bytes below 1KiB, or --max-key-bytes to 64 \
-            bytes or less. Such a number usually lacks its unit.
+            The command asks for confirmation before lowering --max-value-bytes below 1KiB, or --max-key-bytes to 64 \
+            bytes or less, because such a small number usually means that the unit was omitted.
 
             EXAMPLES
               shardkv settings
@@ -26,10 +26,17 @@ struct SettingsCommand: AsyncParsableCommand {
 
     @OptionGroup var values: SettingsOptions
 
-    @Flag(help: "Use this program's format, \(DataFormat.newest), if all nodes can. Older programs cannot come back.")
+    @Flag(
+        help: """
+            Upgrade to data format \(DataFormat.newest) if all nodes support it. You then cannot roll back to a \
+            release that lacks this format.
+            """
+    )
     var upgradeFormat = false
 
-    @Flag(help: "Say that continuous backups were ended on purpose, so that status no longer misses them.")
+    @Flag(
+        help: "Record that you stopped continuous backups on purpose, so that shardkv status stops warning about them."
+    )
     var backupsEnded = false
 
     @Flag(help: "Print one JSON object instead of the table.")

@@ -12,20 +12,23 @@ struct SettingsOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            Fail unless the cluster is of this kind. It is "durable" if its servers have --data-dir, and otherwise \
-            keeps its records only in "memory".
+            Fail unless the cluster has this durability level. The level is durable if the servers use --data-dir, and \
+            memory otherwise.
             """,
             valueName: "level"
         )
     )
     var durability: ClusterSettings.Durability?
 
-    @Option(parsing: .unconditional, help: "The longest key of a new write. A new cluster has 64KiB.")
+    @Option(parsing: .unconditional, help: "The maximum key size for new writes. A new cluster uses 64KiB.")
     var maxKeyBytes: ByteSize?
 
     @Option(
         parsing: .unconditional,
-        help: "The largest value of a new write. A new cluster has 4MiB, or less if its first server lacks the memory."
+        help: """
+            The maximum value size for new writes. A new cluster uses 4MiB, or less if its first server has too little \
+            memory.
+            """
     )
     var maxValueBytes: ByteSize?
 

@@ -5,10 +5,10 @@ import KVSetup
 extension SetupCommand {
     struct Backups: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Set up continuous backups, with retention and a command that copies them off the site.",
+            abstract: "Configure continuous backups, their retention, and off-site copies.",
             discussion: """
-                One host runs shardkv backup --follow, and keeps the files in \(BackupSchedule.directory). If that \
-                host leaves the cluster, another one takes over. An option that you leave out keeps its value.
+                One host runs shardkv backup --follow and stores the files in \(BackupSchedule.directory). If that \
+                host leaves the cluster, another host takes over. Options that you omit keep their current values.
 
                 EXAMPLES
                   shardkv setup backups cluster --every 6h --keep 8
@@ -18,27 +18,30 @@ extension SetupCommand {
 
         @OptionGroup var target: Target
 
-        @Option(parsing: .unconditional, help: "How often to take a full backup: 5m to 24h. (at first: 6h)")
+        @Option(parsing: .unconditional, help: "The interval between full backups, from 5m to 24h. Initially 6h.")
         var every: Duration?
 
         @Option(
             parsing: .unconditional,
-            help: ArgumentHelp("How many of those the host keeps. (at first: 7)", valueName: "count")
+            help: ArgumentHelp("The number of full backups to keep. Initially 7.", valueName: "count")
         )
         var keep: Int?
 
         @Option(
             help: ArgumentHelp(
-                "As --copy of shardkv backup. It runs as the user shardkv; '' removes it.",
+                """
+                The off-site copy command, as in shardkv backup --copy. It runs as the shardkv user. Pass '' to remove \
+                it.
+                """,
                 valueName: "command"
             )
         )
         var copy: String?
 
-        @Option(help: "The host that takes the backups, or the name of its node. (at first: the first host)")
+        @Option(help: "The host or node that takes the backups. Initially the first host.")
         var host: String?
 
-        @Flag(help: "Take no more backups. Those that exist stay.")
+        @Flag(help: "Stop taking backups. Existing backups are kept.")
         var off = false
 
         private var everyMinutes: Int? { (5...24 * 60).first { Duration.seconds(60 * $0) == every } }

@@ -8,10 +8,11 @@ import KVStatus
 struct SetupCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "setup",
-        abstract: "Prepare and install a cluster with TLS, tokens and etcd, and change its hosts.",
+        abstract: "Install and maintain a cluster with TLS, tokens and etcd.",
         discussion: """
-            A folder on your machine describes the cluster, and holds its keys. Only install touches the hosts; the \
-            other subcommands change the folder. None of them deletes data, and only rotate replaces keys.
+            A cluster folder on your machine holds the cluster's configuration and private keys. Only the install \
+            subcommand changes the hosts. The other subcommands change the folder. No subcommand deletes data, and \
+            only rotate replaces keys.
 
             EXAMPLES
               shardkv setup create cluster 10.0.0.1 10.0.0.2 10.0.0.3
@@ -25,7 +26,7 @@ struct SetupCommand: ParsableCommand {
     )
 
     struct Target: ParsableArguments {
-        @Argument(help: "The cluster's folder.", completion: .directory) var folder: String
+        @Argument(help: "The cluster folder.", completion: .directory) var folder: String
 
         func open() throws -> ClusterFolder { try ClusterFolder(folder, serverCheck: ServerVariables.fault) }
 
@@ -48,7 +49,7 @@ struct SetupCommand: ParsableCommand {
     }
 
     struct Lifetime: ParsableArguments {
-        @Option(parsing: .unconditional, help: "For how many days the new certificates are valid.")
+        @Option(parsing: .unconditional, help: "The validity period of new certificates, in days.")
         var days = ClusterFolder.defaultDays
 
         func validate() throws {
@@ -60,22 +61,25 @@ struct SetupCommand: ParsableCommand {
     struct SharedNames: ParsableArguments {
         @Option(
             name: .customLong("tls-name"),
-            help: "Add a name or an IP address to all nodes' certificates, such as a load balancer's. May be repeated.",
+            help: """
+                Add a DNS name or IP address to all node certificates, for example for a load balancer. May be \
+                repeated.
+                """,
             transform: HostName.parse
         )
         var names: [HostName] = []
     }
 
     private static var placeHelp: ArgumentHelp {
-        ArgumentHelp("A DNS name or an IP address, and optionally its rack or data centre.", valueName: "host[=zone]")
+        ArgumentHelp("A DNS name or an IP address, optionally with a zone such as a rack.", valueName: "host[=zone]")
     }
 
     struct Create: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Write the certificates, tokens and settings of a new cluster.",
+            abstract: "Generate the certificates, tokens and settings for a new cluster.",
             discussion: """
-                FOLDER/operator gets the keys of the CAs, admin.token, app.token and env. FOLDER/hosts gets a folder \
-                for each node. Keep FOLDER private, and back it up.
+                Writes the CA keys, admin.token, app.token and env to FOLDER/operator, and one folder per node to \
+                FOLDER/hosts. Keep FOLDER private, and back it up.
 
                 EXAMPLES
                   shardkv setup create cluster 10.0.0.1 10.0.0.2 10.0.0.3
@@ -86,10 +90,13 @@ struct SetupCommand: ParsableCommand {
         @OptionGroup var target: Target
         @Argument(help: placeHelp, transform: Inventory.Place.init) var hosts: [Inventory.Place]
 
-        @Option(parsing: .unconditional, help: "How many shards; fixed for the life of the cluster.")
+        @Option(parsing: .unconditional, help: "The number of shards. It cannot be changed later.")
         var shards = ClusterPolicy.defaultShardCount
 
-        @Option(parsing: .unconditional, help: "How many of the hosts run etcd: 3 survive one failure, and 5 two.")
+        @Option(
+            parsing: .unconditional,
+            help: "The number of hosts that run etcd. Three members tolerate one failure, and five tolerate two."
+        )
         var etcdMembers = 3
 
         @OptionGroup var shared: SharedNames
@@ -112,13 +119,14 @@ struct SetupCommand: ParsableCommand {
 
     struct Install: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Install the folder on all hosts over SSH, and wait until the cluster is ready.",
+            abstract: "Apply the cluster folder to all hosts over SSH, and wait until the cluster is ready.",
             discussion: """
-                Each host needs the packages shardkv and etcd-server, and a login as root or with sudo without a \
-                password. The command starts the services, bootstraps a new cluster, exchanges the etcd members and \
-                nodes of replaced hosts, and restarts nodes whose program, options or keys have changed, one at a \
-                time. Run it after each change of the folder or the package, and again after a failure. It refuses a \
-                folder that lacks a change that is already installed.
+                Each host needs the shardkv and etcd-server packages, and a login as root or with passwordless sudo. \
+                The command starts the services, bootstraps a new cluster, and swaps the etcd members and nodes of \
+                replaced hosts. It restarts the nodes whose program, options or keys have changed, one node at a time.
+
+                Run the command after each change to the folder or the package. If it fails, run it again. It rejects \
+                an outdated folder that is missing a change already installed on the hosts.
 
                 EXAMPLES
                   shardkv setup install cluster
@@ -128,13 +136,18 @@ struct SetupCommand: ParsableCommand {
 
         @OptionGroup var target: Target
 
-        @Option(help: ArgumentHelp("The command that logs in; the host is appended.", valueName: "command"))
+        @Option(help: ArgumentHelp("The SSH command. The host name is appended to it.", valueName: "command"))
         var ssh = "ssh -o ConnectTimeout=10"
 
-        @Flag(help: "Do not use SSH: print which folders to install with shardkv-install, and do the rest.")
+        @Flag(
+            help: """
+                Do not use SSH. Print the folders that you must install with shardkv-install, and perform the \
+                remaining steps.
+                """
+        )
         var noSsh = false
 
-        @Option(parsing: .unconditional, help: "How long each step may take.")
+        @Option(parsing: .unconditional, help: "The timeout of each step.")
         var wait: Duration = .seconds(600)
 
         func validate() throws {
@@ -162,7 +175,9 @@ struct SetupCommand: ParsableCommand {
     }
 
     struct Add: ParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Add hosts. They run a node, and no member of etcd.")
+        static let configuration = CommandConfiguration(
+            abstract: "Add hosts. Each new host runs a node, but no etcd member."
+        )
 
         @OptionGroup var target: Target
         @Argument(help: placeHelp, transform: Inventory.Place.init) var hosts: [Inventory.Place]
@@ -173,9 +188,10 @@ struct SetupCommand: ParsableCommand {
 
     struct Replace: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Replace a dead or running host, with its member of etcd.",
+            abstract: "Replace a dead or running host, including its etcd member.",
             discussion: """
-                The new host inherits the zone. For a host that has lost its disk, name the same address twice.
+                The new host inherits the old host's zone. To reuse a host that has lost its disk, pass the same \
+                address twice.
 
                 EXAMPLES
                   shardkv setup replace cluster 10.0.0.2 10.0.0.5
@@ -192,10 +208,11 @@ struct SetupCommand: ParsableCommand {
 
     struct ReplaceEtcd: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Replace an etcd that has lost its quorum for good with a new, empty one.",
+            abstract: "Create a new, empty etcd cluster after a permanent loss of quorum.",
             discussion: """
-                Replace the lost hosts first. The old members' data stays on their hosts. After shardkv setup install, \
-                fill the new etcd with shardkv registry rebuild.
+                Replace the lost hosts first. The data of the old etcd members stays on their hosts. After this \
+                command, run shardkv setup install, and then run shardkv registry rebuild to populate the new etcd \
+                cluster.
 
                 EXAMPLES
                   shardkv setup replace-etcd cluster
@@ -208,7 +225,7 @@ struct SetupCommand: ParsableCommand {
     }
 
     struct Remove: ParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Remove a host that runs no member of etcd.")
+        static let configuration = CommandConfiguration(abstract: "Remove a host that does not run an etcd member.")
 
         @OptionGroup var target: Target
         @Argument(help: "The host to remove, or the name of its node.") var host: String
@@ -218,10 +235,10 @@ struct SetupCommand: ParsableCommand {
 
     struct Renew: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Renew the certificates of all nodes, of etcd and of the clients, without a restart.",
+            abstract: "Renew all node, etcd and client certificates without a restart.",
             discussion: """
-                A client whose line was deleted from operator/tokens is revoked, and gets no new certificate. The \
-                command says which files to hand out to the others.
+                A client that was deleted from operator/tokens counts as revoked, and receives no new certificate. The \
+                command lists the files to distribute to the remaining clients.
 
                 EXAMPLES
                   shardkv setup renew cluster
@@ -257,11 +274,12 @@ struct SetupCommand: ParsableCommand {
 
     struct Rotate: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Replace both CAs, all keys and the cluster's secret, without an outage.",
+            abstract: "Rotate both CAs, all private keys and the cluster secret without downtime.",
             discussion: """
-                Use it after a host has left, or a key has leaked. Run it three times, and install after each: the hosts \
-                first accept the new keys, then use them, and then refuse the old ones. After each stage, install says \
-                which files the clients need.
+                Use this command after a host has left the cluster or a key has leaked. Run it three times, each time \
+                followed by shardkv setup install. The hosts accept the new keys after the first stage, use them after \
+                the second, and reject the old keys after the third. Each installation lists the files to distribute \
+                to clients.
 
                 EXAMPLES
                   shardkv setup rotate cluster
@@ -282,7 +300,7 @@ struct SetupCommand: ParsableCommand {
 
     struct Client: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Issue or renew a client's certificate, and list it in the tokens file.",
+            abstract: "Issue or renew a client certificate, and add it to the tokens file.",
             discussion: """
                 EXAMPLES
                   shardkv setup client cluster billing --allow read,write
@@ -290,9 +308,9 @@ struct SetupCommand: ParsableCommand {
         )
 
         @OptionGroup var target: Target
-        @Argument(help: "Whose certificate it is.", transform: HostName.parse) var name: HostName
+        @Argument(help: "The client's name.", transform: HostName.parse) var name: HostName
 
-        @Option(help: "read, write, administer, backup, or several with commas. A renewal needs none.")
+        @Option(help: "Comma-separated permissions: read, write, administer, backup. Not needed for a renewal.")
         var allow: Permissions?
 
         @OptionGroup var lifetime: Lifetime
@@ -305,11 +323,12 @@ struct SetupCommand: ParsableCommand {
 
     struct Certificates: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Make only certificates, for a cluster that you configure yourself.",
+            abstract: "Generate certificates for a manually configured cluster.",
             discussion: """
-                Writes NAME.pem and NAME.key for each name, and ca.pem and ca.key unless the folder has them. A node's \
-                certificate needs the node's name and the addresses that clients use. A client's needs only a name, \
-                which must not be a node's. To renew, run the command again. Keep ca.key off the servers.
+                Writes NAME.pem and NAME.key for each name. Also writes ca.pem and ca.key if the folder does not \
+                contain them. A node certificate needs the node's name and the addresses that clients connect to. A \
+                client certificate needs only a name, which must differ from all node names. To renew certificates, \
+                run the command again. Do not copy ca.key to the servers.
 
                 EXAMPLES
                   shardkv setup certificates certs n1@10.0.0.1,kv.example n2@10.0.0.2,kv.example web
@@ -329,12 +348,18 @@ struct SetupCommand: ParsableCommand {
             }
         }
 
-        @Argument(help: "Where the files go.", completion: .directory) var folder: String
+        @Argument(help: "The output folder.", completion: .directory) var folder: String
 
-        @Argument(help: ArgumentHelp("Who gets a certificate.", valueName: "name[@address,…]"), transform: Holder.init)
+        @Argument(
+            help: ArgumentHelp("The nodes and clients to issue certificates for.", valueName: "name[@address,…]"),
+            transform: Holder.init
+        )
         var holders: [Holder]
 
-        @Option(parsing: .unconditional, help: "For how many days they are valid; -1 makes expired ones, for tests.")
+        @Option(
+            parsing: .unconditional,
+            help: "The validity period in days. Use -1 to create expired certificates for tests."
+        )
         var days = ClusterFolder.defaultDays
 
         func validate() throws {

@@ -9,15 +9,15 @@ struct StatusCommand: AsyncParsableCommand {
         commandName: "status",
         abstract: "Show the cluster's health and the state of each node.",
         discussion: """
-            Prints the problems, causes first, each with its remedy; or `ready`, if all nodes serve \
-            all their shards and nothing is wrong. The next line says which failure the cluster can still survive. \
-            Then it prints one line for each node: zone, version, shards, keys, memory, the epoch of its shard map, \
-            and how many shards move. Last come the recent events, such as failovers, restarts and flushes. The \
-            text is shortened to one screen.
+            Prints `ready` if all nodes serve all their shards and nothing is wrong. Otherwise, prints each problem \
+            with its remedy, root causes first. The next line shows which failure the cluster can still tolerate. A \
+            table shows each node's zone, version, shards, keys, memory, shard map epoch and shard moves. The output \
+            ends with recent events, such as failovers, restarts and database flushes, and is shortened to fit one \
+            screen.
 
-            The exit code is 2 if no node answers or a node refuses the command. Otherwise it is 3 if a problem is \
-            critical, 1 if some nodes do not answer, and 0 in all other cases. With --wait-ready it is 0 if all \
-            shards are served, and 2 if not.
+            The exit code is 2 if no node responds or a node rejects the command. Otherwise it is 3 if a problem is \
+            critical, 1 if some nodes do not respond, and 0 in all other cases. With --wait-ready, the exit code is 0 \
+            if all shards are served, and 2 if not.
 
             EXAMPLES
               shardkv status
@@ -30,7 +30,10 @@ struct StatusCommand: AsyncParsableCommand {
     @Option(
         parsing: .unconditional,
         help: ArgumentHelp(
-            "Wait up to this long (30s, 2m) until every node answers and serves all its shards; exit code 2 if not.",
+            """
+            Wait up to this long, such as 30s, for every node to respond and serve all its shards. Exit with code 2 on \
+            timeout.
+            """,
             valueName: "duration"
         ),
         transform: WaitSeconds.init
@@ -40,7 +43,7 @@ struct StatusCommand: AsyncParsableCommand {
     @Flag(help: "Refresh every second, until Ctrl-C.")
     var watch = false
 
-    @Flag(help: "Print everything, even if the text is longer than a screen.")
+    @Flag(help: "Print the full output, even if it is longer than one screen.")
     var all = false
 
     @Flag(help: "Print JSON.")

@@ -3,10 +3,10 @@ import ArgumentParser
 struct TokenCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "token",
-        abstract: "Make, list and revoke the tokens of clients.",
+        abstract: "Create, list and revoke access tokens.",
         discussion: """
-            Each server follows its own --tokens FILE. After a change, run shardkv setup install, or copy the file to \
-            all hosts.
+            Each server reads its own copy of the --tokens file. After you change the file, run shardkv setup install, \
+            or copy the file to all hosts.
 
             EXAMPLES
               shardkv token web --allow read,write --file tokens > web.token

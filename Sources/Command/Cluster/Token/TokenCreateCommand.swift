@@ -7,13 +7,13 @@ import KVWire
 struct TokenCreateCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "create",
-        abstract: "Make a token for a client, and list it in the servers' file.",
+        abstract: "Create an access token, and add it to the tokens file.",
         discussion: """
-            Prints a new token, and adds its SHA-256 to the end of the file. Servers reload their --tokens FILE \
-            within a second.
+            Prints a new token, and appends its SHA-256 hash to the file. Servers reload their --tokens file within \
+            one second.
 
-            A name has at most two tokens, so that clients can switch without an outage. A third token revokes the \
-            oldest, so the command asks for confirmation first. The word create can be left out.
+            A name can have two tokens, so that you can rotate tokens without downtime. Creating a third token revokes \
+            the oldest, so the command asks for confirmation first. You can omit the word create.
 
             EXAMPLES
               shardkv token web --allow read,write --file tokens > web.token
@@ -23,16 +23,23 @@ struct TokenCreateCommand: ParsableCommand {
             """
     )
 
-    @Argument(help: "Whose token it is.")
+    @Argument(help: "The name of the application or user.")
     var name: String
 
-    @Option(help: "read, write, administer, backup, or several with commas. (default: as the name's newest token)")
+    @Option(
+        help: """
+            Comma-separated permissions: read, write, administer, backup. (default: the permissions of the newest \
+            token with this name)
+            """
+    )
     var allow: Permissions?
 
     @Option(
         help: ArgumentHelp(
-            "Limit the token to the keys that begin with this text; repeat it for more prefixes.",
-            discussion: "%XX stands for any byte. The default is the limit of the name's newest token."
+            "Restrict the token to keys with this prefix. May be repeated.",
+            discussion: """
+                Write any byte as %XX. By default, the token inherits the prefixes of the newest token with this name.
+                """
         ),
         transform: { text in
             if let prefix = KeyPrefix(text), !text.hasSuffix("*") { return prefix }
@@ -41,7 +48,7 @@ struct TokenCreateCommand: ParsableCommand {
     )
     var prefix: [KeyPrefix] = []
 
-    @Flag(help: "Allow all keys, although the name's newest token is limited to prefixes.")
+    @Flag(help: "Allow all keys instead of inheriting the prefixes of the newest token with this name.")
     var allKeys = false
 
     @OptionGroup var confirmation: Confirmation

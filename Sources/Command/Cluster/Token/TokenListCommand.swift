@@ -5,10 +5,10 @@ import KVOperations
 struct TokenListCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "list",
-        abstract: "List a file's tokens, and say which hosts lack that file.",
+        abstract: "List the tokens in a file, and report hosts that do not have this file.",
         discussion: """
-            A token appears as the beginning of its SHA-256. The exit code is 1 unless all nodes confirm that they \
-            have exactly these tokens.
+            Each token is identified by the start of its SHA-256 hash. The exit code is 1 unless all nodes confirm \
+            that they have exactly these tokens.
 
             EXAMPLES
               shardkv token list --file tokens

@@ -5,11 +5,11 @@ import KVOperations
 struct TokenRevokeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "revoke",
-        abstract: "Remove a name from the tokens file, and say which hosts still lack the change.",
+        abstract: "Remove a name from the tokens file, and report hosts that still need the change.",
         discussion: """
-            It removes the name's tokens and its certificate, but never the last administrator. They keep working at \
-            each node that lacks the new file. The exit code is 0 once the file is written; that of shardkv token list \
-            says whether all nodes have it.
+            Removes the tokens and the certificate with this name. You cannot remove the last administrator. Revoked \
+            credentials remain valid on a node until the node has the new file. The command exits with code 0 once the \
+            file is written. To verify that all nodes have the file, check the exit code of shardkv token list.
 
             EXAMPLES
               shardkv token revoke web --file tokens
@@ -22,10 +22,10 @@ struct TokenRevokeCommand: AsyncParsableCommand {
         let rollout: TokenRollout
     }
 
-    @Argument(help: "Whose tokens to revoke.")
+    @Argument(help: "The name whose tokens to revoke.")
     var name: String
 
-    @Flag(help: "Only the older of the name's two tokens.")
+    @Flag(help: "Revoke only the older of the two tokens with this name.")
     var older = false
 
     @Option(help: "The servers' tokens file.", completion: .file())

@@ -8,12 +8,14 @@ import ShardKV
 struct TopCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "top",
-        abstract: "Show the sources of load: hot keys, busy clients, large prefixes and slow requests.",
+        abstract: "Show hot keys, busy clients, large prefixes and slow requests.",
         discussion: """
-            The figures are estimates from samples. Rates cover the last ten seconds, and memory counts each record \
-            once, however many replicas it has. Keys can be secrets, so the token needs the permission administer.
+            The numbers are estimated from samples. Rates cover the last 10 seconds. Memory usage counts each record \
+            once, regardless of the replication factor. Requires the administer permission, because keys can contain \
+            secrets.
 
-            In a terminal it refreshes every two seconds, until Ctrl-C. Otherwise, and with --json, it prints once.
+            On a terminal, the output refreshes every 2 seconds until you press Ctrl-C. Without a terminal, or with \
+            --json, it is printed once.
 
             EXAMPLES
               shardkv top

@@ -11,14 +11,18 @@ struct LockCommand: AsyncParsableCommand {
         abstract: "Run a command while holding a lock.",
         usage: "shardkv lock <name> [--ttl <ttl>] [--wait <wait>] [<options>] -- <command> …",
         discussion: """
-            Waits for the lock, renews it while the command runs, and releases it. The command finds the fencing token \
-            in SHARDKV_LOCK_TOKEN. If the lock is lost, the command gets SIGTERM, and SIGKILL 5 % of the TTL later. If \
-            shardkv is killed, so is the command. These signals reach all the command's descendants, even daemons, \
-            unless they run as another user.
+            Acquires the lock, renews it while the command runs, and then releases it. The command receives the \
+            fencing token in SHARDKV_LOCK_TOKEN. If the lock is lost, the command receives SIGTERM, followed by \
+            SIGKILL after 5% of the TTL. If shardkv is killed, the command is killed too. These signals reach all \
+            descendants of the command, including daemons, unless they run as another user.
+
+            The exit code is that of the command, except in the following cases.
 
             EXIT CODE
-              That of the command · 75 the wait timed out · 76 the lock was lost · 127 the command cannot be run · 2 \
-              other error
+              2    an error not listed below
+              75   the wait timed out
+              76   the lock was lost
+              127  the command cannot be run
 
             EXAMPLES
               shardkv lock migration -- ./migrate.sh
@@ -29,16 +33,16 @@ struct LockCommand: AsyncParsableCommand {
     @Argument(help: "The lock's key.")
     var name: String
 
-    @Argument(parsing: .postTerminator, help: "The program, and its arguments.")
+    @Argument(parsing: .postTerminator, help: "The program to run, and its arguments.")
     var command: [String] = []
 
-    @Option(help: "A name for this holder, which waiters and shardkv get show.")
+    @Option(help: "The lock holder's name, which is shown to waiting clients and by shardkv get.")
     var owner: String?
 
-    @Option(help: "How long the lock outlives a holder that dies.")
+    @Option(help: "How long the lock remains held if the holder crashes.")
     var ttl = Duration.seconds(10)
 
-    @Option(help: "How long to wait for the lock: 0, 30s, 5m. (default: no limit)")
+    @Option(help: "How long to wait for the lock, such as 0, 30s or 5m. (default: no limit)")
     var wait: Duration?
 
     @OptionGroup var database: DatabaseOption

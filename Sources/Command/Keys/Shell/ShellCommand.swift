@@ -11,21 +11,24 @@ struct ShellCommand: AsyncParsableCommand {
             COMMANDS
             \(ShellRequest.commands.map { "  \($0.usage)\n      \($0.effect)" }.joined(separator: "\n"))
 
-            A TTL is 250ms, 60s, 7d, a number of milliseconds, or none. A TEST is absent, present, value VALUE, or version \
-            NUMBER. A write prints OK, or (refused) if its test or limit does not allow it; 'delete KEY if present' tells \
-            whether there was a value. A transaction prints then or else, and a word for each command that ran. \
-            'touch KEY TTL if value OWNER' renews a lock, and 'delete KEY if value OWNER' releases it.
+            A TTL is a duration such as 250ms, 60s or 7d, a number of milliseconds, or none. A TEST is absent, \
+            present, value VALUE, or version NUMBER. A write prints OK, or (refused) if its test or limit fails. For \
+            example, 'delete KEY if present' shows whether the key existed. A transaction prints the branch that it \
+            took (then or else), and one result per executed command. To renew a lock, use 'touch KEY TTL if value \
+            OWNER'. To release it, use 'delete KEY if value OWNER'.
 
-            A KEY or VALUE is bare, or in double quotes with the escapes \\n \\" \\\\ and \\xNN for any byte. Values \
-            are printed in quotes where they would be ambiguous bare. An error is a line too: ERROR CODE message; the \
-            shell continues. Lines may be 100 MiB long.
+            You can put a KEY or VALUE in double quotes, and use the escapes \\n \\" \\\\ and \\xNN (any byte). Values \
+            are printed in quotes if they would otherwise be ambiguous. After an error, the shell prints 'ERROR CODE \
+            message' and continues. The maximum line length is 100 MiB.
 
-            On a terminal lines are edited with the usual keys, and the last 1000 are kept in ~/.shardkv_history, or \
-            in the file that SHARDKV_HISTORY names (an empty value disables the history). ~/.editrc may change the \
-            keys.
+            On a terminal, the shell supports line editing, which you can configure in ~/.editrc. The last 1000 lines \
+            are saved in ~/.shardkv_history. Set SHARDKV_HISTORY to use another file, or to an empty value to disable \
+            the history.
 
             EXIT CODE
-              0 · 2 if a command from a file or a pipe failed · 141 if nobody reads the replies
+              0    success
+              2    a command from a file or pipe failed
+              141  standard output was closed
 
             EXAMPLES
               shardkv shell

@@ -13,17 +13,18 @@ extension ShardKVClient.Balancing: ExpressibleByArgument {}
 struct StressCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "stress",
-        abstract: "Put a cluster under load and check its answers.",
+        abstract: "Run a load test, and verify the cluster's responses.",
         discussion: """
-            Sends Gets and Sets of random keys at fixed rates, waits for the requests in flight, and prints a summary \
-            on standard output. Wrong answers are reported on standard error. If that is a terminal, it also shows one \
-            sampled request per second. Ctrl-C ends the run early with its summary.
+            Sends Get and Set requests for random keys at fixed rates, waits for outstanding requests, and prints a \
+            summary on standard output. Incorrect responses are reported on standard error. If standard error is a \
+            terminal, it also shows one sampled request per second. Press Ctrl-C to stop early and print the summary.
 
-            An answer is wrong if no order of the Sets explains it: a value that was overwritten before the Get began, one \
-            that outlived its TTL, or none where an acknowledged one cannot have expired. A Set that failed may or may not \
-            have happened. Run one tester per set of keys: keys are random, unless --seed repeats them.
+            A response is incorrect if no ordering of the Sets explains it: the value was overwritten before the Get \
+            began, the value outlived its TTL, or an acknowledged value is missing although it cannot have expired. A \
+            failed Set may or may not have taken effect. Do not run concurrent tests on the same keys. Keys are random \
+            unless you reuse a --seed.
 
-            The exit code is 1 if an answer was wrong, 2 if no request succeeded, and otherwise 0.
+            The exit code is 1 if a response was incorrect, 2 if no request succeeded, and 0 otherwise.
 
             EXAMPLES
               shardkv stress --shardmap shardmaps/test-5-node.json
@@ -46,7 +47,7 @@ struct StressCommand: AsyncParsableCommand {
     @Option(parsing: .unconditional, help: "How long to run.")
     var duration: Duration = .seconds(60)
 
-    @Option(parsing: .unconditional, help: "How many different keys.")
+    @Option(parsing: .unconditional, help: "The number of distinct keys.")
     var numKeys = 1000
 
     @Option(
@@ -55,10 +56,10 @@ struct StressCommand: AsyncParsableCommand {
     )
     var maxPending = 100
 
-    @Option(parsing: .unconditional, help: "The most requests of a kind sent at once to catch up.")
+    @Option(parsing: .unconditional, help: "The maximum burst of Gets or Sets when the test falls behind its rate.")
     var qpsBurst = 20
 
-    @Flag(inversion: .prefixedNo, help: "Check the answers.")
+    @Flag(inversion: .prefixedNo, help: "Verify the responses.")
     var check = true
 
     @Flag(inversion: .prefixedNo, help: "Check that no value outlives its TTL.")
@@ -69,11 +70,14 @@ struct StressCommand: AsyncParsableCommand {
 
     @Option(
         parsing: .unconditional,
-        help: "The size of every value, such as 100 or 64KiB; without it, small sizes that vary."
+        help: "The size of every value, such as 100 or 64KiB. (default: small, varying sizes)"
     )
     var valueBytes: ByteSize?
 
-    @Option(parsing: .unconditional, help: "Repeats the keys and their order of an earlier run.")
+    @Option(
+        parsing: .unconditional,
+        help: "The random seed, for reproducing the keys of an earlier run in the same order."
+    )
     var seed: UInt64?
 
     @OptionGroup var json: JSONOption
@@ -84,8 +88,9 @@ struct StressCommand: AsyncParsableCommand {
 
     @Option(
         help: """
-            Also write latencies over time to this file: tab-separated, a line for Gets and one for Sets for each 100 ms \
-            in which any ended, with their count and the p50, p99 and maximum of those that succeeded.
+            Write latency over time to this tab-separated file. For each 100 ms interval with completed requests, Gets \
+            and Sets each have a line with the request count, and the p50, p99 and maximum latency of successful \
+            requests.
             """,
         completion: .file()
     )
@@ -94,7 +99,7 @@ struct StressCommand: AsyncParsableCommand {
     @Option(help: "How reads are spread over the replicas: least-cost or round-robin.")
     var balancing = ShardKVClient.Balancing.leastCost
 
-    @Flag(help: "Ask a second replica while the first takes unusually long.")
+    @Flag(help: "Send a read to a second replica if the first replica is unusually slow.")
     var hedge = false
 
     @OptionGroup var replicate: ReplicateOption
