@@ -59,6 +59,9 @@ package struct TrafficClass: Hashable, Sendable {
     /// Whether the traffic class keeps its connection however long that is idle.
     package var staysOpen: Bool { [.spare, .replication, .heartbeats].contains(kind) }
 
+    /// Whether the traffic class carries the writes of clients.
+    package var forwardsWrites: Bool { kind == .others || kind == .waits }
+
     /// Chooses the way of a request whose traffic class has no open connection, or returns nil if there is none.
     ///
     /// Heartbeats share with no other class, because a large message would delay them. They take a connection only if

@@ -191,6 +191,7 @@ package final class NodeServer: Sendable {
         server.every(milliseconds: ReplicationTimes.tick) { [self, memory = MemoryMonitor(configuration.memory)] in
             memory.follow(node, server)
             node.tick()
+            if node.hasOutageJustEnded { environment.dialer.pingForwardingConnections() }
             recorder.tick(now: environment.now)
             if node.readinessMayHaveChanged() { readinessChanges.continuation.yield() }
         }

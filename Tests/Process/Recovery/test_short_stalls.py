@@ -175,3 +175,28 @@ def test_only_a_stalled_node_refuses_a_client_that_sends_and_closes() -> None:
         fresh = connect(cluster, node)
         send_and_half_close(fresh, command("SET", "served", 2) + command("EXISTS", "late"))
         assert reply_codes(fresh) == [b"+OK", b":0"]
+
+
+@pytest.mark.waits
+@pytest.mark.parametrize(("place", "threads"), [(0, 1), (1, 2)], ids=["primary", "follower"])
+def test_a_recovered_cluster_forwards_the_write_of_a_new_client_that_sends_and_closes(place: int, threads: int) -> None:
+    """The follower does not retry for such a client, so the primary must trust its idle connections again."""
+    with three_ports(secure=False, options={"threads": threads}) as cluster:
+        members = settled_members(cluster)
+
+        def write_on_each_loop() -> None:
+            for link in [connect(cluster, members[1]) for _ in range(2 * threads)]:
+                send_and_half_close(link, command("INCR", "served"))
+                assert reply_codes(link)[0].startswith(b":")
+
+        with connect(cluster, members[1]) as patient:
+            patient.sendall(command("SET", "served", 0))
+            assert patient.recv(5) == b"+OK\r\n"
+        write_on_each_loop()
+        cluster.send(signal.SIGSTOP, members[place])
+        # Old packets can arrive for as long again, so this leaves time for the node to rejoin.
+        time.sleep(15)
+        cluster.send(signal.SIGCONT, members[place])
+        assert settled_members(cluster)[0] == members[0]
+        time.sleep(3)
+        write_on_each_loop()

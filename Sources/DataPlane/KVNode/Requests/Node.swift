@@ -406,6 +406,12 @@ package final class Node: Sendable {
     /// When the last stall ended that was long enough for this node to be dropped, or zero if there was none.
     package var lastStallEnd: MonotonicTime { stalls.lastStall(now: environment.now).end }
 
+    /// Whether a stall of this node, or a loss of contact with another node, has ended in the last 3 seconds.
+    package var hasOutageJustEnded: Bool {
+        let end = outages.contents.peers.values.reduce(lastStallEnd) { max($0, $1.lastEnd) }
+        return end > .zero && environment.now < end + 3000
+    }
+
     package var flushLatency: LatencyHistogram { log?.flushLatency ?? LatencyHistogram() }
 
     /// How far the disk is behind, not counting the pauses of this process.

@@ -46,6 +46,15 @@ extension DialedConnection {
         loop.planTimeout(at: now + loop.shared.options.lossMilliseconds)
     }
 
+    /// Sends a cheap request, and ignores its response. This does not keep an unused connection open.
+    func pingIfIdle() {
+        guard isOpen, !isRetired, isIdle else { return }
+        let lastUse = usedAt
+        let deadline = Dialer.now + loop.shared.options.silenceMilliseconds
+        send(TypedRequest(GetViewRequest(shard: 1), to: node, deadline: deadline) { _ in })
+        usedAt = lastUse
+    }
+
     @inline(never)
     private func waitUntilOpen(_ request: any DialedRequest) {
         waiting.append(request)

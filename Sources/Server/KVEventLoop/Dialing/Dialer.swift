@@ -47,10 +47,12 @@ package final class Dialer: Sendable {
         /// The requests that the first loop sends for other threads.
         var queued: [any DialedRequest] = []
         var firstLoop: LoopMailbox?
+        var pingRequestedAt = LoopTime.zero
     }
 
     /// How long a failed attempt stays in `wrongPeers`.
     private static let wrongPeerMilliseconds: UInt64 = 3000
+    private static let pingIntervalMilliseconds: UInt64 = 250
 
     /// Holds the `LoopDialer` of a loop's thread.
     static let threadKey = {
@@ -60,7 +62,7 @@ package final class Dialer: Sendable {
     }()
 
     let options: Options
-    /// Incremented when the addresses change or a request changes its thread, so that loops can poll without a lock.
+    /// Incremented when there are new addresses, requests or pings for the loops, so that they can poll without a lock.
     let revision = Atomic(1)
     private let state = Mutex(State())
 
@@ -107,11 +109,26 @@ package final class Dialer: Sendable {
         queue(request)
     }
 
+    /// Has each loop ping its idle forwarding connections in its next iteration, at most four times a second.
+    ///
+    /// After an outage, a node refuses the first writes on an older connection, because they may be retransmissions
+    /// (rule S11 of docs/internals/replication.md). A ping shows it that no old request is left on that connection.
+    package func pingForwardingConnections() {
+        let now = Self.now
+        let isDue = state.withLock { state in
+            guard now >= state.pingRequestedAt + Self.pingIntervalMilliseconds else { return false }
+            state.pingRequestedAt = now
+            return true
+        }
+        if isDue { revision.add(1, ordering: .releasing) }
+    }
+
     // MARK: For the loops
 
     static var now: LoopTime { .now }
 
     var addresses: [String: NodeAddress] { state.withLock { $0.addresses } }
+    var pingRequestedAt: LoopTime { state.withLock { $0.pingRequestedAt } }
 
     func attach(firstLoop: LoopMailbox) { state.withLock { $0.firstLoop = firstLoop } }
 

@@ -34,6 +34,8 @@ final class LoopDialer {
     private let returned: ReturnedRequests
     /// When the spare connections are next looked after. It is `max` until this loop has sent a heartbeat.
     private var nextRenewal = LoopTime.max
+    /// The last `Dialer.pingRequestedAt` that this loop has acted on.
+    private var pingRequestedAt = LoopTime.zero
     /// When the next request or attempt to connect times out, by the monotonic clock.
     @exclusivity(unchecked) private var nextTimeout = LoopTime.max
     /// The connections that wait for a DNS lookup.
@@ -111,6 +113,14 @@ final class LoopDialer {
         }
         for (name, address) in addresses where peers[name] == nil { peers[name] = DialedPeer(name, at: address) }
         for request in queued { route(request) }
+        pingIfRequested()
+    }
+
+    private func pingIfRequested() {
+        let requestedAt = shared.pingRequestedAt
+        guard requestedAt > pingRequestedAt else { return }
+        pingRequestedAt = requestedAt
+        for connection in connections.values where connection.trafficClass.forwardsWrites { connection.pingIfIdle() }
     }
 
     // MARK: Without a new connection

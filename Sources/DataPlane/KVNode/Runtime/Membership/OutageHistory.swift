@@ -22,6 +22,8 @@ struct OutageHistory: Equatable {
 
     var isEmpty: Bool { periods.isEmpty }
     var isOngoing: Bool { periods.last.map { $0.end == nil } ?? false }
+    /// When the last outage ended. It is zero while that is ongoing, and once it has settled.
+    var lastEnd: MonotonicTime { periods.last?.end ?? .zero }
 
     /// - Parameter start: since when the path has been silent, or nil if it works.
     mutating func update(silentSince start: MonotonicTime?, now: MonotonicTime) {
