@@ -92,7 +92,7 @@ func (c Config) validate() error {
 		}
 		isLoopback := host == "localhost" || net.ParseIP(host).IsLoopback()
 		if security == nil && !isLoopback && (c.Token != "" || c.TokenSource != nil) {
-			return invalid("the token would travel to %s unencrypted; set SHARDKV_TLS_CA or Config.TLS", endpoint)
+			return invalid("the token would be sent to %s unencrypted; set SHARDKV_TLS_CA or Config.TLS", endpoint)
 		}
 	}
 	return nil

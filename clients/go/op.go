@@ -54,7 +54,7 @@ func OpTouch(key string, ttl time.Duration, options ...Option) Op {
 // encode returns a copy, which can take a call id.
 func (o Op) encode() (*operation, error) {
 	if o.operation == nil {
-		return nil, invalid("the Op is empty; make it with OpGet, OpSet, OpDelete, OpIncrement or OpTouch")
+		return nil, invalid("the Op is empty; create it with OpGet, OpSet, OpDelete, OpIncrement or OpTouch")
 	}
 	return proto.Clone(o.operation).(*operation), o.err
 }

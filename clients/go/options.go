@@ -15,7 +15,7 @@ type Option struct {
 func applyOptions(request any, options []Option) error {
 	for _, option := range options {
 		if option.apply == nil || !option.apply(request) {
-			return invalid("this call cannot take the option %s", option.name)
+			return invalid("this call does not support the option %s", option.name)
 		}
 	}
 	return nil

@@ -246,7 +246,11 @@ extension NodeConnection {
         }
         let waitingBytes = state.appended - state.written
         if waitingBytes > UInt64(options.maxQueuedBytes) {
-            let error = RPCError(.resourceExhausted, "\(waitingBytes) bytes wait to be sent", reason: .overloaded)
+            let error = RPCError(
+                .resourceExhausted,
+                "\(waitingBytes) bytes are waiting to be sent",
+                reason: .overloaded
+            )
             throw Refused(outcome: .failed(error))
         }
     }
@@ -260,7 +264,7 @@ extension NodeConnection {
     static func timedOut(wasSent: Bool) -> RPCError {
         wasSent
             ? RPCError(.deadlineExceeded, "no answer in time", reason: .indeterminate)
-            : RPCError(.deadlineExceeded, "not reached in time")
+            : RPCError(.deadlineExceeded, "timed out before the request was sent")
     }
 
     static func cancelled(wasSent: Bool) -> RPCError {

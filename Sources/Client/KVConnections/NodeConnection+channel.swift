@@ -197,7 +197,7 @@ private final class NodeConnectionHandler: ChannelInboundHandler {
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         if let error = error as? TLSError, let tls = connection.options.tls {
-            let message = "no TLS with \(connection.endpoint): \(tls.explain(error, at: connection.endpoint))"
+            let message = "TLS with \(connection.endpoint) failed: \(tls.explain(error, at: connection.endpoint))"
             return connection.lost(dial, RPCError(.unavailable, message, reason: .wrongPeer))
         }
         let message = "the connection was lost: \(NodeConnection.describe(error))"

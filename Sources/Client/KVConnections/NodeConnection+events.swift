@@ -219,7 +219,7 @@ extension NodeConnection {
 
     /// Stops accepting calls, and closes the connection once the pending calls are answered.
     func retire(because reason: String? = nil) {
-        drain(RPCError(.unavailable, reason ?? "the node has left \(endpoint)", reason: .draining), drops: false)
+        drain(RPCError(.unavailable, reason ?? "the node is no longer at \(endpoint)", reason: .draining), drops: false)
     }
 
     /// Stops accepting calls, and ends the connection once no call is pending.
@@ -346,7 +346,7 @@ extension NodeConnection {
         return RPCError(.resourceExhausted, message, reason: .tooLarge)
     }
 
-    private var silent: RPCError { RPCError(.unavailable, "silent for \(options.silenceMilliseconds) ms") }
+    private var silent: RPCError { RPCError(.unavailable, "no response for \(options.silenceMilliseconds) ms") }
 
     static let closed = RPCError(.unavailable, "the connection was closed")
 }

@@ -193,7 +193,7 @@ private struct LockHolder: Sendable {
                     var busy = ShardKVError(
                         .deadlineExceeded,
                         name.isEmpty
-                            ? "an earlier waiter has the turn for the lock" : "the lock has another owner: \(name)"
+                            ? "an earlier waiter is next in line for the lock" : "the lock has another owner: \(name)"
                     )
                     busy.isLockBusy = true
                     throw busy
@@ -217,7 +217,7 @@ private struct LockHolder: Sendable {
             throw error
         }
         let lock = LockLease(token: token, end: renewed + usable)
-        guard lock.isHeld else { throw lost("a call took longer than its TTL of \(ttl); raise the TTL") }
+        guard lock.isHeld else { throw lost("a call took longer than the lock's TTL of \(ttl); raise the TTL") }
         return lock
     }
 

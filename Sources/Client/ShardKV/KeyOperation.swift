@@ -93,9 +93,12 @@ extension KeyOperation {
         case .get where !isInTransaction:
             throw ShardKVError(.invalidArgument, "a get is an operation only in a transaction; call get(_:) instead")
         case .get where condition != .none, .increment where condition != .none:
-            throw ShardKVError(.invalidArgument, "a get or an increment takes no condition; use a transaction's checks")
+            throw ShardKVError(
+                .invalidArgument,
+                "a get or an increment cannot have a condition; use a transaction's checks"
+            )
         case .touch(let ttl, let slack) where slack < .zero || slack > .zero && ttl == nil:
-            throw ShardKVError(.invalidArgument, "a slack must not be negative, and needs a TTL")
+            throw ShardKVError(.invalidArgument, "slack must not be negative, and requires a TTL")
         case .set(_, let ttl, _), .increment(_, _, let ttl), .touch(let ttl, _): try Self.check(ttl: ttl)
         case .get, .delete: break
         }
@@ -114,7 +117,9 @@ extension KeyOperation {
 
 extension WriteOptions.Condition {
     func check() throws(ShardKVError) {
-        if self == .version(0) { throw ShardKVError(.invalidArgument, "no value has the version 0") }
+        if self == .version(0) {
+            throw ShardKVError(.invalidArgument, "version 0 is not valid: versions are always above 0")
+        }
     }
 }
 

@@ -42,8 +42,8 @@ final class ServerVerifier: Sendable {
         }
         if hello.cluster != known {
             let message =
-                "node \(hello.node) is of another cluster, \(hello.cluster), than this client, \(known): correct its address, "
-                + "or make a new client if the cluster was created again"
+                "node \(hello.node) belongs to another cluster, \(hello.cluster), but this client uses cluster "
+                + "\(known): correct the node's address, or create a new client if the cluster was recreated"
             throw RPCError(.unavailable, message, reason: .wrongPeer)
         }
         return isNewRun

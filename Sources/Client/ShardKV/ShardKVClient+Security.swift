@@ -91,7 +91,7 @@ extension Logger {
         switch event {
         case .loadedCertificates: info("the changed certificates are loaded")
         case .loadedToken: info("the changed token is loaded")
-        case .refused(let why): error("the changed credentials are refused, the last good ones stay: \(why)")
+        case .refused(let why): error("the changed credentials are refused, so the previous ones remain in use: \(why)")
         }
     }
 }

@@ -143,7 +143,7 @@ public final class ShardKVClient: Sendable {
             logger.info("following the new shard map", metadata: ["epoch": "\(epoch)"])
         case .refused(let error):
             logger.error(
-                "the new shard map is refused, the last good one stays",
+                "the new shard map is refused, so the previous map remains in use",
                 metadata: ["error": "\(error.summary)"]
             )
         }

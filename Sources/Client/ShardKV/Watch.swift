@@ -105,7 +105,7 @@ public struct Watch: AsyncSequence, Sendable {
     fileprivate init(_ position: Position, in store: any KeyValueStore) async throws(ShardKVError) {
         if position.key.isEmpty, !position.isPrefix { throw ShardKVError(.invalidArgument, "the key is empty") }
         if position.start == .after(0) {
-            throw ShardKVError(.invalidArgument, "no value has the version 0; watch from the existing values instead")
+            throw ShardKVError(.invalidArgument, "version 0 is not valid; watch from the existing values instead")
         }
         beginning = AsyncIterator(store: store, position: position)
         beginning.take(try await store.changes(of: position))

@@ -116,7 +116,7 @@ extension Transaction.Outcome {
         if let index = response.results.firstIndex(where: \.isConditionFailed) {
             let list = response.isConditionFailed ? "otherwise" : "then"
             let message =
-                "step \(list)[\(index)] was refused, but the shard's primary is of release 0.2.0, and has run the "
+                "step \(list)[\(index)] was refused, but the shard's primary runs release 0.2.0, and has run the "
                 + "other steps: check their keys, and upgrade all servers"
             throw ShardKVError(.unknown, message, isIndeterminate: true)
         }

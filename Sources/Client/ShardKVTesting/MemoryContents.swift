@@ -65,12 +65,12 @@ struct MemoryContents {
             if !result.isRefused, let old { put(key, old.value, ttl: ttl) }
         case .increment(let amount, let limit, let ttl):
             guard let number = old == nil ? 0 : String(bytes: old!.value).flatMap({ Int64($0) }) else {
-                throw ShardKVError(.failedPrecondition, "the value is not a whole number of 64 bits")
+                throw ShardKVError(.failedPrecondition, "the value is not a 64-bit integer")
             }
             let (sum, overflow) = number.addingReportingOverflow(amount)
             result.isRefused = limit.map { overflow || (amount < 0 ? sum < $0 : sum > $0) } ?? false
             if overflow, !result.isRefused {
-                throw ShardKVError(.outOfRange, "\(number) + \(amount) is beyond 64 bits")
+                throw ShardKVError(.outOfRange, "\(number) + \(amount) overflows a 64-bit integer")
             }
             if !result.isRefused { put(key, String(sum).bytes, ttl: old == nil ? ttl : old?.ttl) }
             result.counter = result.isRefused ? number : sum
@@ -86,7 +86,7 @@ struct MemoryContents {
             let names = [keys[0], other].map { "'\(String(decoding: $0, as: UTF8.self))'" }.joined(separator: " and ")
             throw ShardKVError(
                 .invalidArgument,
-                "the keys \(names) may be of different shards; give them the same {tag}"
+                "the keys \(names) may be in different shards; give them the same {tag}"
             )
         }
         let succeeded = transaction.checks.allSatisfy { holds($0.condition, for: $0.key) }

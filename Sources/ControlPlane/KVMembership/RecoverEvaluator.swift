@@ -41,12 +41,12 @@ struct RecoverEvaluator {
         let plan = replica.recovery?.plan
         if name.isEmpty {
             let waits = plan.map { !$0.missingDisks.isEmpty || $0.awaited.isEmpty && !$0.incompleteDisks.isEmpty }
-            return waits == true ? nil : "\(shard) waits for no missing disk; nothing to do"
+            return waits == true ? nil : "\(shard) is not waiting for a missing disk; nothing to do"
         }
         guard let view = replica.view, view.member(name) != nil || plan?.awaited.contains(name) == true else {
-            return "\(shard) does not wait for \(name); nothing to do"
+            return "\(shard) is not waiting for \(name); nothing to do"
         }
-        if known.reaches(name) { return "\(name) is running and answers; nothing to do" }
+        if known.reaches(name) { return "\(name) is running and responding; nothing to do" }
         if let registration = known.roster.registrations[name], known.now < registration.learnedAt + known.times.silence
         {
             return "\(name) or \(known.node) has just started: see shardkv status in a second"
@@ -72,7 +72,7 @@ struct RecoverEvaluator {
         }
         if plan.awaited.isEmpty, plan.missingDisks.isEmpty { return (outcome, text) }
         let rest = plan.awaited.isEmpty ? "the missing disk of \(plan.missingDisks.listed)" : plan.awaited.listed
-        return (.stillWaits, "then waits for \(rest); if you give that up too: \(text)")
+        return (.stillWaits, "then waits for \(rest); if you continue without that too: \(text)")
     }
 
     private func consequence(of winner: RecoveryPlan.Winner, in view: ShardView) -> (RecoveryOutcome, String) {
@@ -83,17 +83,17 @@ struct RecoverEvaluator {
             let lack = "may lack the writes of the last second"
             return (.recentWritesLost, "continues with the disk of \(winner.node), which \(lack)")
         case .olderCopy? where view.member(winner.node).map({ winner.position.view >= $0.joined }) == true:
-            let lack = "which was a member until the end; the last writes are lost if its disk lagged behind"
+            let lack = "which was an in-sync replica until the end; the last writes are lost if its disk lagged behind"
             return (.olderCopy, "continues with the disk of \(winner.node), \(lack)")
         case .olderCopy?, .savedWrites?:
             let left = view.former.first { $0.replica.node == winner.node && $0.leftIn > 0 }
             let age = left.map { "which was complete until \(self.age(of: $0)) ago" } ?? "whose age is unknown"
             return (.olderCopy, "\(older) the copy of \(winner.node), \(age); what was written later is lost")
         case .inconsistentCopy?:
-            let damage = "what it lacks is lost, and transactions may be torn"
+            let damage = "the missing records are lost, and transactions may be partially applied"
             return (.incompleteCopy, "\(older) an incomplete copy on \(winner.node); \(damage)")
         case .everything?:
-            return (.allLost, "no other node has a copy, so the shard begins EMPTY, and all of its records are lost")
+            return (.allLost, "no other node has a copy, so the shard restarts EMPTY, and all of its records are lost")
         }
     }
 

@@ -109,7 +109,8 @@ package struct ReplicaState: Sendable, Equatable {
         let failed = known.disksThatBlock(shardView)
         if !failed.isEmpty {
             lackOfDisks =
-                "shard \(replica.shard) takes no durable writes, because the disk is full, failing or missing on \(failed.listed): see shardkv status"
+                "shard \(replica.shard) cannot accept durable writes, because the disk is full, failing or missing on "
+                + "\(failed.listed): see shardkv status"
         }
     }
 }
@@ -141,6 +142,8 @@ extension Replica {
 extension ShardView {
     /// The message that explains why writes are refused, or nil if the view has enough members.
     var tooFewMembersText: String? {
-        hasTooFewMembers ? "writes are refused, since they need \(minMembers) members, not \(members.count)" : nil
+        hasTooFewMembers
+            ? "writes are refused, because they need \(minMembers) in-sync replicas, and the shard has \(members.count)"
+            : nil
     }
 }

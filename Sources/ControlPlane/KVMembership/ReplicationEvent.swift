@@ -63,12 +63,12 @@ package struct RecordLoss: Sendable, Hashable {
         case .savedWrites:
             "lost acknowledged writes, because a disk was replaced by an older copy; \(nodes.listed) has saved them"
         case .olderCopy:
-            "continued with older records from \(source), since \(nodes.listed) lost records; the latest writes may be "
-                + "missing"
+            "continued with older records from \(source), because \(nodes.listed) lost records; the latest writes may "
+                + "be missing"
         case .inconsistentCopy:
-            "continued with an incomplete copy from \(source), since \(nodes.listed) lost records; writes and parts of "
-                + "transactions may be missing, and deleted keys may be back"
-        case .everything: "began empty, since \(nodes.listed) lost the records"
+            "continued with an incomplete copy from \(source), because \(nodes.listed) lost records; writes and parts "
+                + "of transactions may be missing, and deleted keys may be back"
+        case .everything: "restarted empty, because \(nodes.listed) lost the records"
         }
     }
 }

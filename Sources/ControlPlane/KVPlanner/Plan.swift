@@ -52,8 +52,8 @@ package struct Plan: Sendable, Equatable {
         parts += previous.nodeNames.filter { map.nodes[$0] == nil }.map { "\($0) is out" }
         if !moves.isEmpty { parts.append(Self.summary(of: moves)) }
         let isReordered = map.shards.contains { map.members(of: $0) != previous.members(of: $0) }
-        if moves.isEmpty, isReordered { parts.append("primaries are spread") }
-        return parts.isEmpty ? "zones or the minimum of members change" : parts.joined(separator: "; ")
+        if moves.isEmpty, isReordered { parts.append("primaries are rebalanced") }
+        return parts.isEmpty ? "zones or the minimum of in-sync replicas change" : parts.joined(separator: "; ")
     }
 
     /// Summarises moves in one line, such as `12 replicas move: 12 to n6, 6 from n1, 6 from n2`.
@@ -72,12 +72,13 @@ extension Plan.Reason {
     package func words(_ policy: ClusterPolicy) -> (summary: String, remedy: String) {
         switch self {
         case .firstMapWaits(let present, let wanted):
-            ("the first shard map waits for \(wanted) nodes, and has \(present)", "start the others")
+            ("the first shard map waits for \(wanted) nodes, and has \(present)", "start the remaining nodes")
         case .paused:
             ("the planner is paused, so no replica moves", "wait, or run shardkv policy --resume")
         case .silent(let nodes):
             (
-                "the planner replaces \(nodes.listed) after \(Self.text(policy.replaceAfterMilliseconds)) of silence",
+                "the planner replaces \(nodes.listed) after \(Self.text(policy.replaceAfterMilliseconds)) without a "
+                    + "response",
                 "to do it now, run shardkv node remove \(nodes.joined(separator: " "))"
             )
         case .noSpare(let nodes, let others):
@@ -88,8 +89,8 @@ extension Plan.Reason {
             )
         case .returned(let nodes):
             (
-                "the planner gives no shards to \(nodes.listed) for "
-                    + "\(Self.text(policy.steadyAfterMilliseconds)) after a return", ""
+                "the planner gives no shards to \(nodes.listed) for \(Self.text(policy.steadyAfterMilliseconds)) "
+                    + "after rejoining", ""
             )
         case .stalled(let nodes, isRemovable: false):
             ("\(nodes.listed) cannot hold all shards, and no spare node can take them", "start another node")
@@ -100,7 +101,7 @@ extension Plan.Reason {
                 "to do it now, run shardkv node remove \(nodes.joined(separator: " "))"
             )
         case .diskFailed(let nodes):
-            ("the planner takes all shards from \(nodes.listed), because of a failing disk", "repair it")
+            ("the planner is moving all shards off \(nodes.listed), because of a failing disk", "repair it")
         case .removedRuns(let nodes):
             (
                 "\(nodes.listed) \(nodes.count == 1 ? "runs, but was" : "run, but were") removed, and will get no shards",
@@ -108,24 +109,28 @@ extension Plan.Reason {
             )
         case .tooManySilent(let nodes, let count):
             (
-                "\(nodes.count) of \(count) nodes are silent, so the planner repairs only shards with one replica left",
+                "\(nodes.count) of \(count) nodes are not responding, so the planner repairs only shards with one "
+                    + "replica left",
                 "bring them back, or \(Self.removalAdvice(nodes, remaining: count - nodes.count, policy))"
             )
         case .noLiveMember(let shards):
-            ("the planner leaves \(shards.listedShards) alone, since no member answers", "bring one back")
+            (
+                "the planner cannot move \(shards.listedShards), because no in-sync replica responds",
+                "bring one of the replicas back"
+            )
         case .noTarget(let shards):
             (
                 "no node can take a replica of \(shards.listedShards)",
-                "start another node, in a zone that lacks them"
+                "start another node, in a zone that has no replica of these shards"
                     + (policy.replicas > 1 ? ", or run shardkv policy --replicas \(policy.replicas - 1)" : "")
             )
         case .full(let nodes):
             (
-                "more shards would fill \(nodes.listed) beyond \(Planner.Fill.limit) % of the memory",
+                "more shards would fill \(nodes.listed) beyond \(Planner.Fill.limit)% of the memory",
                 "start another node, or raise --max-memory"
             )
         case .notWhole(let shards):
-            ("the planner waits until all replicas of \(shards.listedShards) are members", "")
+            ("the planner waits until all replicas of \(shards.listedShards) are in sync", "")
         }
     }
 

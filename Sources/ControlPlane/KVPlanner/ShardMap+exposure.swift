@@ -8,7 +8,7 @@ extension ShardMap {
         /// The affected shards, in ascending order.
         package let shards: [Int]
 
-        package var summary: String { "all replicas are in \(place), and fail together" }
+        package var summary: String { "all replicas are in \(place), and can fail together" }
     }
 
     /// The replicated shards whose replicas are all on one host, or else in one zone, although the map has several.

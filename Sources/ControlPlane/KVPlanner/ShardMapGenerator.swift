@@ -53,7 +53,7 @@ package struct ShardMapGenerator: Sendable {
         guard basePort >= 1, !overflow, lastPort <= 65535 else {
             throw ShardMapError(
                 place: "base-port",
-                message: "\(ports) ports from \(basePort) on do not fit into 1…65535"
+                message: "\(ports) ports starting at \(basePort) do not fit into 1…65535"
             )
         }
         let zoneNames = zones?.split(separator: ",", omittingEmptySubsequences: false).map(String.init) ?? []

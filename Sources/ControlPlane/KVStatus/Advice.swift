@@ -37,17 +37,17 @@ struct Advice {
         let keepsNodes = forbidsChanges || !indispensable.isDisjoint(with: problem.nodes)
         switch problem.kind {
         case .nodeDown where keepsNodes:
-            return ended.isSuperset(of: problem.nodes) ? "start it" : "check its machine and the network to it"
+            return ended.isSuperset(of: problem.nodes) ? "start it" : "check the node's host and network"
         case .nodeSlow where keepsNodes && !problem.isAboutBusyNode:
-            return "check its CPU limit, its load, its disk and its network"
+            return "check the node's CPU limit, load, disk and network"
         case .diskFails where keepsNodes:
-            return "make room or repair the disk, but keep the node running"
+            return "free up space or repair the disk, but keep the node running"
         case .plannerWaits where keepsNodes:
             return ""
         case .shardsAwaitAbsent where forbidsChanges, .tooFewMembers where forbidsChanges:
             return "bring \(problem.nodes.isEmpty ? "the missing nodes" : problem.nodes.listed) back"
         case .disksMissing where forbidsChanges, .replicasDiffer where forbidsChanges || !indispensable.isEmpty:
-            return "this needs a restart, so solve the other problems first"
+            return "fixing this needs a restart, so solve the other problems first"
         case .shardsWait:
             // The first node is waiting for the rest. If they have all exited, advise starting them instead of checking
             // the network.

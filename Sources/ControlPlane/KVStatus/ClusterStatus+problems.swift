@@ -40,8 +40,8 @@ extension ClusterStatus {
 
     /// Why `shardkv recover` must not give up a node's copy of a shard, or nil if it may.
     package func objection(toRecovering shard: Int, without name: String) -> String? {
-        if nodes.contains(where: { $0.name == name && $0.status != nil }) { return "\(name) is running and answers" }
-        if let witness = witness(of: name) { return "\(name) runs: \(witness) hears from it" }
+        if nodes.contains(where: { $0.name == name && $0.status != nil }) { return "\(name) is running and responding" }
+        if let witness = witness(of: name) { return "\(name) is running: \(witness) hears from it" }
         let serving = nodes.filter { node in
             node.status?.shards.contains { $0.shard == shard && [.serving, .leaving].contains($0.state) } == true
         }

@@ -66,7 +66,7 @@ package struct FaultTolerance: Sendable {
 
     /// The verdict in one line, such as `survives the loss of any host`.
     package var summary: String {
-        if usesEtcd, voters.isEmpty { return "what the cluster survives is unknown: no node knows etcd's members" }
+        if usesEtcd, voters.isEmpty { return "fault tolerance is unknown: no node has the list of etcd members" }
         let survived = scopes.filter(survives)
         let fatal = scopes.filter { !survives($0) }
         if !survived.contains(.process) { return "survives nothing: one more failure can cause an outage" }
@@ -161,7 +161,7 @@ package struct FaultTolerance: Sendable {
             "the loss of \(Self.any(scope, of: Array(stopped.keys))) would stop writes; "
                 + "\(shards.count) of \(map.numShards) shards are at risk",
             remedy: isTemporary
-                ? "until all replicas are back, ask shardkv node may-stop before any maintenance"
+                ? "until all replicas are back, run shardkv node may-stop before any maintenance"
                 : "give each shard \(needed) replicas, and spread the nodes over \(needed) \(scope)s or more"
         )
     }
@@ -211,8 +211,8 @@ package struct FaultTolerance: Sendable {
             .notice,
             about: .nodes,
             nodes: nodes.sorted(by: NaturalOrder.precedes),
-            "--registry names so few of etcd's members that one failure would leave none",
-            remedy: "list all members there for the next start"
+            "--registry lists too few etcd members: one failure could make all of them unreachable",
+            remedy: "list all etcd members in --registry before the next start"
         )
     }
 }

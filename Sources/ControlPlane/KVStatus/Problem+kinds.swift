@@ -87,8 +87,8 @@ extension Problem {
         let isMild = loss.kind == .recentWrites
         let repair =
             switch loss.kind {
-            case .recentWrites: "write them again if you need them (the level durable keeps them)"
-            case .savedWrites: "restore them as the notice about the saved writes says"
+            case .recentWrites: "write them again if you need them (a durable cluster keeps them)"
+            case .savedWrites: "restore them by following the notice about the saved writes"
             case .olderCopy, .inconsistentCopy, .everything:
                 (restore ?? "restore a backup if you need them")
                     + (isAvoidable ? " (servers with --data-dir keep them on disks)" : "")
@@ -128,8 +128,10 @@ extension Problem {
             about: .shards,
             nodes: nodes,
             shards: shards,
-            "not served, since \(nodes.listed) started without the data directory that has the records",
-            remedy: "mount it, and start again; only if it is lost for good: shardkv recover --without-disks"
+            "not served, because \(nodes.listed) started without the data directory that has the records",
+            remedy:
+                "mount the directory and restart the node; only if the directory is permanently lost: shardkv recover "
+                + "--without-disks"
         )
     }
 
@@ -140,9 +142,9 @@ extension Problem {
             about: .shards,
             nodes: nodes,
             shards: shards,
-            "not served, since the records on \(nodes.listed) are damaged or incomplete, and no other disk is known to "
-                + "have all writes",
-            remedy: "shardkv recover --without-disks shows what would be lost, and asks before it continues"
+            "not served, because the records on \(nodes.listed) are damaged or incomplete, and no other disk is known "
+                + "to have all writes",
+            remedy: "run shardkv recover --without-disks, which shows what would be lost and asks for confirmation"
         )
     }
 
@@ -154,8 +156,9 @@ extension Problem {
             nodes: [node],
             shards: shards,
             "\(node) has quarantined records that the cluster may lack",
-            remedy: "on its machine, shardkv restore --if-older \(path)/set-aside-* brings them back, also deleted "
-                + "ones; look at the newer keys that it leaves, and then remove those directories"
+            remedy:
+                "to restore the records (including deleted ones), run shardkv restore --if-older \(path)/set-aside-* "
+                + "on its machine; review the newer keys that it skips, and then remove those directories"
         )
     }
 
@@ -166,9 +169,11 @@ extension Problem {
             about: .shards,
             nodes: [node],
             shards: shards,
-            "\(node) has saved the last writes on its disk, which a recovery without it has left out",
-            remedy: "if you need them, shardkv restore --if-older \(path)/set-aside-*-after-* on its machine writes "
-                + "them again; look at the newer keys that it leaves, and then remove those directories"
+            "\(node) has saved the last writes on its disk, which were left out when the shards recovered without "
+                + "this node",
+            remedy:
+                "if you need these writes, run shardkv restore --if-older \(path)/set-aside-*-after-* on its machine; "
+                + "review the newer keys that it skips, and then remove those directories"
         )
     }
 
@@ -176,9 +181,10 @@ extension Problem {
         Problem(
             .shardingUnfinished,
             .notice,
-            "database \(database) is being sharded, and takes memory for both layouts",
-            remedy: "if that was interrupted, run shardkv redis shard \(database) again; before its cutover, "
-                + "you can add --cancel instead"
+            "database \(database) is being sharded, and uses memory for both layouts",
+            remedy:
+                "if the sharding was interrupted, run shardkv redis shard \(database) again; before the cutover, you "
+                + "can add --cancel instead"
         )
     }
 
@@ -187,9 +193,9 @@ extension Problem {
         Problem(
             .backupsBehind,
             .warning,
-            "the continuous backups " + (hasAny ? "are over five minutes behind" : "can restore nothing"),
-            remedy: "read the log of shardkv backup --follow (journalctl -u shardkv-backup); if you have ended them, "
-                + "run shardkv settings --backups-ended"
+            "the continuous backups " + (hasAny ? "are over five minutes behind" : "have no restore point"),
+            remedy: "read the log of shardkv backup --follow (journalctl -u shardkv-backup); if you have stopped the "
+                + "backups on purpose, run shardkv settings --backups-ended"
         )
     }
 
@@ -209,8 +215,8 @@ extension Problem {
             about: .shards,
             nodes: [node],
             shards: shards,
-            "\(node) stays out, since it cannot quarantine records that the cluster may lack (\(reason))",
-            remedy: "make room on its disk"
+            "\(node) cannot rejoin, because it cannot quarantine records that the cluster may lack (\(reason))",
+            remedy: "free up space on its disk"
         )
     }
 
@@ -221,10 +227,10 @@ extension Problem {
             .critical,
             about: .nodes,
             nodes: [node],
-            "the registry fails, so no shard can change its nodes: \(reason)",
+            "the registry is unavailable, so no shard can fail over or move: \(reason)",
             remedy:
-                "repair the registry or the network to it, and stop no node meanwhile; if it is lost for good, start "
-                + "an empty one, and run shardkv registry rebuild"
+                "repair the registry or the network to it, and do not stop any node until then; if the registry is "
+                + "permanently lost, start an empty one, and run shardkv registry rebuild"
         )
     }
 
@@ -246,7 +252,7 @@ extension Problem {
             about: .nodes,
             nodes: [node],
             "the registry's value \(key) cannot be read: \(reason)",
-            remedy: "if a newer release wrote it, upgrade; otherwise put its last good value back"
+            remedy: "if a newer release wrote it, upgrade; otherwise restore the last valid value"
         )
     }
 
@@ -275,7 +281,7 @@ extension Problem {
             about: .shards,
             nodes: [node] + others,
             shards: shards,
-            "\(node) waits for \(others.listed)",
+            "\(node) is waiting for \(others.listed)",
             remedy: "check the network between them"
         )
     }
@@ -297,8 +303,8 @@ extension Problem {
             .nodeReplaced,
             .critical,
             nodes: [node],
-            "another process runs as \(node)",
-            remedy: "end one of the two"
+            "another process is running as \(node)",
+            remedy: "stop one of the two processes"
         )
     }
 }
@@ -310,7 +316,8 @@ extension Problem {
         Problem(
             .levelLowered,
             .critical,
-            "the level is \(level), so nodes of release 0.3.0 do not wait for the disks, and later ones cannot restart",
+            "the durability level is \(level), so nodes of release 0.3.0 do not wait for the disks, and newer nodes "
+                + "cannot restart",
             remedy: "run shardkv settings --durability durable"
         )
     }
@@ -320,8 +327,8 @@ extension Problem {
             .diskFails,
             .critical,
             nodes: [node],
-            "the disk of \(node) is full, so it takes no durable writes",
-            remedy: "make room"
+            "the disk of \(node) is full, so the node cannot accept durable writes",
+            remedy: "free up disk space"
         )
     }
 
@@ -330,8 +337,8 @@ extension Problem {
             .diskFills,
             .warning,
             nodes: [node],
-            "the disk of \(node) is filling up: its records should have \(missingBytes >> 20 + 1) MiB more",
-            remedy: "make room or delete keys, before writes are refused"
+            "the disk of \(node) is filling up: the node needs \(missingBytes >> 20 + 1) MiB more",
+            remedy: "free up disk space or delete keys before writes are refused"
         )
     }
 
@@ -340,8 +347,8 @@ extension Problem {
             .diskFills,
             .critical,
             nodes: [node],
-            "the disk of \(node) is nearly full, so shards that need it take only deletes",
-            remedy: "make room or delete keys"
+            "the disk of \(node) is nearly full, so shards that need it accept only deletes",
+            remedy: "free up disk space or delete keys"
         )
     }
 
@@ -350,7 +357,7 @@ extension Problem {
             .diskFails,
             .critical,
             nodes: [node],
-            "the disk of \(node) fails, so it takes no durable writes: \(reason)",
+            "the disk of \(node) is failing, so the node cannot accept durable writes: \(reason)",
             remedy: "repair or replace the disk"
         )
     }
@@ -361,7 +368,7 @@ extension Problem {
             .warning,
             nodes: [node],
             "the disk of \(node) has no room for a checkpoint of \(checkpointBytes >> 20 + 1) MiB",
-            remedy: "make room, but remove none of its files"
+            remedy: "free up disk space, but do not remove any file from the data directory"
         )
     }
 
@@ -370,8 +377,8 @@ extension Problem {
             .diskBehind,
             .warning,
             nodes: [node],
-            "the disk of \(node) lacks records (\(reason))",
-            remedy: "the next checkpoint repairs that"
+            "the disk of \(node) is missing records (\(reason))",
+            remedy: "wait for the next checkpoint, which rewrites them"
         )
     }
 
@@ -381,7 +388,7 @@ extension Problem {
             .warning,
             nodes: [node],
             "the disk of \(node) works again after a failure",
-            remedy: "wait: the node rejoins its shards after a minute of quick flushes"
+            remedy: "wait: the node rejoins its shards after a minute of fast fsyncs"
         )
     }
 
@@ -400,8 +407,9 @@ extension Problem {
             .diskDamaged,
             .notice,
             nodes: [node],
-            "\(node) has started with a disk that is older than the registry knows it to be, as after a snapshot",
-            remedy: "it catches up if other nodes have its shards; otherwise start it with the newer disk"
+            "\(node) has started with a disk that is older than the registry expects, for example one restored from a "
+                + "snapshot",
+            remedy: "the node catches up if other nodes have its shards; otherwise start it with the newer disk"
         )
     }
 
@@ -411,7 +419,7 @@ extension Problem {
             .warning,
             nodes: [node],
             "the disk of \(node) is \(seconds) s behind",
-            remedy: "check the disk, and what else writes to it"
+            remedy: "check the disk, and look for other processes that write to it"
         )
     }
 }
@@ -425,7 +433,7 @@ extension Problem {
             .warning,
             nodes: [node],
             "the clock of \(node) differs from the other nodes' by more than \(limitSeconds) s",
-            remedy: "set it (NTP)"
+            remedy: "synchronize the clock with NTP"
         )
     }
 
@@ -438,7 +446,7 @@ extension Problem {
             nodes: nodes,
             "\(cause), and no majority of the nodes agrees on the time: values may expire late, and request ids may "
                 + "be refused",
-            remedy: "set the clocks (NTP), and start the nodes that are down"
+            remedy: "synchronize the clocks with NTP, and start the nodes that are down"
         )
     }
 
@@ -447,9 +455,9 @@ extension Problem {
             .noAgreedTime,
             .notice,
             nodes: [node],
-            "no majority of the nodes' clocks tells \(node) for how long it was stopped, so its values expire that "
-                + "much later",
-            remedy: "set the clocks (NTP), and start the nodes that are down"
+            "\(node) cannot tell how long it was stopped, because no majority of the clocks confirms it, so its "
+                + "values expire late by that duration",
+            remedy: "synchronize the clocks with NTP, and start the nodes that are down"
         )
     }
 }
@@ -463,7 +471,7 @@ extension Problem {
     ///   - isPlanned: whether the planner places the shards, instead of a map file.
     package static func nodeDown(_ node: String, shardCount: Int, hasEnded: Bool, isPlanned: Bool) -> Problem {
         let lack = "\(shardCount) shard\(shardCount == 1 ? " lacks" : "s lack") a replica"
-        let first = hasEnded ? "start it, or" : "check its machine and the network to it; if it is gone for good,"
+        let first = hasEnded ? "start it, or" : "check the node's host and network; if the node is permanently lost,"
         let then =
             shardCount > 0
             ? "replace it: shardkv node replace \(node) NEW --address HOST:PORT"
@@ -494,8 +502,8 @@ extension Problem {
             .minority,
             .critical,
             nodes: answering + silent,
-            "only \(answering.listed) \(answering.verb("answers", "answer")), and \(answering.verb("does", "do")) "
-                + "not reach \(silent.listed) either; those are down, or the network is split",
+            "only \(answering.listed) \(answering.verb("answers", "answer")), and \(answering.verb("does", "do")) not "
+                + "reach \(silent.listed) either; those nodes are down, or the network is partitioned",
             remedy: "check the network, and run shardkv status on their machines before you act"
         )
     }
@@ -505,7 +513,7 @@ extension Problem {
             .hiddenFromCaller,
             .warning,
             nodes: [node],
-            "\(node) does not answer the request for its status, although \(witness) hears from it",
+            "\(node) does not answer status requests, although \(witness) hears from it",
             remedy: "check the load of \(node), and the network from here to it"
         )
     }
@@ -530,13 +538,13 @@ extension Problem {
     ) -> Problem {
         let summary =
             if unreaching.isEmpty {
-                "\(node) does not reach \(others.listed)"
+                "\(node) cannot reach \(others.listed)"
             } else if unreached.isEmpty {
                 others.count == 1
-                    ? "\(others[0]) does not reach \(node)" : "\(node) runs, but \(others.listed) do not reach it"
+                    ? "\(others[0]) cannot reach \(node)" : "\(node) is running, but \(others.listed) cannot reach it"
             } else {
                 others.count == 1
-                    ? "\(node) and \(others[0]) do not reach each other" : "\(node) is cut off from \(others.listed)"
+                    ? "\(node) and \(others[0]) cannot reach each other" : "\(node) is cut off from \(others.listed)"
             }
         return Problem(
             .linkDown,
@@ -566,7 +574,7 @@ extension Problem {
             .warning,
             nodes: [node],
             "\(node) answers much more slowly than the other nodes, and all writes of its shards wait for it",
-            remedy: "check its CPU limit, its load, its disk and its network, or replace it"
+            remedy: "check the node's CPU limit, load, disk and network, or replace the node"
         )
     }
 
@@ -593,7 +601,7 @@ extension Problem {
             .cannotConnect,
             .warning,
             nodes: [node, peer],
-            "\(node) cannot open new connections to \(peer), and works with those that it has: \(reason)",
+            "\(node) cannot open new connections to \(peer), but its existing connections still work: \(reason)",
             remedy: "check DNS, firewalls, certificates and clocks before you restart any node"
         )
     }
@@ -615,8 +623,8 @@ extension Problem {
             .critical,
             about: .nodes,
             nodes: [node],
-            "cannot serve, since the members of most shards are out of reach",
-            remedy: "until those members are back, send clients to a node that is ready, if there is one"
+            "cannot serve requests, because the in-sync replicas of most shards are unreachable",
+            remedy: "until those replicas are back, send clients to a node that is ready, if there is one"
         )
     }
 }
@@ -631,7 +639,7 @@ extension Problem {
             about: .shards,
             nodes: nodes,
             shards: shards,
-            "out of reach, since \(nodes.listed) \(nodes.verb("does", "do")) not answer",
+            "unreachable, because \(nodes.listed) \(nodes.verb("does", "do")) not answer",
             remedy: "start \(nodes.listed)\(haveEnded ? "" : ", or repair the network")"
         )
     }
@@ -648,10 +656,10 @@ extension Problem {
             shards: shards,
             "waiting for \(nodes.listed), which may have writes that no other node has",
             remedy: haveEnded
-                ? "start \(nodes.listed); only if the data of \(nodes[0]) is gone for good, continue without it: "
+                ? "start \(nodes.listed); only if the data of \(nodes[0]) is permanently lost, continue without it: "
                     + "shardkv recover --without \(nodes[0])"
-                : "a silent node may still run, so check its machine and the network; for a machine that is gone "
-                    + "for good, see \"When a shard waits\" in docs/guides/troubleshooting.md"
+                : "an unresponsive node may still be running, so check its machine and the network; for a machine "
+                    + "that is permanently lost, see \"When a shard waits\" in docs/guides/troubleshooting.md"
         )
     }
 
@@ -663,7 +671,7 @@ extension Problem {
             nodes: [node],
             shards: shards,
             "one copy left, on \(node)",
-            remedy: "do not stop \(node) before shardkv status says ready"
+            remedy: "do not stop \(node) until shardkv status says ready"
         )
     }
 
@@ -674,8 +682,9 @@ extension Problem {
             about: .shards,
             shards: shards,
             "the replicas differ",
-            remedy: "look at shardkv contents \(shards[0]) --node NODE, and restart the node that is wrong; "
-                + "it copies the shard anew"
+            remedy:
+                "compare the replicas with shardkv contents \(shards[0]) --node NODE, and restart the node that has "
+                + "the wrong data; it then copies the shard again"
         )
     }
 
@@ -700,7 +709,7 @@ extension Problem {
             nodes: nodes,
             shards: shards,
             "writes wait for \(nodes.listed)",
-            remedy: "check the load of \(nodes.listed), and whether large packets get there"
+            remedy: "check the load of \(nodes.listed), and whether large packets are being dropped"
         )
     }
 }
@@ -716,8 +725,8 @@ extension Problem {
             percent >= 80 ? .warning : .notice,
             about: .nodes,
             nodes: [node],
-            "Redis database \(database) (db\(database)) takes over \(percent / 10 * 10) % of the memory for records, and "
-                + "cannot outgrow one node",
+            "Redis database \(database) (db\(database)) uses over \(percent / 10 * 10)% of the memory for records, "
+                + "and cannot outgrow one node",
             remedy: "raise --max-memory, or shard it while a second copy still fits: see \"Shard a full database\" in "
                 + "docs/guides/redis-clients.md"
         )
@@ -731,13 +740,13 @@ extension Problem {
         cause: (shard: Int, percent: Int)?,
         isPlanned: Bool
     ) -> Problem {
-        let state = "the memory of \(node) is \(percent) % full, \(isFull ? "so" : "and at 100 %") it refuses Sets"
+        let state = "the memory of \(node) is \(percent)% full, \(isFull ? "so" : "and at 100%") it refuses Sets"
         return Problem(
             .memoryFull,
             isFull ? .critical : .warning,
             nodes: [node],
             shards: cause.map { [$0.shard] } ?? [],
-            state + (cause.map { "; shard \($0.shard) has \($0.percent) % of its records" } ?? ""),
+            state + (cause.map { "; shard \($0.shard) has \($0.percent)% of its records" } ?? ""),
             remedy: cause != nil
                 ? "a shard cannot be split, so spread its keys over more hash tags, or raise --max-memory"
                 : "raise --max-memory, or "
@@ -764,7 +773,7 @@ extension Problem {
             about: .shards,
             nodes: nodes,
             shards: shards,
-            "the failover from \(nodes.listed) is overdue",
+            "the failover from \(nodes.listed) is taking longer than expected",
             remedy: "check that the other replicas reach the registry and each other, and have enough CPU"
         )
     }
@@ -775,7 +784,8 @@ extension Problem {
             .overloaded,
             .critical,
             nodes: [node],
-            "\(node) keeps refusing requests for want of working memory, most of which is taken by \(largestPart)",
+            "\(node) keeps refusing requests because it is out of working memory, most of which is used by "
+                + "\(largestPart)",
             remedy: (largestPart == "calls" ? "use fewer clients" : "look for a slow replica or disk")
                 + ", send less at a time, or raise --max-memory"
         )
@@ -809,8 +819,9 @@ extension Problem {
             .notice,
             about: .nodes,
             nodes: [node],
-            "Redis commands have recently failed at a limit that Redis lacks (\(limits.joined(separator: ", ")))",
-            remedy: "see the application's errors, and docs/reference/redis.md"
+            "Redis commands have recently failed because of a limit that Redis does not have "
+                + "(\(limits.joined(separator: ", ")))",
+            remedy: "check the application's errors, and see docs/reference/redis.md"
         )
     }
 
@@ -837,7 +848,7 @@ extension Problem {
             nodes: [node],
             isFull
                 ? "database \(database) has reached its memory limit of \(limit), so it refuses new data"
-                : "database \(database) has used over 90 % of its memory limit of \(limit)",
+                : "database \(database) has used over 90% of its memory limit of \(limit)",
             remedy: "delete keys, or run shardkv redis limit \(database) SIZE"
         )
     }
@@ -849,7 +860,7 @@ extension Problem {
             about: .nodes,
             nodes: [node],
             "the newest shard map is refused: \(reason)",
-            remedy: "correct it; shardkv shardmap check FILE lists its faults"
+            remedy: "correct the map; shardkv shardmap check FILE lists its errors"
         )
     }
 
@@ -861,7 +872,7 @@ extension Problem {
             about: .nodes,
             nodes: [node],
             "the changed \(files) are refused, so the old \(files) still work: \(reason)",
-            remedy: "correct them before the next start"
+            remedy: "correct the files before the next start"
         )
     }
 
@@ -871,9 +882,9 @@ extension Problem {
             .warning,
             about: .nodes,
             nodes: nodes,
-            "the tokens differ from those of \(others.listed), so a revoked token may work, or a new one fail",
-            remedy: "run shardkv setup install FOLDER, or copy the file to all hosts; "
-                + "shardkv token list --file FILE says which lack it"
+            "the tokens differ from those of \(others.listed), so a revoked token may work, or a new token may fail",
+            remedy: "run shardkv setup install FOLDER, or copy the file to all hosts; shardkv token list --file FILE "
+                + "shows which nodes do not have it"
         )
     }
 
@@ -883,7 +894,7 @@ extension Problem {
             .warning,
             about: .nodes,
             nodes: nodes,
-            "clients need no token there, unlike at \(others.listed)",
+            "clients can connect without a token, unlike at \(others.listed)",
             remedy: "restart with --tokens"
         )
     }
@@ -910,7 +921,7 @@ extension Problem {
             about: .nodes,
             nodes: [node],
             "clients refuse the certificate: it is not for \(host)",
-            remedy: "make one that names this address"
+            remedy: "issue a certificate that includes this address"
         )
     }
 

@@ -11,7 +11,7 @@ extension Problem {
             about: .shards,
             shards: exposure.shards,
             exposure.summary,
-            remedy: "give them a node elsewhere"
+            remedy: "assign these shards a node in another location"
         )
     }
 
@@ -19,11 +19,12 @@ extension Problem {
     package static func of(_ plan: Plan, _ policy: ClusterPolicy) -> [Problem] {
         // A planner that hears few nodes may itself be partitioned, so it does not advise removing them.
         for case .tooManySilent(let silent, let nodeCount) in plan.reasons where 2 * silent.count > nodeCount {
-            let summary = "the planner does not hear \(silent.count) of \(nodeCount) nodes, and may itself be cut off"
-            return [Problem(.plannerWaits, .notice, summary, remedy: "check the network, and bring them back")]
+            let summary = "the planner cannot reach \(silent.count) of \(nodeCount) nodes, and may itself be cut off"
+            return [Problem(.plannerWaits, .notice, summary, remedy: "check the network, and bring those nodes back")]
         }
         let count = plan.laterMoves.count
-        let later = "the planner moves \(count) more replica\(count == 1 ? "" : "s") after the copies under way"
+        let later =
+            "the planner will move \(count) more replica\(count == 1 ? "" : "s") after the current copies finish"
         return (count > 0 ? [Problem(.plannerWaits, .notice, later, remedy: "")] : [])
             + plan.reasons.map { reason in
                 let (summary, remedy) = reason.words(policy)
@@ -43,7 +44,7 @@ extension Problem {
         Problem(
             .plannerWaits,
             .warning,
-            "the planner finds no valid shard map: \(error.summary)",
+            "the planner cannot find a valid shard map: \(error.summary)",
             remedy: "stop that node, and correct its options"
         )
     }

@@ -49,7 +49,9 @@ package struct StopVerdict: Sendable {
         var objections: [String] = []
         if !short.isEmpty {
             let nodes = missing.sorted(by: NaturalOrder.precedes).listed
-            objections.append("\(short.listedShards) would have too few members, since \(nodes) cannot stand in yet")
+            objections.append(
+                "\(short.listedShards) would have too few in-sync replicas, because \(nodes) cannot take over yet"
+            )
         }
         if !last.isEmpty, !hasWorkingDisk(node, cluster) {
             objections.append("\(last.listedShards) would lose the only copy, which is in memory")
@@ -77,6 +79,6 @@ package struct StopVerdict: Sendable {
     /// has left, and its shards would take no writes.
     private static func objectionsOfRegistry(to node: String, _ cluster: ClusterStatus) -> [String] {
         let failing = cluster.statuses.filter { $0.reports(.registryFails) }.map(\.node)
-        return failing.contains { $0 != node } ? ["the registry fails at \(failing.listed)"] : []
+        return failing.contains { $0 != node } ? ["the registry is unavailable at \(failing.listed)"] : []
     }
 }

@@ -64,7 +64,7 @@ struct FileWindow: ~Copyable {
 
     /// Reads one page, and returns the error if no attempt succeeds.
     private func fill(_ page: UnsafeMutableRawBufferPointer, at position: Int) -> DiskError? {
-        var failure = DiskError("read a file", "it has become shorter")
+        var failure = DiskError("read a file", "the file was truncated")
         for _ in 0..<Self.attempts {
             do { if try file.read(into: page, at: position) == page.count { return nil } } catch { failure = error }
         }

@@ -91,7 +91,7 @@ package enum LogError: Error, Hashable, CustomStringConvertible {
         case .noData: "the directory holds no ShardKV data"
         case .noMemory: "the system has no memory for its records: raise the limits of the process (ulimit -v)"
         case .overLimit(let bytes):
-            "its records need more memory than the server may take for them (limit \(bytes) bytes): raise --max-memory"
+            "its records need more memory than the server may use for them (limit \(bytes) bytes): raise --max-memory"
         case .noManifest:
             """
             the files \(Manifest.names.joined(separator: " and ")) are damaged or missing, and without them no record can be \
@@ -104,13 +104,13 @@ package enum LogError: Error, Hashable, CustomStringConvertible {
             """
         case .otherOwner(let found, let expected) where found.node == expected.node:
             """
-            the data belongs to cluster \(found.cluster), not to cluster \(expected.cluster): name that cluster's \
-            --registry; if that is lost, name an empty one, and run shardkv registry rebuild
+            the data belongs to cluster \(found.cluster), not to cluster \(expected.cluster): specify that cluster's \
+            --registry; if that registry is lost, specify an empty one, and run shardkv registry rebuild
             """
         case .otherOwner(let found, let expected):
             """
-            the data belongs to node \(found.node) of cluster \(found.cluster), not to node \(expected.node) of cluster \
-            \(expected.cluster): give each node a directory of its own
+            the data belongs to node \(found.node) of cluster \(found.cluster), not to node \(expected.node) of \
+            cluster \(expected.cluster): give each node its own directory
             """
         }
     }

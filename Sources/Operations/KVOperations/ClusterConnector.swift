@@ -53,7 +53,7 @@ package struct ClusterConnector: Sendable {
             result = .success(try await body(session))
         } catch {
             let isLost = error.isUnavailable && client.shardMap == nil && source == nil
-            let advice = "; start a server, or name the cluster with --url, SHARDKV_URL or SHARDKV_SHARDMAP"
+            let advice = "; start a server, or specify the cluster with --url, SHARDKV_URL or SHARDKV_SHARDMAP"
             result = .failure(isLost ? CommandFailure(error.message + advice) : error)
         }
         following.cancel()

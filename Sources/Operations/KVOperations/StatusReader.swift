@@ -53,7 +53,7 @@ package struct StatusReader {
         checked = (hasChanged ? inForce.map : map, inForce.epoch)
         guard hasChanged else { return status }
         if isFirst, !session.shardMapPath.isEmpty {
-            note("note: \(session.shardMapPath) is not the shard map in force; see shardkv shardmap get")
+            note("note: \(session.shardMapPath) is not the current shard map; see shardkv shardmap get")
         }
         return await ask(inForce.map)
     }

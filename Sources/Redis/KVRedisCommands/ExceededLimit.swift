@@ -25,17 +25,18 @@ package struct ExceededLimit: Error, Equatable {
         /// - Parameter hasKey: whether `shardkv top` names a key for it.
         package func remedyForScript(hasKey: Bool) -> String {
             switch self {
-            case .scanInScript: "a script cannot call KEYS or SCAN; let the application scan, and pass it the keys"
-            case .scriptWorker: "the node's log says why it cannot start a script worker"
+            case .scanInScript:
+                "a script cannot call KEYS or SCAN; scan in the application, and pass the keys to the script"
+            case .scriptWorker: "check the node's log to see why it cannot start a script worker"
             case .value: "split the value, or raise --max-value-bytes with shardkv settings"
-            case .key, .pattern: "let the script use a shorter \(rawValue)"
-            case .blockingKeys: "let the script pop from one key at a time"
+            case .key, .pattern: "change the script to use a shorter \(rawValue)"
+            case .blockingKeys: "change the script to pop from one key at a time"
             case .damagedCollection: "a native client has changed one of its collections; restore or delete that key"
             case .collection, .request, .reply, .work, .scriptTime, .scriptMemory:
                 hasKey
-                    ? "let it do less in one call; if the key that shardkv top names has grown, trim it by a command "
-                        + "of its own, such as ZREMRANGEBYSCORE or LTRIM"
-                    : "let it do less in one call"
+                    ? "change the script to do less in one call; if the key that shardkv top reports has grown, trim "
+                        + "it with a separate command, such as ZREMRANGEBYSCORE or LTRIM"
+                    : "change the script to do less in one call"
             }
         }
     }
@@ -59,7 +60,7 @@ package struct ExceededLimit: Error, Equatable {
         return "\(cause), so nothing was written: \(remedy)"
     }
 
-    private static var wayOut: String { "or if a key has grown, trim it; shardkv top names it" }
+    private static var wayOut: String { "or if a key has grown, trim it; shardkv top shows the key" }
 
     private var causeAndRemedy: (String, String) {
         switch kind {
@@ -74,7 +75,10 @@ package struct ExceededLimit: Error, Equatable {
         case .work: ("the commands need too much time or memory for one atomic step", "split them")
         case .blockingKeys: ("ShardKV's BLPOP takes only one key", "use a connection for each key")
         case .scanInScript:
-            ("This Redis command is not allowed from script", "ShardKV's scans are not atomic; send it on its own")
+            (
+                "This Redis command is not allowed from script",
+                "ShardKV's scans are not atomic; send the command separately"
+            )
         case .scriptTime:
             ("Script killed: it exceeded the time limit of \(bound) ms", "do less in one call, \(Self.wayOut)")
         case .scriptMemory:
@@ -82,7 +86,7 @@ package struct ExceededLimit: Error, Equatable {
                 "Script killed: it exceeded the memory limit of \(bound) MiB or crashed",
                 "use less data in one call, \(Self.wayOut)"
             )
-        case .scriptWorker: ("the server cannot start a script worker", "see its log")
+        case .scriptWorker: ("the server cannot start a script worker", "see the server's log")
         }
     }
 }

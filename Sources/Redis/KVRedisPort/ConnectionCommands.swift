@@ -89,7 +89,7 @@ struct ConnectionCommands {
     }
 
     private static func name(_ argument: Bytes) throws(ErrorReply) -> [UInt8] {
-        guard argument.count <= 1024 else { throw ErrorReply("ERR a client name may have 1024 bytes") }
+        guard argument.count <= 1024 else { throw ErrorReply("ERR a client name may have at most 1024 bytes") }
         guard argument.allSatisfy((UInt8(ascii: "!")...UInt8(ascii: "~")).contains) else {
             throw ErrorReply("ERR Client names cannot contain spaces, newlines or special characters.")
         }

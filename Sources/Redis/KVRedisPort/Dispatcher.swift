@@ -52,7 +52,7 @@ final class Dispatcher {
         if ![.auth, .hello, .quit, .reset].contains(info.session) { try client.requireToken() }
         guard arguments.count <= CommandParser.maxWords else {
             throw ErrorReply(
-                "ERR '\(info.name)' may have \(CommandParser.maxWords - 1) arguments: split the command",
+                "ERR '\(info.name)' may have at most \(CommandParser.maxWords - 1) arguments: split the command",
                 limit: .request
             )
         }

@@ -80,8 +80,8 @@ struct ErrorReply: Error {
     static func unknownSubcommand(_ arguments: Arguments) -> Self {
         let name = arguments[1].word
         return Self(
-            "ERR unknown subcommand '\(name)' or wrong number of arguments: docs/reference/redis.md lists what "
-                + "ShardKV supports of \(arguments[0].text.uppercased())"
+            "ERR unknown subcommand '\(name)' or wrong number of arguments: docs/reference/redis.md lists the "
+                + "supported subcommands of \(arguments[0].text.uppercased())"
         )
     }
 }

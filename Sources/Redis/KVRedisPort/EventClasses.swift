@@ -8,7 +8,7 @@ struct EventClasses {
     static let none = EventClasses(letters: "")
     /// The events that Redis would send, and the port does not. Those of missing commands and of eviction never happen.
     static let missingEvents = ["new", "keymiss"]
-    static let unsupported = "ShardKV has no events 'new' and 'keymiss'"
+    static let unsupported = "ShardKV does not support the events 'new' and 'keymiss'"
     /// What `A` stands for, in Redis' order.
     private static let classLetters = "g$lshzxetd"
 

@@ -118,7 +118,7 @@ final class RedisSession: PortSession {
         case .malformed(let reason): reject(ErrorReply("ERR Protocol error: \(reason)"))
         case .incomplete(let length) where length > limit, .complete(_, let length) where length > limit:
             let problem = client.isKnown ? "ERR Protocol error: a command" : "NOAUTH Before AUTH, a command"
-            let text = "\(problem) may have \(limit) bytes, and this one has \(length) or more"
+            let text = "\(problem) may have at most \(limit) bytes, and this one has \(length) or more"
             reject(ErrorReply(text, limit: client.isKnown ? .request : nil))
         case .incomplete: break
         case .complete(var arguments, let length):

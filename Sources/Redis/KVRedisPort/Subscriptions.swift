@@ -21,7 +21,7 @@ final class Subscriptions {
     /// A connection's readers end in one step, which takes about 10 µs for each and must not get the node dropped.
     private static let maxReaders = 20_000
     private static let tooMany = ErrorReply(
-        "ERR a connection may have \(maxReaders) subscriptions: use more connections, or a pattern",
+        "ERR a connection may have at most \(maxReaders) subscriptions: use more connections, or a pattern",
         limit: .request
     )
 

@@ -64,7 +64,7 @@ final class Transaction {
         guard encoded + extra <= client.limit.bytes, heldBytes + command.heldBytes <= max(client.limit.bytes, 1 << 20)
         else {
             throw ErrorReply(
-                "ERR the transaction takes more than \(client.limit.bytes) bytes: split it",
+                "ERR the transaction is larger than \(client.limit.bytes) bytes: split it",
                 limit: .request
             )
         }
@@ -118,7 +118,7 @@ final class Transaction {
         if !info.isInterpreted { queue.localCount += 1 }
         guard queue.localCount <= Self.maxLocalCommands else {
             throw ErrorReply(
-                "ERR a transaction may have \(Self.maxLocalCommands) commands about the connection",
+                "ERR a transaction may have at most \(Self.maxLocalCommands) connection commands",
                 limit: .request
             )
         }

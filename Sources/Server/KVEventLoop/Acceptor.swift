@@ -78,7 +78,7 @@ struct Acceptor {
         }
         if isWorthWarning(at: sockets.clock.passStart) {
             let limits = "limit \(limit), of which \(limit - sockets.slots.unreserved) are reserved"
-            logger.warning("clients are turned away: \(count) connections (\(limits)); raise --max-connections")
+            logger.warning("new connections are refused: \(count) connections (\(limits)); raise --max-connections")
         }
         if count >= limit {
             guard let oldest = sockets.slots.trials.first else { return refuse(socket, of: listener, &sockets) }

@@ -684,14 +684,14 @@ struct ClientSockets: ~Copyable {
     private func warn(of error: TLSError, _ connection: Connection.Pointer) {
         guard workspace.isWorthWarning(error, at: clock.passStart) else { return }
         let peer = BoundAddress(ofPeer: connection.pointee.socket)?.description ?? "a client"
-        logger.warning("no TLS with \(peer): \(error)")
+        logger.warning("TLS with \(peer) failed: \(error)")
     }
 
     private mutating func refusePlain(_ connection: Connection.Pointer) -> Int {
         warn(of: .notTLS, connection)
         let error = RPCError(
             .invalidArgument,
-            "the server speaks TLS at this port: connect with the CA of its certificate (--tls-ca)",
+            "the server requires TLS on this port: connect with the CA of its certificate (--tls-ca)",
             serverTimeMilliseconds: clock.now.milliseconds
         )
         let answer = OutputBuffer(capacity: 512)

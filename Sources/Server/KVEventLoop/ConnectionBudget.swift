@@ -61,7 +61,7 @@ struct ConnectionBudget {
         let held = connection.pointee.chargedBytes
         let limit = gauges.budgetBytes.load(ordering: .relaxed)
         let message =
-            "connection memory exhausted: this one holds \(held) bytes (limit \(limit) for all); "
+            "connection memory exhausted: this connection holds \(held) bytes (limit \(limit) for all connections); "
             + "raise --max-connection-memory"
         return RPCError(.resourceExhausted, message, reason: .overloaded)
     }

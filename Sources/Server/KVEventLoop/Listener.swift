@@ -71,7 +71,7 @@ struct Listener: Sendable {
         }
         if configuration.isForThisMachine && !address.isLoopback {
             close(socket)
-            throw ServerError(.notPermitted, "other machines reach \(address)")
+            throw ServerError(.notPermitted, "other machines can reach \(address)")
         }
         guard listen(socket, 1024) == 0 else {
             let failure = errno

@@ -112,7 +112,7 @@ extension HTTP2Connection {
         guard call.ending == nil, let endpoint = call.endpoint else { return }
         if endpoint == .reflection { return reflect(call) }
         guard let message = call.onlyMessage else {
-            return fail(call, RPCError(.invalidArgument, "the request is not one whole message"))
+            return fail(call, RPCError(.invalidArgument, "the request must contain exactly one complete message"))
         }
         guard endpoint.method != nil else { return answerHealth(message, call) }
         lastRead.refused += 1

@@ -86,13 +86,13 @@ extension HTTP2Connection {
             return
         }
         guard let endpoint = call.endpoint else {
-            return fail(call, RPCError(.unimplemented, "this server knows no such method"))
+            return fail(call, RPCError(.unimplemented, "this server does not support this method"))
         }
         // Health and reflection need no TLS or token: they reveal no secrets, and Kubernetes probes without TLS.
         guard let method = endpoint.method else { return }
         call.life.command = method.rawValue
         if needsTLS {
-            let message = "the server speaks TLS at this port: make a secure channel to it"
+            let message = "the server requires TLS on this port: use a secure channel"
             return fail(call, RPCError(.invalidArgument, message))
         }
         if !call.hasOwnDeadline, method.mayWait { call.life.timeoutMilliseconds += GRPCTimeout.waitMilliseconds }

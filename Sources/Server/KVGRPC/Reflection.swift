@@ -76,7 +76,7 @@ enum Reflection {
             let error = builder.make(standard__status__init)
             error.pointee.code = Int32(StatusCode.notFound.rawValue)
             error.pointee.message = builder.text(
-                "this server knows no file or symbol '\(name)'"
+                "this server has no file or symbol '\(name)'"
             )
             answer.pointee.error_response = error
         }

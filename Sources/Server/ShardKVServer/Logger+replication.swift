@@ -30,7 +30,10 @@ extension Logger {
         case .clockDiffers(let node, let milliseconds):
             let seconds = Double(milliseconds.magnitude) / 1000
             warning(
-                "the clock of \(node) is \(seconds) s \(milliseconds > 0 ? "ahead of" : "behind") this one: set the clocks (NTP)"
+                """
+                the clock of \(node) is \(seconds) s \(milliseconds > 0 ? "ahead of" : "behind") this node's clock: \
+                synchronize the clocks with NTP
+                """
             )
         case .serving(let shard, let view, let members):
             debug(
@@ -39,25 +42,28 @@ extension Logger {
             )
         case .left(let shard, let view): debug("shard \(shard): left", metadata: ["view": "\(view)"])
         case .wasDropped(let shards):
-            warning("\(shards.listedShards): the other replicas went on without this one; it joins again")
+            warning("\(shards.listedShards): the other replicas continued without this node, which is now rejoining")
         case .recovered(let shards): notice("\(shards.listedShards): recovered, with every acknowledged write")
         case .lost(let shards, let loss): warning("\(shards.listedShards): \(loss.text)")
         case .quarantine(let shard, let records, let path):
             let outcome =
-                path.map { "shardkv restore --if-older \($0) writes them again" } ?? "without --data-dir they are lost"
-            warning("shard \(shard) went on without this node's \(records) records, which are quarantined: \(outcome)")
+                path.map { "to restore them, run shardkv restore --if-older \($0)" }
+                ?? "without --data-dir they are lost"
+            warning(
+                "shard \(shard) continued without this node's \(records) records, which are quarantined: \(outcome)"
+            )
         case .evicted(let shards):
-            notice("\(shards.listedShards): the old records make room in memory, so all records are copied")
+            notice("\(shards.listedShards): the old records were discarded to free memory, so all records are copied")
         case .reloaded(let shards, nil): notice("\(shards.listedShards): loaded the copy from before the catch-up")
         case .reloaded(let shards, let failure?):
             error("\(shards.listedShards): cannot load the copy from before the catch-up: \(failure)")
         case .copyFailed(let shard, let source, let failure):
             notice("shard \(shard): copying from \(source) failed: \(failure.message)")
-        case .registryFailed(let message): error("the registry fails, so no shard can fail over: \(message)")
-        case .registryBack: notice("the registry works again")
+        case .registryFailed(let message): error("the registry is unavailable, so no shard can fail over: \(message)")
+        case .registryBack: notice("the registry is available again")
         case .planned(let epoch, let summary): notice("the planner has written shard map \(epoch): \(summary)")
         case .diskFails(let reason):
-            error("some records do not reach the disk, so it counts for no commit: \(reason)")
+            error("some records are not reaching the disk, so this disk does not count toward commits: \(reason)")
         case .memoryFull(let limitBytes):
             error(
                 "the memory limit of \(limitBytes) bytes is reached, so writes that need more are refused: delete keys, raise --max-memory or add a node"

@@ -68,7 +68,7 @@ final class MapReloader: Sendable {
         }
         if !refusal.isEmpty {
             file.withLock { $0?.follower.forgetMap() }
-            logger.error("\(path) is refused, the map in force stays: \(refusal)")
+            logger.error("\(path) is refused, so the current map remains in effect: \(refusal)")
         }
         return refusal
     }
@@ -100,7 +100,7 @@ final class MapReloader: Sendable {
                 switch try await publisher.publish(map, isChange: true, routing: node.cluster.routing) {
                 case .inForce:
                     node.setMapError("")
-                    logger.info("the new shard map is in force")
+                    logger.info("the new shard map is in effect")
                 case .isOld(let why):
                     node.setMapError("")
                     logger.notice("the changed shard map has no effect: \(why)")
@@ -110,7 +110,7 @@ final class MapReloader: Sendable {
                 }
                 return
             } catch {
-                logger.error("the new shard map waits for the registry: \(error.message)")
+                logger.error("the new shard map is waiting for the registry: \(error.message)")
                 try? await Task.sleep(for: .seconds(1))
             }
         }
@@ -118,6 +118,6 @@ final class MapReloader: Sendable {
 
     private func refuse(_ why: String, at node: Node) {
         node.setMapError(why)
-        logger.error("the new shard map is refused, the one in force stays: \(why)")
+        logger.error("the new shard map is refused, so the current map remains in effect: \(why)")
     }
 }

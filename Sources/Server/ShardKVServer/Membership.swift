@@ -48,8 +48,8 @@ struct Membership: Sendable {
             throw RegistryError(
                 .unusable,
                 """
-                \(remote) is not an address of this machine: servers on several machines need etcd; \
-                add --registry etcd://HOST:2379, the same for all
+                \(remote) is not an address of this machine: servers on several machines need etcd; add --registry \
+                etcd://HOST:2379, with the same value on all servers
                 """
             )
         }
@@ -79,7 +79,10 @@ struct Membership: Sendable {
         while true {
             if let entry = try await entry("cluster") { return try registry.value(of: entry) }
             guard let routing else {
-                throw RegistryError(.unusable, "\(registry.location) has no cluster: give the servers' --registry")
+                throw RegistryError(
+                    .unusable,
+                    "\(registry.location) has no cluster: use the same --registry as the servers"
+                )
             }
             let identity = ClusterIdentity(routing: routing, fileSecret: fileSecret)
             _ = try await registry.replace([RegistryChange(key: "cluster", expected: 0, value: identity.json)])

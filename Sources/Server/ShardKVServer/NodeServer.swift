@@ -323,7 +323,9 @@ package final class NodeServer: Sendable {
             await group.next()
             group.cancelAll()
         }
-        if node.isReplaced { logger.critical("another process runs as \(node.name) now: this one exits") }
+        if node.isReplaced {
+            logger.critical("another process is now running as \(node.name), so this process is exiting")
+        }
         if let objection = settings.objection(to: node.settings) {
             logger.critical("this node cannot meet the cluster's new settings, and exits: \(objection)")
         }

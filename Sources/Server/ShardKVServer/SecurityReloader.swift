@@ -109,7 +109,7 @@ final class SecurityReloader: Sendable {
 
     private func note(_ what: String, _ fault: String?, _ state: inout State) {
         state.faults[what] = fault
-        if fault == nil { logger.info("the changed \(what) are in force") }
+        if fault == nil { logger.info("the changed \(what) are in effect") }
     }
 
     /// Logs the audit log's entries since the previous call.

@@ -105,7 +105,7 @@ package struct ServerSecurity: Sendable {
             if credentials == nil || !knowsCallers {
                 "give --tls-certificate, --tls-key, --tls-ca and --tokens (docs/guides/security.md)"
             } else if mode != .require {
-                "--tls-mode \(mode) admits connections without TLS: leave it out"
+                "--tls-mode \(mode) accepts connections without TLS: omit this option"
             } else {
                 "this port has no TLS: keep it on 127.0.0.1, or give --listen none"
             }

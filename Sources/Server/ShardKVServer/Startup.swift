@@ -47,7 +47,7 @@ struct Startup {
     func run() async throws -> NodeServer {
         // Retry while etcd is unavailable. After a power cut, or on a busy host, it may start later than this server.
         membership.registry.waitWhileUnavailable { [logger] in
-            let advice = "if it is lost for good, start an empty one, and \(RegistryError.howToRepair)"
+            let advice = "if the registry is permanently lost, start an empty one, and \(RegistryError.howToRepair)"
             logger.warning("the start waits for the registry: \($0.message); \(advice)")
         }
         defer { membership.registry.waitWhileUnavailable(nil) }
@@ -156,7 +156,7 @@ struct Startup {
             isPlanned: record.isPlanned,
             isChange: isRequired || membership.isMapEdited
         )
-        if isRequired, !refusal.isEmpty { throw StartFailure("the stored cluster cannot take this map: \(refusal)") }
+        if isRequired, !refusal.isEmpty { throw StartFailure("the stored cluster cannot use this map: \(refusal)") }
         return refusal
     }
 
@@ -183,7 +183,7 @@ struct Startup {
         guard record.isPlanned else {
             if let address = filed ?? inForce { return (address, address) }
             throw StartFailure(
-                "the shard map has no node \(node), only \((record.map?.nodeNames ?? []).listed): give it a place first, "
+                "the shard map has no node \(node), only \((record.map?.nodeNames ?? []).listed): add the node first, "
                     + "with shardkv node add \(node) --address HOST:PORT"
             )
         }
@@ -196,7 +196,7 @@ struct Startup {
             named ?? listened ?? inForce.flatMap { $0.isLocal ? $0 : nil }
             ?? NodeAddress(host: ownHost, port: Self.defaultPort)
         if Self.wildcards.contains(address.host) {
-            throw StartFailure("other nodes cannot reach \(address): name this host with --address")
+            throw StartFailure("other nodes cannot reach \(address): set this host's address with --address")
         }
         // The planner copies the name, zone and address into its map, so they must be valid there.
         do throws(ShardMapError) {
@@ -220,7 +220,7 @@ struct Startup {
         async throws
     {
         guard try await enrollment.register(node, at: address, redis: redis, zone: configuration.zone) else {
-            let reason = data?.log.state.reason ?? "the disk fails"
+            let reason = data?.log.state.reason ?? "the disk is failing"
             throw StartFailure("\(configuration.node) can't write to its data directory: \(reason)")
         }
     }

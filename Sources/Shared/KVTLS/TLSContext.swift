@@ -80,7 +80,7 @@ package final class TLSContext: Sendable {
             let result = SSL_CTX_use_PrivateKey_file(pointer, key, SSL_FILETYPE_PEM)
             if result != 1 && files.key == nil {
                 ERR_clear_error()
-                throw TLSError("\(certificate) has no usable private key: name the key's file too")
+                throw TLSError("\(certificate) has no usable private key: also specify the key file")
             }
             try check(result, "the private key \(key)")
             try check(SSL_CTX_check_private_key(pointer), "the private key \(key) for \(certificate)")

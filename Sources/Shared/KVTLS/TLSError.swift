@@ -8,7 +8,7 @@ package struct TLSError: Error, Sendable, Hashable, CustomStringConvertible {
 }
 
 extension TLSError {
-    package static let notTLS = TLSError("it does not speak TLS")
+    package static let notTLS = TLSError("the peer does not use TLS")
 
     package static func wrongName(expected: String) -> TLSError { TLSError("its certificate is not for \(expected)") }
 
@@ -25,13 +25,13 @@ extension TLSError {
     /// The error for a fatal alert from the peer (RFC 8446, 6.2).
     static func ofAlert(_ number: Int32) -> TLSError {
         switch number {
-        case 42, 43, 46: TLSError("it refuses this side's certificate")
-        case 44: TLSError("it refuses this side's certificate: revoked")
-        case 45: TLSError("it refuses this side's certificate: expired")
-        case 48: TLSError("it refuses this side's certificate: unknown CA")
-        case 116: TLSError("it requires a client certificate")
-        case 40, 70, 71: TLSError("it has no protocol version or cipher in common with this side")
-        default: TLSError("it ended TLS with alert \(number)")
+        case 42, 43, 46: TLSError("the peer rejected the local certificate")
+        case 44: TLSError("the peer rejected the local certificate: revoked")
+        case 45: TLSError("the peer rejected the local certificate: expired")
+        case 48: TLSError("the peer rejected the local certificate: unknown CA")
+        case 116: TLSError("the peer requires a client certificate")
+        case 40, 70, 71: TLSError("the peer has no protocol version or cipher in common with this side")
+        default: TLSError("the peer ended TLS with alert \(number)")
         }
     }
 }

@@ -157,12 +157,12 @@ package struct TLSSession: ~Copyable {
             switch SSL_get_error(session, read) {
             // Reject renegotiation early. OpenSSL would allocate memory for the whole second hello before refusing it.
             case SSL_ERROR_WANT_READ where SSL_in_init(session) == 1 && SSL_version(session) == TLS1_2_VERSION:
-                throw TLSError("it begins a second handshake: turn renegotiation off")
+                throw TLSError("the peer started a second handshake: turn renegotiation off")
             case SSL_ERROR_WANT_READ where exchange.pointee.input.isEmpty: return count
             case SSL_ERROR_WANT_READ:
                 emptyRecords += 1
                 work += 8
-                if emptyRecords > Self.maxEmptyRecords { throw TLSError("it sends too many records without data") }
+                if emptyRecords > Self.maxEmptyRecords { throw TLSError("the peer sent too many records without data") }
             case SSL_ERROR_ZERO_RETURN: isClosed = true
             default: throw failure()
             }
@@ -184,7 +184,8 @@ package struct TLSSession: ~Copyable {
         let reason = TLSError.takeReason()
         switch (Int32(verdict), reason.number) {
         case (X509_V_ERR_CERT_HAS_EXPIRED, _): return TLSError("its certificate has expired")
-        case (X509_V_ERR_CERT_NOT_YET_VALID, _): return TLSError("its certificate is not valid yet: compare the clocks")
+        case (X509_V_ERR_CERT_NOT_YET_VALID, _):
+            return TLSError("its certificate is not valid yet: check the clocks of both hosts")
         case (X509_V_ERR_HOSTNAME_MISMATCH, _), (X509_V_ERR_IP_ADDRESS_MISMATCH, _):
             return .wrongName(expected: expectedName ?? "it")
         case (X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY, _), (X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT, _),
@@ -192,8 +193,11 @@ package struct TLSSession: ~Copyable {
             (X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE, _), (X509_V_ERR_CERT_SIGNATURE_FAILURE, _):
             return TLSError("its certificate is from an unknown CA")
         case (X509_V_ERR_INVALID_PURPOSE, _):
-            return TLSError("its certificate is not for this role: a client needs clientAuth, a node serverAuth too")
-        case (X509_V_OK, SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE): return TLSError("it presented no certificate")
+            return TLSError(
+                "its certificate has the wrong extended key usage: a client needs clientAuth, and a node also needs "
+                    + "serverAuth"
+            )
+        case (X509_V_OK, SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE): return TLSError("the peer presented no certificate")
         case (X509_V_OK, SSL_R_CALLBACK_FAILED):
             let limits = "\(ClientHello.maxBytes) bytes, and \(ClientHello.maxNamesBytes) for names of CAs"
             return TLSError("its hello is too large (limit \(limits)): offer fewer CAs, ciphers and keys")
@@ -202,7 +206,9 @@ package struct TLSSession: ~Copyable {
         case (X509_V_OK, SSL_R_WRONG_VERSION_NUMBER), (X509_V_OK, SSL_R_HTTP_REQUEST):
             return .notTLS
         case (X509_V_OK, SSL_R_UNSUPPORTED_PROTOCOL), (X509_V_OK, SSL_R_NO_SHARED_CIPHER):
-            return TLSError("it has no protocol version or cipher in common with this side: TLS 1.2 is the oldest")
+            return TLSError(
+                "the peer has no protocol version or cipher in common with this side: TLS 1.2 or later is required"
+            )
         case (X509_V_OK, SSL_AD_REASON_OFFSET..<SSL_AD_REASON_OFFSET + 256):
             return .ofAlert(reason.number - SSL_AD_REASON_OFFSET)
         case (X509_V_OK, _): return TLSError("no TLS: \(reason.text)")

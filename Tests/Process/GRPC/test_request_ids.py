@@ -143,8 +143,8 @@ class DeadlineTests(unittest.TestCase):
 
     def test_a_refusal(self) -> None:
         self.cluster.kill("n2", "n3")
-        harness.eventually("n1 refuses writes", lambda: "need 2 members" in self.begin(None).details())
-        self.expect("need 2 members")
+        harness.eventually("n1 refuses writes", lambda: "need 2 in-sync replicas" in self.begin(None).details())
+        self.expect("need 2 in-sync replicas")
 
     def test_a_write_that_cannot_commit(self) -> None:
         self.cluster.etcd.kill("e1")

@@ -119,7 +119,7 @@ class SecurityTests(unittest.TestCase):
             bearer = [("authorization", "Bearer " + self.cluster.credentials.tokens["read"])]
             with self.assertRaises(grpc.RpcError) as caught:
                 kv_pb2_grpc.KvStub(channel).Get(kv.GetRequest(key=b"k"), timeout=10, metadata=bearer)
-            self.assertIn("the server speaks TLS at this port", caught.exception.details())
+            self.assertIn("the server requires TLS on this port", caught.exception.details())
             answer = health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), timeout=10)
             self.assertEqual(answer.status, health_pb2.HealthCheckResponse.SERVING)
 

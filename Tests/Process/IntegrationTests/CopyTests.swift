@@ -17,7 +17,7 @@ extension ProcessTests {
         @Test func aVolumeThatWasGivenUpIsQuarantinedAndRestored() async throws {
             let cluster = try await Cluster.own(.mapFile([[1]]), .nodes(2))
             #expect(try await cluster.shell(["set a 1"]) == ["OK"])
-            #expect(try await recoverWithoutDisks(cluster).contains("no node says that a shard waits"))
+            #expect(try await recoverWithoutDisks(cluster).contains("no node reports that a shard waits"))
             func stopFirst() async throws -> String {
                 cluster.server("n1").signal(SIGTERM)
                 return try await cluster.server("n1").finish().errors
@@ -28,7 +28,7 @@ extension ProcessTests {
             try files.moveItem(atPath: path, toPath: path + ".volume")
             try cluster.start("n1")
             try await eventually("the shard waits") { try await cluster.status().contains("recover --without-disks") }
-            #expect(try await recoverWithoutDisks(cluster).contains("begins EMPTY"))
+            #expect(try await recoverWithoutDisks(cluster).contains("restarts EMPTY"))
             try await eventually("n1 serves") { try await cluster.shell(["get a"]) == ["(nil)"] }
             try cluster.writeMap([[2]])
             try await eventually("n2 serves") { try await cluster.set("b", "2", "--node=n2").exitCode == 0 }

@@ -75,7 +75,7 @@ extension ProcessTests {
         @Test func theOnlyNodeOfAShardHasEnded() async throws {
             let cluster = try await healthy(.own(.mapFile([[1], [2], [1]])))
             try await kill("n1", of: cluster)
-            try await expect(cluster, "shards 1, 3: out of reach, since n1 does not answer: start n1")
+            try await expect(cluster, "shards 1, 3: unreachable, because n1 does not answer: start n1")
         }
 
         @Test func allRecordsAreLost() async throws {
@@ -83,7 +83,7 @@ extension ProcessTests {
             for node in cluster.nodes { try await kill(node, of: cluster) }
             for node in cluster.nodes { try cluster.start(node) }
             try await cluster.waitReady()
-            try await expect(cluster, "shards 1, 2: began empty, since n1 and n2 lost the records", "--data-dir")
+            try await expect(cluster, "shards 1, 2: restarted empty, because n1 and n2 lost the records", "--data-dir")
         }
 
         @Test func aShardWaitsForTheRecordsOfADisk() async throws {
@@ -138,7 +138,7 @@ extension ProcessTests {
         @Test func theRegistryIsAway() async throws {
             let cluster = try await Cluster.own(.ownEtcd(members: 3))
             try #require(cluster.etcd).signal(SIGKILL)
-            try await expect(cluster, "the registry fails, so no shard can change its nodes")
+            try await expect(cluster, "the registry is unavailable, so no shard can fail over or move")
             #expect(try await cluster.set("k", "v").exitCode == 0)
         }
 

@@ -89,7 +89,7 @@ extension ProcessTests {
             try cluster.start("n1", options: options)
             try await eventually("n1 is ready, and shard 2 waits") {
                 get("/readyz", port).contains("\r\nready\n")
-                    && get("/readyz", port).contains("shard 2: n1 waits for n2")
+                    && get("/readyz", port).contains("shard 2: n1 is waiting for n2")
             }
         }
 
@@ -108,7 +108,7 @@ extension ProcessTests {
             try cluster.start("n2", options: ["--admin-listen", "127.0.0.1:\(port)"])
             try await eventually("n2 copies") { try await cluster.status().contains(#""source":"n1""#) }
             let answer = get("/readyz", port)
-            #expect(answer.hasPrefix("HTTP/1.1 503 ") && answer.contains("still copies shard 1"), "\(answer)")
+            #expect(answer.hasPrefix("HTTP/1.1 503 ") && answer.contains("still copying shard 1"), "\(answer)")
         }
     }
 }

@@ -12,7 +12,7 @@ extension ProcessTests {
             let cluster = try await Cluster.own()
             let server = cluster.server("n1")
             for number in [SIGUSR1, SIGUSR2, SIGHUP] { server.signal(number) }
-            try await eventually("the reload") { server.errors.contains("tokens are in force") }
+            try await eventually("the reload") { server.errors.contains("tokens are in effect") }
             server.signal(SIGTERM)
             #expect(try await server.finish().exitCode == 0)
         }
@@ -64,7 +64,7 @@ extension ProcessTests {
             try await cluster.set("k", "v", "--timeout", "3s")
             cluster.server("n1").signal(SIGTERM)
             let ended = try await cluster.server("n1").finish()
-            #expect(ended.exitCode == 2 && ended.errors.contains("error: the disk lacks records"), "\(ended)")
+            #expect(ended.exitCode == 2 && ended.errors.contains("error: the disk is missing records"), "\(ended)")
         }
 
         @Test func aFullNodeStartsAgainButNotWithLessMemory() async throws {

@@ -40,7 +40,7 @@ extension ProcessTests {
             let gather: [UInt8] = [2, 0] + withUnsafeBytes(of: GatherRequest.method.rawValue.littleEndian, Array.init)
             cluster.links[members[2]]?.state.withLock { $0.alter = { $0.dropFirst(4).starts(with: gather) ? [] : $0 } }
             cluster.server(members[0]).signal(SIGKILL)
-            try await eventually("the replica is dropped") { cluster.logs.contains("went on without this one") }
+            try await eventually("the replica is dropped") { cluster.logs.contains("continued without this node") }
             #expect(try await cluster.get("key", "--timeout", "20s").text == "value")
         }
 

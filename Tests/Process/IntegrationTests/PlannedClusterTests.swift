@@ -39,7 +39,7 @@ extension ProcessTests {
             try cluster.start("n1")
             try await eventually("n1 waits") { cluster.server("n1").errors.contains("waiting for shardkv init") }
             let words = ["init", "--registry", registry, "--nodes", "3", "--shards", "8"]
-            #expect(try await RunningProcess(words).finish().text.contains("begins when 3 nodes run"))
+            #expect(try await RunningProcess(words).finish().text.contains("starts when 3 nodes run"))
             for node in ["n2", "n3"] { try cluster.start(node) }
             try await waitForNodes("n1", "n2", "n3", in: cluster)
             #expect(try map(cluster).hashTags)
@@ -123,7 +123,7 @@ extension ProcessTests {
             // Only the recent events name the removed node.
             let present = status.text.components(separatedBy: "recent events")[0]
             #expect(status.exitCode == 0 && !present.contains("n3"), "\(status.text)")
-            #expect(status.errors.contains("is not the shard map in force"))
+            #expect(status.errors.contains("is not the current shard map"))
         }
 
         @Test func checkNamesTheShardsThatOneHostTakesAway() async throws {

@@ -57,7 +57,7 @@ extension ProcessTests {
             let recovery = try await secure.run("recover", "--shard", "1", "--without", "n2", "--yes", token: writer)
             #expect(recovery.errors.contains("kv.AdminService.Recover needs the permission administer"))
             let plain = try await shardkv("get", "color", "--url", secure.cluster.url)
-            #expect(plain.errors.contains("the server speaks TLS at this port"), "\(plain.errors)")
+            #expect(plain.errors.contains("the server requires TLS on this port"), "\(plain.errors)")
 
             // The second one is valid beside the first; a third ends the first.
             let second = try await secure.makeToken("web")
@@ -93,7 +93,7 @@ extension ProcessTests {
             }
             #expect(cluster.logs.contains("n1.key is open to all users (mode 644)"))
             let plain = try await RunningProcess(["status", "--shardmap", cluster.mapPath]).finish()
-            #expect(plain.text.contains("the server speaks TLS at this port") && plain.text.contains("refuses"))
+            #expect(plain.text.contains("the server requires TLS on this port") && plain.text.contains("refuses"))
             #expect(!plain.text.contains("start") && plain.errors.contains("--tls-ca"), "\(plain.text)")
         }
 
@@ -191,11 +191,13 @@ extension ProcessTests {
                 try cluster.start("n1", options: options)
                 let result = try await cluster.server("n1").finish()
                 #expect(result.exitCode == 2)
-                #expect(result.errors.contains("other machines reach 0.0.0.0") && result.errors.contains("--insecure"))
+                #expect(
+                    result.errors.contains("other machines can reach 0.0.0.0") && result.errors.contains("--insecure")
+                )
             }
             let mixed = ["--tls-listen", "0.0.0.0:0", "--tls-ca", certificates.authority, "--tls-mode", "allow"]
             try cluster.start("n1", options: mixed + tls)
-            #expect(try await cluster.server("n1").finish().errors.contains("--tls-mode allow admits connections"))
+            #expect(try await cluster.server("n1").finish().errors.contains("--tls-mode allow accepts connections"))
             for options in [["--listen", "none"], ["--tls-ca", certificates.authority]] {
                 try cluster.start("n1", options: options)
                 #expect(try await cluster.server("n1").finish().errors.contains("needs --tls-certificate FILE"))

@@ -25,7 +25,7 @@ extension ProcessTests {
                 try await shardkv("server", "--shardmap", map, "--node", node, environment: cluster.environment)
             }
             let twice = try await start("n1", map: cluster.mapPath)
-            #expect(twice.exitCode != 0 && twice.errors.contains("n1 is running already"), "\(twice.errors)")
+            #expect(twice.exitCode != 0 && twice.errors.contains("n1 is already running"), "\(twice.errors)")
             let other = cluster.directory.appendingPathComponent("other.json").path
             let text = cluster.mapText([[1]]).replacingOccurrences(of: "\"n1\"", with: "\"a\"")
             try Data(text.utf8).write(to: URL(fileURLWithPath: other))
@@ -139,7 +139,7 @@ extension ProcessTests {
             try FileManager.default.copyItem(atPath: path, toPath: path + ".copy")
             let options = ["--registry", path + ".copy", "--listen", "127.0.0.1:\(try freePorts(1)[0])"]
             let second = try await cluster.launch("n1", options: options).finish()
-            #expect(second.exitCode != 0 && second.errors.contains("n1 is running already"), "\(second)")
+            #expect(second.exitCode != 0 && second.errors.contains("n1 is already running"), "\(second)")
         }
 
         @Test(.slow) func aSecretFromAFileStaysOutOfTheRegistry() async throws {

@@ -168,7 +168,9 @@ import Testing
         let put = #"{"key": "eA==", "value": "\#(Data(count: 300_000).base64EncodedString())"}"#
         try await eventually("etcd is full") { (try? await registry.call("/v3/kv/put", put)) == nil }
         let error = await #expect(throws: RegistryError.self) { try await server.registry().check() }
-        #expect(error?.message.hasPrefix("etcd takes no writes: etcdserver: mvcc: database space exceeded") == true)
+        #expect(
+            error?.message.hasPrefix("etcd is not accepting writes: etcdserver: mvcc: database space exceeded") == true
+        )
         #expect(try await registry.values() == ["a": "1"])
     }
 
@@ -255,7 +257,7 @@ import Testing
             try await registry.replace([change("map", 0, String(repeating: "x", count: 2_000_000))])
         }
         #expect(error?.isRetryable == false && error?.isInDoubt == false)
-        #expect(error?.message.hasSuffix("refuses: etcdserver: request is too large") == true)
+        #expect(error?.message.hasSuffix("refused the request: etcdserver: request is too large") == true)
     }
 
     @Test(arguments: [
@@ -270,6 +272,6 @@ import Testing
     ])
     func otherAddressesAreRefused(text: String) {
         let error = #expect(throws: RegistryError.self) { try EtcdAddress(text) }
-        #expect(error?.message.hasPrefix("\(text) is not an address of etcd; the form is etcd://HOST:PORT") == true)
+        #expect(error?.message.hasPrefix("\(text) is not a valid etcd address; expected etcd://HOST:PORT") == true)
     }
 }

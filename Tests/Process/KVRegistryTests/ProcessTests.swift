@@ -32,7 +32,7 @@ import Testing
         let error = await #expect(throws: RegistryError.self) { try await registry.begin(process: 2, node: "n1") }
         #expect(error?.reason == .nodeIsRunning)
         #expect(
-            error?.message.hasPrefix("node n1 is running already, as process \(one.identifier);") == true
+            error?.message.hasPrefix("node n1 is already running, as process \(one.identifier);") == true
         )
     }
 

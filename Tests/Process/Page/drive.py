@@ -105,7 +105,7 @@ def drive_real_cluster(browser: Browser, cluster: Cluster, shards: list[list[str
     note("All the time", "no key, and no request but to the admin port")
 
     cluster.kill("n1")
-    browser.wait_for("#connection", "does not answer this page")
+    browser.wait_for("#connection", "is not responding")
     browser.photograph(PICTURES / "5-stale")
     note("The dashboard's own node is killed", browser.texts("#connection .remedy")[0])
 
@@ -152,7 +152,7 @@ def drive_made_up_clusters(browser: Browser, page: bytes) -> None:
             )
             assert browser.evaluate("byId('shards').offsetHeight") <= 40 * node_count
             alarms = browser.texts(".tile:is(.warning, .critical) .answer")
-            assert alarms[1:] == (["100 %", "60 min old"] if make is made_up.broken else []), alarms
+            assert alarms[1:] == (["100%", "60 min old"] if make is made_up.broken else []), alarms
             assert browser.texts("#tolerance .member.critical") == (["kv-2 down"] if make is made_up.broken else [])
             browser.photograph(PICTURES / f"{node_count}-{make.__name__}")
         note(

@@ -59,10 +59,10 @@ class Incidents:
 
     def hang(self) -> str:
         self.cluster.send(signal.SIGSTOP, "n3")
-        self.browser.wait_for(".is-failover.ongoing", "n3: fell silent")
+        self.browser.wait_for(".is-failover.ongoing", "n3: stopped responding")
         self.cluster.send(signal.SIGCONT, "n3")
         return self.shown(
-            ".is-failover.over .text", "n3: fell silent", "8 shards failed over within", "stood still for"
+            ".is-failover.over .text", "n3: stopped responding", "8 shards failed over within", "stalled for"
         )
 
     def crash_loop(self) -> str:
@@ -92,7 +92,7 @@ class Incidents:
             for _ in range(12):
                 wire.socket.sendall(command("EVAL", "while true do end", "1", SECRET))
                 assert wire.read().startswith("-")
-        return self.shown(".is-slow_call .text", "EVAL in database 2 held up an event loop")
+        return self.shown(".is-slow_call .text", "EVAL in database 2 blocked an event loop")
 
     def shutdown(self) -> str:
         self.cluster.stop("n3")
@@ -122,9 +122,7 @@ class Incidents:
                 with suppress(AssertionError, OSError):
                     held.enter_context(Wire(self.cluster, "n2"))
             self.browser.wait_for("#nodes .connections .critical")
-            return self.shown(
-                ".is-connection_limit .text", f"n2: turned clients away at its limit of {MAX_CONNECTIONS}"
-            )
+            return self.shown(".is-connection_limit .text", f"n2: refused clients at its limit of {MAX_CONNECTIONS}")
 
     def late_backup(self) -> str:
         self.cluster.launch("backup", self.cluster.folder / "backups", "--follow", "--copy", "false")

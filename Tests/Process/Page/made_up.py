@@ -82,8 +82,10 @@ def broken(names: list[str], shard_count: int) -> dict[str, Any]:
     problem["summary"] = f"{name} does not answer, and {len(down['shards'])} shards lack a replica"
     problem["remedy"] = f"start it, or replace it: shardkv node replace {name} NEW --address HOST:PORT"
     registry = {"kind": "registry_fails", "severity": "critical", "nodes": names[:1], "shards": []}
-    registry["summary"] = f"{names[0]}: the registry fails, so no shard can change its nodes: etcd does not answer"
-    registry["remedy"] = "repair the registry or the network to it, and stop no node meanwhile"
+    registry["summary"] = (
+        f"{names[0]}: the registry is unavailable, so no shard can fail over or move: etcd does not answer"
+    )
+    registry["remedy"] = "repair the registry or the network to it, and do not stop any node until then"
     status |= {"ready": False, "problems": [problem, registry]}
     status["events"] = [
         event("failover", [name], "crashed or was killed; 48 shards failed over within 310 ms; out for 40 s", 0),

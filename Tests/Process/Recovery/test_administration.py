@@ -141,7 +141,7 @@ def test_a_change_of_the_nodes_notices_another_one() -> None:
 
         undone = begin_adding()
         log = cluster.folder / "n1.log"
-        eventually("n1 has read the file", lambda: "the new shard map is in force" in log.read_text())
+        eventually("n1 has read the file", lambda: "the new shard map is in effect" in log.read_text())
         cluster.map.write_text(first_map)
         assert undone.finish(60) == 2
         assert "another change has replaced" in undone.errors

@@ -25,7 +25,7 @@ def test_a_lone_survivor_hides_its_tail_from_all_but_a_stale_backup() -> None:
         eventually("it is alone", lambda: members_at(cluster, survivor) == [survivor])
 
         assert cluster.run("get", "committed", "--timeout", "20s") == "value"
-        with pytest.raises(HarnessError, match="they need 2 members"):
+        with pytest.raises(HarnessError, match="they need 2 in-sync replicas"):
             cluster.run("get", "in doubt", "--timeout", "5s")
         with pytest.raises(HarnessError, match="--stale"):
             cluster.run("backup", cluster.folder / "backup", "--give-up-after", "2s")

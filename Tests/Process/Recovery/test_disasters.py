@@ -44,7 +44,7 @@ def test_a_cluster_outlives_its_registry() -> None:
     """etcd, here with one member, comes back from a snapshot that is older than the restart of a node."""
     with Cluster(policy=SHARDS, etcd_members=1) as cluster, client_of(cluster) as client:
         assert cluster.etcd
-        with pytest.raises(HarnessError, match="is sound"):
+        with pytest.raises(HarnessError, match="is healthy"):
             cluster.run("registry", "rebuild", "--yes")
         cluster.etcd.take_snapshot()
         restart(cluster, "n3")
@@ -165,7 +165,7 @@ def test_snapshots_of_all_disks(has_etcd: bool) -> None:
         if not has_etcd:
             wait_until_listening(cluster, *ALL)
             eventually("the shards wait", lambda: cluster.problems("disks_missing"), 60)
-            assert "older than the registry knows" in cluster.problems("disk_damaged")[0]["summary"]
+            assert "older than the registry expects" in cluster.problems("disk_damaged")[0]["summary"]
             cluster.run("recover", "--without-disks", "--yes")
         cluster.wait_ready(90)
         assert fencing_token(cluster) > last

@@ -217,7 +217,7 @@ def test_a_cluster_keeps_its_kind(cluster: Cluster, kind: str) -> None:
     for level in ("durable", "logged", "memory"):
         with cluster.launch("settings", "--durability", level, "--timeout", "60s") as command:
             assert (command.finish() == 0) == (level == kind)
-            assert ("leave out --durability" in command.errors) == (level != kind)
+            assert ("omit --durability" in command.errors) == (level != kind)
 
 
 def test_a_node_without_data_may_be_the_first_to_restart(cluster: Cluster) -> None:

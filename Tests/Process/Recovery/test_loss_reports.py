@@ -40,7 +40,7 @@ def test_only_recover_accepts_a_loss_and_it_shows_the_choices_first() -> None:
         choices = cluster.run("recover")
         assert "shardkv recover --without n1\n" in choices
         assert "shardkv recover --without-disks\n" in choices
-        assert "if you give that up too: continues with the disk of n3" in choices
+        assert "if you continue without that too: continues with the disk of n3" in choices
         cluster.run("recover", "--without", "n1", "--yes")
         assert cluster.problems("records_lost") == []
         assert "the last writes are lost if its disk lagged" in cluster.run("recover", "--without-disks", "--yes")

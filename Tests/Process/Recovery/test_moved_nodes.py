@@ -46,10 +46,10 @@ def test_all_nodes_have_moved() -> None:
             addresses = [node.address for node in cluster.nodes.values()]
             stranger = other.nodes["n1"].address
 
-            with pytest.raises(HarnessError, match=r"nothing from n3.*add the present one to --url") as refusal:
+            with pytest.raises(HarnessError, match=r"no response from n3.*add the current address to --url") as refusal:
                 rebuild(cluster, addresses[:2])
             assert "--without" not in str(refusal.value)
-            with pytest.raises(HarnessError, match="n3 answers"):
+            with pytest.raises(HarnessError, match="n3 is responding"):
                 rebuild(cluster, addresses, "--without", "n3")
             with pytest.raises(HarnessError, match="different clusters"):
                 rebuild(cluster, [stranger, addresses[1]])

@@ -48,7 +48,7 @@ def test_a_node_that_returns_after_a_turnover_stops_no_write() -> None:
                 connection.call(kv.SetRequest(key=b"login-%d" % (number % 1000), value=bytes(number // 1000)))
                 if number % 20 == 0 and "n3" in members_at(cluster, "n1"):
                     break
-        assert "the old records make room" in cluster.nodes["n3"].process.errors
+        assert "the old records were discarded" in cluster.nodes["n3"].process.errors
         assert read_all(cluster, "n3", old + new) == [None] * len(old) + [SESSION] * len(new)
 
 

@@ -22,7 +22,7 @@ def test_an_overdue_failover_is_logged_and_shown() -> None:
         wait_settled(cluster)
         cluster.etcd.kill(*cluster.etcd.addresses)
         cluster.kill("n1")
-        eventually("n2 logs it", lambda: "the failover from n1 is overdue" in cluster.nodes["n2"].process.errors)
+        eventually("n2 logs it", lambda: "failover from n1 is taking longer" in cluster.nodes["n2"].process.errors)
         assert (["n1"], "critical") in [
             (each["nodes"], each["severity"]) for each in cluster.problems("failover_overdue")
         ]
@@ -65,7 +65,7 @@ def test_a_stuck_loop_fails_the_health_check_and_ends_its_node_but_a_pause_does_
         paused.process.send(signal.SIGCONT)
         time.sleep(2)
         assert health(paused) == 200
-        assert ["stood still" in node.process.errors for node in (stuck, paused)] == [True, False]
+        assert ["has been stalled" in node.process.errors for node in (stuck, paused)] == [True, False]
 
 
 @pytest.mark.waits
@@ -78,7 +78,7 @@ def test_a_loop_that_is_stuck_while_the_start_waits_is_noticed() -> None:
         eventually("the node waits for a rebuild", lambda: "the start waits" in node.process.errors)
         thread = stop_loop(node)
         try:
-            eventually("the node notices", lambda: "stood still" in node.process.errors)
+            eventually("the node notices", lambda: "has been stalled" in node.process.errors)
         finally:
             node.process.send(signal.SIGKILL)
             os.waitpid(thread, WAIT_FOR_THREADS)

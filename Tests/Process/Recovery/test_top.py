@@ -93,7 +93,7 @@ def test_a_limited_token_stays_with_its_keys_and_leaves_a_trace() -> None:
         assert cluster.credentials
         rotated = cluster.environment | {"SHARDKV_TOKEN": cluster.credentials.add_token("shop", "read,write")}
         for node in cluster.nodes.values():
-            eventually("the token counts", lambda: "tokens are in force" in node.process.errors)  # noqa: B023
+            eventually("the token counts", lambda: "tokens are in effect" in node.process.errors)  # noqa: B023
         assert call(cluster.program, "keys", "shop:", "--url", cluster.url, environment=rotated).split() == ["shop:1"]
         for words in (["keys"], ["get", "blog:secret"], ["contents", "1"], ["top"]):
             with pytest.raises(HarnessError, match="PERMISSION_DENIED"):

@@ -76,7 +76,7 @@ def test_the_plan_brakes_only_for_nodes_that_did_not_stop_cleanly(is_clean: bool
             cluster.stop(name) if is_clean else cluster.kill(name)
         plan = json.loads(cluster.run("plan", "--json"))
         assert plan["silent"] == ["n5", "n6"]
-        assert any("2 of 6 nodes are silent" in note for note in plan["notes"]) != is_clean, plan
+        assert any("2 of 6 nodes are not responding" in note for note in plan["notes"]) != is_clean, plan
 
 
 def test_a_node_that_can_get_no_shards_is_not_ready() -> None:
@@ -146,7 +146,7 @@ def test_nodes_that_stop_hand_over_what_would_fall_below_its_minimum() -> None:
         for path in ("/may-stop", "/may-stop?wait=1"):
             with pytest.raises(OSError, match="503"):
                 fetch(cluster.nodes["n2"].admin_url(path))
-        with pytest.raises(HarnessError, match=r"code 1:\nn2 must not stop now: .* since n1"):
+        with pytest.raises(HarnessError, match=r"code 1:\nn2 must not stop now: .* because n1"):
             cluster.run("node", "may-stop", "n2")
         for name in ("n2", "n3"):
             cluster.stop(name)

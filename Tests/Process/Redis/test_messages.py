@@ -138,7 +138,7 @@ def test_only_the_events_that_the_port_lacks_are_refused(cluster: Cluster) -> No
             "CONFIG SET notify-keyspace-events KEAn",
         ):
             wire.send(command)
-            assert "no events 'new' and 'keymiss'" in wire.read(), command
+            assert "does not support the events 'new' and 'keymiss'" in wire.read(), command
         assert wire.ask("SUBSCRIBE __keyevent@0__:evicted") == ["[subscribe __keyevent@0__:evicted :1]"]
 
 
@@ -239,6 +239,6 @@ def test_a_connection_has_a_limited_number_of_subscriptions() -> None:
     policy = {"shards": 2, "replicas": 1}
     with Cluster(1, redis=True, etcd_members=0, policy=policy) as single, Wire(single) as wire:
         wire.send(" ".join(["SUBSCRIBE", *map(str, range(20_001))]), "UNSUBSCRIBE")
-        assert "may have 20000 subscriptions" in read(wire, 20_001)[-1]
+        assert "may have at most 20000 subscriptions" in read(wire, 20_001)[-1]
         assert read(wire, 20_000)[-1].endswith(" :0]")
         assert wire.ask("SUBSCRIBE news") == ["[subscribe news :1]"]

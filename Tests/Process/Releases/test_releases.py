@@ -86,7 +86,10 @@ def test_a_cluster_at_format_5_is_refused_before_anything_is_written(registry: s
         before = state()
         cluster.start("n1")
         cluster.wait_for_exit("n1", codes=(2,))
-        assert "run release 0.3.0 on all nodes, and then its shardkv settings --upgrade-format" in node.process.errors
+        assert (
+            "run release 0.3.0 on all nodes, and then run that release's shardkv settings --upgrade-format"
+            in node.process.errors
+        )
         assert state() == before
 
 

@@ -57,7 +57,7 @@ extension Specification {
             let value = [UInt8](repeating: 1, count: valueBytes)
             for count in 0..<75 { try await client.set("key\(count % 25)", value) }
             await client.close()
-            #expect(!cluster.logs.contains("went on without"), "\(cluster.logs)")
+            #expect(!cluster.logs.contains("continued without this node"), "\(cluster.logs)")
         }
 
         @Test func soleSurvivorAcceptsWritesAndRestartedReplicaCatchesUp() async throws {
@@ -126,7 +126,7 @@ extension Specification {
                 try await group.waitForAll()
             }
             await client.close()
-            #expect(!cluster.logs.contains("went on without"), "\(cluster.logs)")
+            #expect(!cluster.logs.contains("continued without this node"), "\(cluster.logs)")
         }
     }
 }

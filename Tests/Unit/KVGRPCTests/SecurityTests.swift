@@ -62,7 +62,7 @@ struct SecurityTests {
         let server = try secureServer()
         let client = try HTTP2Probe(server.address)
         let answer = try client.get("here")
-        #expect(answer.status == "3" && answer.headers["grpc-message"]?.contains("speaks TLS") == true)
+        #expect(answer.status == "3" && answer.headers["grpc-message"]?.contains("requires TLS") == true)
         #expect(client.answer(to: client.send("/grpc.health.v1.Health/Check", [])).messages == [[8, 1]])
     }
 

@@ -31,10 +31,13 @@ struct AccessListTests {
         #expect(fault("web read") == "line 2: expected 3 fields, found 2: NAME PERMISSIONS SHA-256")
         #expect(
             fault("web all \(token.digest)")
-                == "line 2: unknown permission in the second word: use read, write, administer or backup"
+                == "line 2: unknown permission in the second field: use read, write, administer or backup"
         )
-        #expect(fault("web read \(token.text)") == "line 2: the third word is a token itself: write its SHA-256")
-        #expect(fault("web read abc").hasPrefix("line 2: the third word is neither"))
+        #expect(
+            fault("web read \(token.text)")
+                == "line 2: the third field is a plaintext token: replace it with the token's SHA-256"
+        )
+        #expect(fault("web read abc").hasPrefix("line 2: the third field is neither"))
         let three = (0..<3).map { _ in "web read \(AccessToken.random().digest)" }.joined(separator: "\n")
         #expect(fault(three) == "line 4: web has another token (limit 2): remove the oldest")
     }

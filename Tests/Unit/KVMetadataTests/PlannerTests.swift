@@ -204,7 +204,7 @@ import Testing
         func obstacles() throws -> String { try Removal(of: ["n1"], cluster.planner).obstacles.joined() }
         #expect(try obstacles() == "")
         cluster.measure(shardBytes: { _ in 1000 }, limitBytes: { _ in 50_000 })
-        #expect(try obstacles().contains("beyond 80 %"))
+        #expect(try obstacles().contains("beyond 80%"))
         cluster.planner.memory = nil
         cluster.set("n2", to: .silent)
         #expect(try obstacles().contains("shardkv node remove n2 n1"))

@@ -69,11 +69,11 @@ import Testing
             (ShardMapGenerator(nodes: 3, shards: 1, replicas: 2, maxReplicas: 1), "max-replicas: 1 is outside 2…3"),
             (
                 ShardMapGenerator(nodes: 2, shards: 1, replicas: 1, basePort: 65535),
-                "base-port: 2 ports from 65535 on do not fit into 1…65535"
+                "base-port: 2 ports starting at 65535 do not fit into 1…65535"
             ),
             (
                 ShardMapGenerator(nodes: 2, shards: 1, replicas: 1, basePort: .max),
-                "base-port: 2 ports from \(Int.max) on do not fit into 1…65535"
+                "base-port: 2 ports starting at \(Int.max) do not fit into 1…65535"
             ),
             (
                 ShardMapGenerator(nodes: 1, shards: 1, replicas: 1, address: ""),

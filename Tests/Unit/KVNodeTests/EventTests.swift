@@ -67,11 +67,11 @@ import Testing
     @Test func aNodeExplainsItsOwnSilence() {
         var scene = Scene()
         scene.failOver { $0.isSilent = true }
-        let start = "n2: fell silent; 256 shards failed over within 300 ms"
+        let start = "n2: stopped responding; 256 shards failed over within 300 ms"
         #expect(scene.lines() == ["\(start); out for 1.3 s"])
-        scene.note(NodeEvent(.stall, at: "n2", "stood still"))
+        scene.note(NodeEvent(.stall, at: "n2", "stalled"))
         scene.comeBack(after: 700, asNewProcess: false)
-        #expect(scene.lines() == ["\(start); stood still; was out for 2.0 s"])
+        #expect(scene.lines() == ["\(start); stalled; was out for 2.0 s"])
     }
 
     @Test func aStallReplacesEventsThatBlameTheNetwork() {
@@ -80,9 +80,9 @@ import Testing
         let start = scene.now
         scene.failOver { _ in }
         #expect(scene.lines().count == 2 && scene.lines()[0].contains("one of its links failed"))
-        scene.logs["n1"]?.note(NodeEvent(.stall, at: "n1", "stood still"), from: start, to: scene.now)
+        scene.logs["n1"]?.note(NodeEvent(.stall, at: "n1", "stalled"), from: start, to: scene.now)
         #expect(scene.lines()[0].hasPrefix("n2: was dropped while n1 stalled; 256 shards failed over"))
-        #expect(scene.lines().dropFirst() == ["n1: stood still"])
+        #expect(scene.lines().dropFirst() == ["n1: stalled"])
     }
 
     @Test func onlySustainedRefusalsAreAProblem() {

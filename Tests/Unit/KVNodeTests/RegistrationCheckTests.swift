@@ -27,7 +27,7 @@ import Testing
     @Test func runningServersObject() {
         #expect(objection("n2", of: "ours", revision: 5) == "none")
         #expect(objection("n1", of: "theirs", revision: 6) == "none")
-        #expect(objection("n1", of: "ours", revision: 5).contains("running already"))
+        #expect(objection("n1", of: "ours", revision: 5).contains("already running"))
         #expect(objection("n2", of: "ours", revision: 6).contains("has lost writes"))
     }
 

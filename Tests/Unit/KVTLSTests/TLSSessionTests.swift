@@ -101,14 +101,16 @@ struct TLSSessionTests {
         #expect(pair.shakeHands() == TLSPair.Outcome())
         #expect(SSL_SESSION_is_resumable(SSL_get_session(pair.client.session)) == 1)
         let error = #expect(throws: TLSError.self) { try pair.renegotiate() }
-        #expect(error?.description.hasPrefix("it begins a second handshake") == true)
+        #expect(error?.description.hasPrefix("the peer started a second handshake") == true)
     }
 
     @Test func keysMayChangeButNotAllTheTime() throws {
         let pair = try TLSPair(client: client(), server: server())
         #expect(pair.shakeHands() == TLSPair.Outcome())
         for _ in 0..<20 { #expect(try pair.sendWithKeyUpdates(count: 3) == [7, 7, 7]) }
-        #expect(throws: TLSError("it sends too many records without data")) { try pair.sendWithKeyUpdates(count: 100) }
+        #expect(throws: TLSError("the peer sent too many records without data")) {
+            try pair.sendWithKeyUpdates(count: 100)
+        }
     }
 
     /// Callers size their reads by `heldBytes`.
@@ -176,40 +178,43 @@ struct TLSSessionTests {
     func anotherServersCertificateIsRefused(name: String) throws {
         let outcome = try TLSPair(client: client(), server: server(), expectedName: name).shakeHands()
         #expect(outcome.client == "its certificate is not for \(name)")
-        #expect(outcome.server == "it refuses this side's certificate")
+        #expect(outcome.server == "the peer rejected the local certificate")
     }
 
     @Test func aCertificateOfAClientIsNoServers() throws {
         let outcome = try TLSPair(client: client(), server: server("web"), expectedName: "web").shakeHands()
-        #expect(outcome.client?.hasPrefix("its certificate is not for this role") == true)
-        #expect(outcome.server?.hasPrefix("it refuses this side's certificate") == true)
+        #expect(outcome.client?.hasPrefix("its certificate has the wrong extended key usage") == true)
+        #expect(outcome.server?.hasPrefix("the peer rejected the local certificate") == true)
     }
 
     @Test func expiredCertificatesAreRefused() throws {
         try ours.make(["old@127.0.0.1"], days: -1)
         let atClient = try TLSPair(client: client(), server: server("old"), expectedName: "old").shakeHands()
         #expect(atClient.client == "its certificate has expired")
-        #expect(atClient.server == "it refuses this side's certificate: expired")
+        #expect(atClient.server == "the peer rejected the local certificate: expired")
         let atServer = try TLSPair(client: client("old"), server: server()).shakeHands()
         #expect(atServer.server == "its certificate has expired")
-        #expect(atServer.client == "it refuses this side's certificate: expired")
+        #expect(atServer.client == "the peer rejected the local certificate: expired")
     }
 
     @Test func foreignCertificatesAreRefused() throws {
         let foreign = try TestCertificates(["n1@127.0.0.1", "web"])
         let atClient = try TLSPair(client: client(), server: server(of: foreign)).shakeHands()
         #expect(atClient.client == "its certificate is from an unknown CA")
-        #expect(atClient.server == "it refuses this side's certificate: unknown CA")
+        #expect(atClient.server == "the peer rejected the local certificate: unknown CA")
         let atServer = try TLSPair(client: client(of: foreign), server: server()).shakeHands()
         #expect(atServer.server == "its certificate is from an unknown CA")
-        #expect(atServer.client == "it refuses this side's certificate: unknown CA")
+        #expect(atServer.client == "the peer rejected the local certificate: unknown CA")
     }
 
     @Test func aCertificateIsDemandedWhereItHasTo() throws {
         let outcome = try TLSPair(client: client(nil), server: server()).shakeHands()
         #expect(
             outcome
-                == TLSPair.Outcome(client: "it requires a client certificate", server: "it presented no certificate")
+                == TLSPair.Outcome(
+                    client: "the peer requires a client certificate",
+                    server: "the peer presented no certificate"
+                )
         )
         let pair = try TLSPair(client: client(nil), server: server(needsCertificate: false))
         #expect(pair.shakeHands() == TLSPair.Outcome())
@@ -219,7 +224,7 @@ struct TLSSessionTests {
     @Test func whatIsNoTLSIsTold() throws {
         var session = TLSSession(try server())
         let preface = Array("ShardKV".utf8) + [1]
-        #expect(throws: TLSError("it does not speak TLS")) {
+        #expect(throws: TLSError("the peer does not use TLS")) {
             let room = UnsafeMutableRawBufferPointer.allocate(byteCount: 100, alignment: 1)
             defer { room.deallocate() }
             try preface.withUnsafeBytes { _ = try session.decrypt($0, into: room, answer: CipherBuffer()) }

@@ -58,6 +58,6 @@ import Testing
         var cluster = try ObservedCluster(nodes: 3)
         cluster.silence("n2", hasEnded: true)
         cluster.wait("n1", for: ["n2"])
-        #expect(cluster.lines.last == "shard 1: n1 waits for n2: start n2")
+        #expect(cluster.lines.last == "shard 1: n1 is waiting for n2: start n2")
     }
 }

@@ -105,9 +105,10 @@ import Testing
         )
         #expect(
             StatusReport(status).text == """
-                ! n2 does not answer, and 1 shard lacks a replica: check its machine and the network to it; \
-                if it is gone for good, replace it: shardkv node replace n2 NEW --address HOST:PORT
-                ! n1: the newest shard map is refused: no nodes: correct it; shardkv shardmap check FILE lists its faults
+                ! n2 does not answer, and 1 shard lacks a replica: check the node's host and network; \
+                if the node is permanently lost, replace it: shardkv node replace n2 NEW --address HOST:PORT
+                ! n1: the newest shard map is refused: no nodes: correct the map; \
+                shardkv shardmap check FILE lists its errors
                 survives nothing: one more failure can cause an outage
 
                 NODE  ADDRESS         ZONE  VERSION  STATE        SHARDS  KEYS  MEMORY   EPOCH  MOVES

@@ -10,7 +10,7 @@ import Testing
 /// For each fault of the network, the first line names the faulty node or both ends of the broken link, and no line
 /// advises anything against a healthy node.
 @Suite struct NetworkProblemTests {
-    private let waits = "shard 1: n1 waits for n2 and n3: check the network between them"
+    private let waits = "shard 1: n1 is waiting for n2 and n3: check the network between them"
 
     @Test func theManualListsAllKindsInTheirOrder() throws {
         let text = try Repository.text(of: "docs/guides/monitor.md")
@@ -49,28 +49,30 @@ import Testing
     @Test func aNodeCannotDialOut() throws {
         var cluster = try ObservedCluster(nodes: 3)
         cluster.block(["n3"], to: ["n1", "n2"])
-        #expect(cluster.lines == ["n3 does not reach n1 and n2: check the network and the firewall of n3"])
+        #expect(cluster.lines == ["n3 cannot reach n1 and n2: check the network and the firewall of n3"])
     }
 
     @Test(arguments: [true, false]) func aNodeCannotBeDialled(answersTheCommand: Bool) throws {
         var cluster = try ObservedCluster(nodes: 3)
         cluster.block(["n1", "n3"], to: ["n2"])
         if !answersTheCommand { cluster.statuses["n2"] = nil }
-        #expect(cluster.lines == ["n2 runs, but n1 and n3 do not reach it: check the network and the firewall of n2"])
+        #expect(
+            cluster.lines == ["n2 is running, but n1 and n3 cannot reach it: check the network and the firewall of n2"]
+        )
     }
 
     @Test func oneLinkIsCutOneWay() throws {
         for (caller, target) in [("n1", "n2"), ("n3", "n1")] {
             var cluster = try ObservedCluster(nodes: 3)
             cluster.block([caller], to: [target])
-            #expect(cluster.lines == ["\(caller) does not reach \(target): check the network between them"])
+            #expect(cluster.lines == ["\(caller) cannot reach \(target): check the network between them"])
         }
     }
 
     @Test func oneNodeIsTheBridgeBetweenTheOthers() throws {
         var three = try ObservedCluster(nodes: 3)
         three.cut(["n1"], from: ["n3"])
-        #expect(three.lines == ["n1 and n3 do not reach each other: check the network between them"])
+        #expect(three.lines == ["n1 and n3 cannot reach each other: check the network between them"])
         var five = try ObservedCluster(nodes: 5)
         five.cut(["n1", "n2"], from: ["n4", "n5"])
         #expect(five.lines == ["n1", "n2"].map { "\($0) is cut off from n4 and n5: check the network between them" })
@@ -129,7 +131,9 @@ import Testing
         var cluster = try ObservedCluster(nodes: 3)
         cluster.silence("n2")
         #expect(
-            cluster.lines == ["\(summary): check its machine and the network to it; if it is gone for good, \(replace)"]
+            cluster.lines == [
+                "\(summary): check the node's host and network; if the node is permanently lost, \(replace)"
+            ]
         )
         cluster.silence("n2", hasEnded: true)
         #expect(cluster.lines == ["\(summary): start it, or \(replace)"])
@@ -144,14 +148,14 @@ import Testing
         }
         let (ended, silent) = (try lines(hasEnded: true), try lines(hasEnded: false))
         #expect(ended == ["n2 has exited, or its port refuses connections: start it, or see shardkv status"])
-        #expect(silent == ["n1 does not reach n2: check the network between them"])
+        #expect(silent == ["n1 cannot reach n2: check the network between them"])
     }
 
     @Test func onlyTheCommandDoesNotReachANode() throws {
         var cluster = try ObservedCluster(nodes: 3)
         cluster.statuses["n3"] = nil
         #expect(cluster.status.problems.map(\.kind) == [.hiddenFromCaller] && cluster.status.isContradictory)
-        #expect(cluster.status.objection(toRecovering: 1, without: "n3") == "n3 runs: n1 hears from it")
+        #expect(cluster.status.objection(toRecovering: 1, without: "n3") == "n3 is running: n1 hears from it")
     }
 
     @Test func theCommandIsCutOffTogetherWithOneNode() throws {
@@ -169,7 +173,7 @@ import Testing
         func isAdvised() -> Bool { cluster.lines.contains { $0.contains("shardkv recover") } }
         #expect(!isAdvised(), "n3 serves the shard")
         #expect(cluster.status.objection(toRecovering: 1, without: "n2") == "shard 1 is served by n3")
-        #expect(cluster.status.objection(toRecovering: 1, without: "n3") == "n3 is running and answers")
+        #expect(cluster.status.objection(toRecovering: 1, without: "n3") == "n3 is running and responding")
         cluster.silence("n3")
         #expect(!isAdvised(), "n3 may serve the shard")
         cluster.silence("n3", hasEnded: true)

@@ -31,6 +31,6 @@ import Testing
         cluster.setMembers(["n1", "n2", "n3"])
         #expect(StopVerdict(node: "n1", in: cluster.status).text == "n1 may stop\n")
         cluster.statuses["n2"]?.isDraining = true
-        #expect(StopVerdict(node: "n1", in: cluster.status).text.hasSuffix("since n2 cannot stand in yet\n"))
+        #expect(StopVerdict(node: "n1", in: cluster.status).text.hasSuffix("because n2 cannot take over yet\n"))
     }
 }

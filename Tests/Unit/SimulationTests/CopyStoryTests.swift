@@ -153,7 +153,7 @@ import Testing
         let said = ["n2", "n3"].map { cluster.recover(1, without: "n1", on: $0) }
         #expect(cluster.run(atMost: 10_000) { Set(story.members) == ["n2", "n3"] }, story.log)
         for key in ["first", "second"] { #expect(cluster.get(key, on: "n2") == (rule == nil ? "value" : "nothing")) }
-        #expect(said[0].contains(rule == nil ? "copy of n3, which has every acknowledged write" : "begins EMPTY"))
+        #expect(said[0].contains(rule == nil ? "copy of n3, which has every acknowledged write" : "restarts EMPTY"))
     }
 
     /// S4: a write comes when two replicas are dropped, and then the third machine is lost.
@@ -255,7 +255,7 @@ import Testing
         cluster.run(milliseconds: 2000)
         cluster.publish(try makeMap([["n2"]]))
         cluster.run(milliseconds: 3000)
-        #expect(cluster.recover(1, without: "n1", on: "n2").contains("begins EMPTY"), story.log)
+        #expect(cluster.recover(1, without: "n1", on: "n2").contains("restarts EMPTY"), story.log)
         #expect(cluster.run(atMost: 10_000) { cluster.processes["n2"]?.node.state(of: 1) == .serving }, story.log)
         cluster.flushesUnasked = true
         cluster.run(milliseconds: 100)
@@ -298,7 +298,7 @@ import Testing
     @Test func aCopyThatWasQuarantinedStaysUntilItHasCaughtUp() throws {
         let story = try startWithoutVolumes(without: nil)
         let cluster = story.cluster
-        #expect(cluster.recover(1, without: "", on: "n1").contains("begins EMPTY"))
+        #expect(cluster.recover(1, without: "", on: "n1").contains("restarts EMPTY"))
         settle(story)
         story.hold(.getShardContents)
         cluster.crash("n1")
@@ -320,7 +320,7 @@ import Testing
     @Test(arguments: [nil, Ablation.quarantine]) func aVolumeThatWasGivenUpIsQuarantined(without rule: Ablation?) throws
     {
         let story = try startWithoutVolumes(without: rule)
-        #expect(story.cluster.recover(1, without: "", on: "n1").contains("begins EMPTY"))
+        #expect(story.cluster.recover(1, without: "", on: "n1").contains("restarts EMPTY"))
         settle(story)
         for _ in 1...2 { mountInTurn(story) }
         #expect(story.cluster.get("key", on: "n1") == "nothing")
@@ -377,7 +377,7 @@ import Testing
         cluster.run(milliseconds: 5000)
         #expect(cluster.processes["n1"]?.node.status(now: .zero).shards.first?.awaited == ["n2"], story.log)
         #expect(cluster.recover(1, without: "n2", on: "n1").contains("the missing disk of n1"), story.log)
-        #expect(cluster.recover(1, without: "", on: "n1").contains("what it lacks is lost"), story.log)
+        #expect(cluster.recover(1, without: "", on: "n1").contains("the missing records are lost"), story.log)
         cluster.run(milliseconds: 2000)
         #expect(cluster.set("key", "new", on: "n1") == "done", story.log)
         #expect(cluster.view(of: 1)?.loss?.kind == .inconsistentCopy)

@@ -48,7 +48,7 @@ import Testing
         cluster.run(milliseconds: 9000)
         #expect(cluster.map == first)
         let notes = cluster.processes.values.flatMap(\.node.problems).filter { $0.kind == .plannerWaits }
-        #expect(notes.map(\.summary) == ["the planner replaces \(dead) after 10 s of silence"])
+        #expect(notes.map(\.summary) == ["the planner replaces \(dead) after 10 s without a response"])
         #expect(cluster.bringPlannerToRest() == [])
         let map = try #require(cluster.map)
         for name in map.members(of: map.shard(ofKey: Array("k".utf8))) { #expect(cluster.get("k", on: name) == "v") }

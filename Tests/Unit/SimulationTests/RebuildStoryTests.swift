@@ -47,7 +47,7 @@ import Testing
     @Test func aSoundRegistryIsNotRebuilt() throws {
         let story = try story()
         let view = story.view
-        #expect(rebuild(story).contains("is sound") && story.view == view)
+        #expect(rebuild(story).contains("is healthy") && story.view == view)
     }
 
     @Test(arguments: [false, true]) func runningNodesGoOnAndFailOver(hasBackup: Bool) throws {
@@ -122,7 +122,7 @@ import Testing
         cluster.loseRegistry()
         cluster.crash("n1", isDark: true)
         #expect(rebuild(story).contains("add --without n1"))
-        #expect(rebuild(story, without: ["n1", "n2"]).contains("n2 answers"))
+        #expect(rebuild(story, without: ["n1", "n2"]).contains("n2 is responding"))
         #expect(rebuild(story, without: ["n1"]) == "done", story.log)
         story.waitForMembers(["n2", "n3"])
         #expect(cluster.get("key", on: "n2") == "old" && cluster.view(of: 1)?.loss == nil)
@@ -165,7 +165,7 @@ import Testing
             cluster.start(name)
         }
         cluster.run(milliseconds: 500)
-        #expect(rebuild(story).hasSuffix("give that disk up, and add --without n1 --without n2"), story.log)
+        #expect(rebuild(story).hasSuffix("abandon that disk, and add --without n1 --without n2"), story.log)
         if areDisksLost {
             #expect(rebuild(story, without: names) == "doubtful", story.log)
         } else {

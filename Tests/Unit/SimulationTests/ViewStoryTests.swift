@@ -153,14 +153,16 @@ import Testing
         }
         for process in cluster.processes.values {
             let problems = process.node.problems.map(\.text)
-            #expect(problems.count == 1 && problems[0].hasPrefix("shard 1: began empty, since n1 and n2 lost"))
+            #expect(problems.count == 1 && problems[0].hasPrefix("shard 1: restarted empty, because n1 and n2 lost"))
         }
     }
 
     private func isRefused(_ cluster: SimulatedCluster) -> Bool {
         let problems = cluster.processes["n1"]?.node.problems.map(\.text) ?? []
         return cluster.set("key", "refused", on: "n1") != "done"
-            && problems.contains { $0.hasPrefix("shard 1: writes are refused, since they need 2 members, not 1") }
+            && problems.contains {
+                $0.hasPrefix("shard 1: writes are refused, because they need 2 in-sync replicas, and the shard has 1")
+            }
     }
 
     @Test func aShardOfThreeNodesNeedsTwoMembersForWrites() throws {

@@ -177,7 +177,7 @@ static void check_late(channel *self, int64_t now_ms) {
 static void verify(channel *self, const Kv__Hello *hello) {
     bool is_other = self->cluster[0] != 0 && strncmp(self->cluster, hello->cluster, sizeof(self->cluster) - 1) != 0;
     if (is_other && (self->is_lasting || hello->lineage != self->lineage)) {
-        fail(self, "the node is of another cluster; if the cluster was rebuilt, open a new client");
+        fail(self, "the node belongs to another cluster; if the cluster was rebuilt, open a new client");
     } else {
         snprintf(self->cluster, sizeof(self->cluster), "%s", hello->cluster);
         self->lineage = hello->lineage;

@@ -165,7 +165,7 @@ static shardkv_status examine(unsigned method, const ProtobufCMessage *request) 
     static const struct {
         const char *method, *remedy;
     } unsupported[] = {
-        {"WatchStream", "WatchStream is only at the gRPC port: repeat Watch with each answer's cursor"},
+        {"WatchStream", "WatchStream is available only on the gRPC port: repeat Watch with each response's cursor"},
         {"Replicate", "Replicate is for clients that connect to every replica: send the write itself"},
         {"Authenticate", "the client authenticates each connection: give the token to shardkv_open"},
     };

@@ -115,10 +115,10 @@ static shardkv_status examine(const session *self, const ProtobufCMessage *reque
     *length = protobuf_c_message_get_packed_size(request);
     if (*length > session_request_limit(self)) {
         return (shardkv_status){SHARDKV_RESOURCE_EXHAUSTED, SHARDKV_REASON_TOO_LARGE,
-                                .message = "the request is longer than the server takes"};
+                                .message = "the request exceeds the server's size limit"};
     }
     if (self->calls.all.count >= SHARDKV_MAX_CALLS || self->out.byte_count + *length > SHARDKV_MAX_QUEUED_BYTES) {
-        return (shardkv_status){SHARDKV_RESOURCE_EXHAUSTED, .message = "too much waits on this connection already"};
+        return (shardkv_status){SHARDKV_RESOURCE_EXHAUSTED, .message = "this connection's request queue is full"};
     }
     return (shardkv_status){SHARDKV_OK, .message = ""};
 }

@@ -120,7 +120,7 @@ static void receive_response(session *self, const frame_header *header, const ui
         if (response == NULL) {
             status.code = SHARDKV_INTERNAL;
             status.reason = SHARDKV_REASON_INDETERMINATE;
-            status.message = "the response does not decode";
+            status.message = "the response cannot be decoded";
         }
     } else {
         error = (Kv__Error *)decode(&kv__error__descriptor, payload, header->length);
@@ -134,7 +134,7 @@ static void receive_response(session *self, const frame_header *header, const ui
 static void receive_ping(session *self, const frame_header *header) {
     if (header->flags & FRAME_FLAG_ACKNOWLEDGEMENT || self->phase != SESSION_OPEN) return;
     if (++self->ping_count > MAX_PINGS) {
-        session_end(self, SHARDKV_UNAVAILABLE, "the server sends PINGs and takes no answers");
+        session_end(self, SHARDKV_UNAVAILABLE, "the server sends PINGs but does not read the responses");
         return;
     }
     session_append_notice(self, FRAME_PING, FRAME_FLAG_ACKNOWLEDGEMENT, header->request_id);

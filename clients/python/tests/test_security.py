@@ -67,7 +67,7 @@ def test_a_server_of_another_authority_is_refused(secure: Cluster, credentials: 
     with misled, pytest.raises(ShardKVError, match="its certificate is from an unknown CA"):
         misled.get("color")
     plain = connect(secure, None, credentials.token)
-    with plain, pytest.raises(ShardKVError, match="the server speaks TLS at this port"):
+    with plain, pytest.raises(ShardKVError, match="the server requires TLS on this port"):
         plain.get("color")
 
 
@@ -78,7 +78,7 @@ def test_a_foreign_certificate_of_the_client_is_named(
     context = credentials.context()
     context.load_cert_chain(tmp_path / "others" / "ops.pem", tmp_path / "others" / "ops.key")
     foreign = connect(secure, context, None)
-    with foreign, pytest.raises(ShardKVError, match="it refuses this side's certificate: unknown CA"):
+    with foreign, pytest.raises(ShardKVError, match="the peer rejected the local certificate: unknown CA"):
         foreign.get("color")
 
 
@@ -102,7 +102,7 @@ def test_arguments_win_over_variables(
         monkeypatch.setenv(name, value)
     with Client(options=patient()) as client:
         client.set("color", "green")
-    for options, error in ((patient(tls=False), "speaks TLS"), (patient(token=""), "no token")):
+    for options, error in ((patient(tls=False), "requires TLS"), (patient(token=""), "no token")):
         with Client(options=options) as client, pytest.raises(ShardKVError, match=error):
             client.get("color")
     for name, error in (

@@ -67,7 +67,7 @@ package struct Admin {
             behind = status.nodes.filter { $0.status?.settings?.revision ?? 0 < revision }.map(\.name)
             if behind.isEmpty { return }
             guard clock.now < deadline else {
-                return note("note: not yet in force on \(behind.listed): see shardkv status")
+                return note("note: not yet in effect on \(behind.listed): see shardkv status")
             }
             try? await clock.sleep(for: .milliseconds(50))
         }

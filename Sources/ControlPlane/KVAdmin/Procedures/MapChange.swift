@@ -40,7 +40,7 @@ package struct MapChange {
     /// Throws if another shard map has come into force since the preview.
     package func requireCurrent() async throws(AdminFailure) {
         guard try Self.map(in: await admin.call(GetPolicyRequest())) == current else {
-            throw AdminFailure("nothing was changed: the shard map has changed meanwhile; run the command again")
+            throw AdminFailure("nothing was changed: the shard map was modified concurrently; run the command again")
         }
     }
 
@@ -85,7 +85,7 @@ package struct MapChange {
                 obstacles = ["replicas are left on \(staying.listed)"]
             }
             if timeout.isOver(progress: status.copyProgress, now: admin.clock.now) {
-                throw AdminFailure("no progress for --wait: \(obstacles.joined(separator: "; "))")
+                throw AdminFailure("no progress within the --wait timeout: \(obstacles.joined(separator: "; "))")
             }
             for fault in faults.news(in: status, now: admin.clock.now) { admin.note(fault.onOneLine) }
             observed(status)
@@ -117,7 +117,7 @@ package struct MapChange {
     /// Returns why the cluster is not ready with `map`, or nothing if it is.
     private static func obstacles(to map: ShardMap, in status: ClusterStatus) -> [String] {
         guard let epoch = status.statuses.map(\.mapEpoch).max() else { return ["no server answers"] }
-        guard status.map.hasSameContent(as: map) else { return ["the new shard map is not in force yet"] }
+        guard status.map.hasSameContent(as: map) else { return ["the new shard map is not in effect yet"] }
         let late = status.statuses.filter { $0.mapEpoch < epoch }
         return late.isEmpty ? status.obstacles : late.map { "\($0.node) has not seen the new shard map yet" }
     }

@@ -37,7 +37,7 @@ package struct NodeRemoval {
         }
         guard removal.refusal.isEmpty else { throw AdminFailure(removal.refusal) }
         guard removal.obstacles.isEmpty else {
-            throw AdminFailure("nothing was changed, since \(removal.obstacles.joined(separator: "; "))")
+            throw AdminFailure("nothing was changed, because \(removal.obstacles.joined(separator: "; "))")
         }
         try await admin.call(ChangePolicyRequest(remove: names))
         if wait > .zero { try await waitUntilGone() }
@@ -71,7 +71,9 @@ package struct NodeRemoval {
             let isLast = admin.clock.now >= deadline || Task.isCancelled
             do throws(AdminFailure) {
                 let plan = try await admin.plan(without: names)
-                guard let removal = plan.removal else { throw AdminFailure("the node's plan lacks the removal") }
+                guard let removal = plan.removal else {
+                    throw AdminFailure("the node's plan does not include the removal")
+                }
                 let isClear = removal.obstacles.isEmpty && removal.lastCopies.isEmpty
                 if isClear || isLast || !removal.refusal.isEmpty { return (plan, removal) }
             } catch { if isLast || !error.isTransient { throw error } }
@@ -88,13 +90,13 @@ package struct NodeRemoval {
             let silent = names.filter { plan.silent.contains($0) || !plan.nodes.contains($0) }
             guard removal.lastCopies.isEmpty || silent.isEmpty else {
                 throw AdminFailure(
-                    "the removal is in force, but \(silent.listed) may have the last copy of "
-                        + "\(removal.lastCopies.listedShards): start \(silent.listed), or if that copy is gone for "
-                        + "good, run shardkv recover --without \(silent[0])"
+                    "the removal is in effect, but \(silent.listed) may have the last copy of "
+                        + "\(removal.lastCopies.listedShards): start \(silent.listed), or if that copy is permanently "
+                        + "lost, run shardkv recover --without \(silent[0])"
                 )
             }
             guard removal.obstacles.isEmpty else {
-                throw AdminFailure("the removal is in force, but \(removal.obstacles.joined(separator: "; "))")
+                throw AdminFailure("the removal is in effect, but \(removal.obstacles.joined(separator: "; "))")
             }
             if removal.lastCopies.isEmpty, !names.contains(where: plan.nodes.contains) { return }
             let progress = CopyProgress(epoch: plan.mapEpoch, served: plan.servingReplicas, bytes: plan.copiedBytes)
@@ -105,7 +107,7 @@ package struct NodeRemoval {
             let lines = ["\(left) replica\(left == 1 ? " is" : "s are") left on \(names.listed)"] + notes
             if isOver {
                 throw AdminFailure(
-                    "no progress for --wait; the removal continues: \(lines.joined(separator: "; "))"
+                    "no progress within the --wait timeout; the removal continues: \(lines.joined(separator: "; "))"
                 )
             }
             for line in lines where !told.contains(line) { admin.note(line) }

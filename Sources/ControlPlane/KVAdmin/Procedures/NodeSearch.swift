@@ -67,7 +67,7 @@ package struct NodeSearch {
         guard let known = servers.first(where: { $0.name == server.name }) else { return servers.append(server) }
         guard known.hello.process == server.hello.process else {
             throw AdminFailure(
-                "nothing was changed: \(server.name) runs twice, at \(known.address) and at \(server.address). "
+                "nothing was changed: \(server.name) is running twice, at \(known.address) and at \(server.address). "
                     + "Stop the one with the older disk"
             )
         }
@@ -79,14 +79,16 @@ package struct NodeSearch {
             .map { (servers: $0, count: Set($0.map(\.name)).count) }.sorted { $0.count > $1.count }
         guard let first = clusters.first else {
             throw AdminFailure(
-                "no node answers: give --url the nodes' present addresses (\(failures.joined(separator: "; ")))",
+                "no node answers: set --url to the nodes' current addresses (\(failures.joined(separator: "; ")))",
                 code: .unavailable,
                 isTransient: true
             )
         }
         if let second = clusters.dropFirst().first, second.count == first.count {
             let addresses = [first, second].map { "\($0.servers[0].address)" }.sorted()
-            throw AdminFailure("\(addresses.listed) belong to different clusters: give --url the addresses of only one")
+            throw AdminFailure(
+                "\(addresses.listed) belong to different clusters: set --url to the addresses of only one cluster"
+            )
         }
         return first.servers[0].hello.cluster
     }

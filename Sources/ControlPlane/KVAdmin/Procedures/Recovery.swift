@@ -93,7 +93,7 @@ package struct Recovery {
             }
             steps.append(step)
         }
-        if steps.isEmpty { throw AdminFailure("no node says that a shard waits for \(loss): see shardkv status") }
+        if steps.isEmpty { throw AdminFailure("no node reports that a shard waits for \(loss): see shardkv status") }
         return steps
     }
 

@@ -48,12 +48,12 @@ package struct Bootstrap {
         var headline = ""
         let written = try await StoredPolicy(service.registry).replace { record throws(RPCError) in
             if let kept = record.policy, record.map != nil {
-                headline = "the cluster exists, and nothing was changed; shardkv policy changes it"
+                headline = "the cluster exists, and nothing was changed; to change the cluster, use shardkv policy"
                 return kept
             }
             headline =
                 record.map == nil
-                ? "the cluster begins when \(nodeCount) node\(nodeCount == 1 ? " runs" : "s run")"
+                ? "the cluster starts when \(nodeCount) node\(nodeCount == 1 ? " runs" : "s run")"
                 : "the cluster is planned now"
             return try firstPolicy(in: record, at: service.clock.wall)
         }
@@ -64,7 +64,10 @@ package struct Bootstrap {
     private func firstPolicy(in record: ClusterRecord, at wall: WallTime) throws(RPCError) -> ClusterPolicy {
         let count = record.identity?.shardCount ?? shardCount ?? ClusterPolicy.defaultShardCount
         if let shardCount, shardCount != count {
-            throw RPCError(.invalidArgument, "the cluster has \(count) shards, which never changes: leave out --shards")
+            throw RPCError(
+                .invalidArgument,
+                "the cluster has \(count) shards, and that number cannot be changed: omit --shards"
+            )
         }
         let replicas = min(nodeCount, ClusterPolicy.defaultReplicas)
         let fresh = ClusterPolicy(nodeCount: nodeCount, shardCount: count, replicas: replicas)

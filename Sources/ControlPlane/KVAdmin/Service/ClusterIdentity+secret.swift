@@ -28,7 +28,7 @@ extension ClusterIdentity {
         case (nil, true): fault = "has its secret in a file: add --cluster-secret-file FILE"
         case (_?, false):
             fault =
-                "keeps its secret in the registry: leave --cluster-secret-file out, or restore a backup into a new one"
+                "keeps its secret in the registry: omit --cluster-secret-file, or restore a backup into a new cluster"
         }
         throw RegistryError(.unusable, "cluster \(name) \(fault)")
     }

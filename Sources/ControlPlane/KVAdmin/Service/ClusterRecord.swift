@@ -89,8 +89,8 @@ extension Registry {
     func unreadable(_ entry: RegistryEntry, _ reason: String) -> RegistryError {
         RegistryError(
             .unusable,
-            "the entry \(entry.key) of \(location) is damaged, or of a newer release: \(reason); upgrade, or put its "
-                + "last good value back"
+            "the entry \(entry.key) of \(location) is damaged, or was written by a newer release: \(reason); upgrade, "
+                + "or restore the last valid value"
         )
     }
 }

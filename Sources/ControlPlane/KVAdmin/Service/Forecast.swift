@@ -33,7 +33,7 @@ struct Forecast {
         var answer = GetPlanResponse(isPlanned: record.isPlanned, nodes: record.nodeNames)
         if let map = record.map {
             do throws(ShardMapError) { try fill(&answer, planner(policy, map), without: request.without) } catch {
-                throw RPCError(.failedPrecondition, "the planner finds no valid shard map: \(error.summary)")
+                throw RPCError(.failedPrecondition, "the planner cannot find a valid shard map: \(error.summary)")
             }
         } else {
             answer.awaitedNodes = policy.nodeCount
@@ -96,7 +96,7 @@ struct Forecast {
         var plan = try planner.plan()
         let moves = (plan.moves + exchange(&plan.laterMoves, with: [])).sorted { $0.shard < $1.shard }
         answer.moves = moves.map { ReplicaMove(shard: $0.shard, source: $0.from ?? "", target: $0.to ?? "") }
-        answer.summary = moves.isEmpty ? "no replica is to move" : Plan.summary(of: moves)
+        answer.summary = moves.isEmpty ? "no replica needs to move" : Plan.summary(of: moves)
         answer.notes = waits + Problem.of(plan, planner.policy).map(\.text).filter { !waits.contains($0) }
     }
 }

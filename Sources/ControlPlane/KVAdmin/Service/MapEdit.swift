@@ -29,7 +29,12 @@ struct MapEdit {
             let faults = ShardMap.checkSuccession(of: current, by: next)
             if !faults.isEmpty { throw ShardMapError(faults: faults) }
             try requireOwnAddresses(in: next)
-        } catch { throw RPCError(.failedPrecondition, "the shard map in force can't be changed so: \(error.summary)") }
+        } catch {
+            throw RPCError(
+                .failedPrecondition,
+                "this change cannot be applied to the current shard map: \(error.summary)"
+            )
+        }
         if !change.isDryRun, !next.hasSameContent(as: current) { try await publish(next, with: publisher) }
         return PolicyReport(shardMap: next.json())
     }

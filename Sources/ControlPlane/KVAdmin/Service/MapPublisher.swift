@@ -58,7 +58,7 @@ package struct MapPublisher: Sendable {
                     throw registry.unreadable(entry, "it is not a shard map")
                 }
                 if map.hasSameContent(as: current) { return .inForce }
-                if let base, base != current { return .refused("another map has just come into force: try again") }
+                if let base, base != current { return .refused("another map has just taken effect: try again") }
                 if let outcome = Self.evaluate(
                     map,
                     after: current,
@@ -92,11 +92,12 @@ package struct MapPublisher: Sendable {
     private static func evaluate(_ map: ShardMap, by routing: KeyRouting) -> Outcome? {
         if map.hashTags != routing.hashTags {
             let state = "hashTags is \(map.hashTags), and the cluster was bootstrapped with \(routing.hashTags)"
-            return .refused("\(state), which never changes: restore a backup into a new cluster")
+            return .refused("\(state), which cannot be changed: restore a backup into a new cluster")
         }
         if map.numShards != routing.shardCount {
             return .refused(
-                "numShards is \(map.numShards), and the cluster has \(routing.shardCount) shards, which never changes: write the data to a new cluster"
+                "numShards is \(map.numShards), and the cluster has \(routing.shardCount) shards, a number that "
+                    + "cannot be changed: write the data to a new cluster"
             )
         }
         return nil
@@ -110,8 +111,10 @@ package struct MapPublisher: Sendable {
         isChange: Bool
     ) -> Outcome? {
         if let number = map.epoch, let inForce = current.epoch, number <= inForce {
-            if map.hasSamePlacement(as: current) { return .isOld("its addresses differ from the map in force") }
-            if !isChange && number < inForce { return .isOld("its epoch is \(number); \(inForce) is in force") }
+            if map.hasSamePlacement(as: current) { return .isOld("its addresses differ from the current map") }
+            if !isChange && number < inForce {
+                return .isOld("its epoch is \(number); the current epoch is \(inForce)")
+            }
             return .refused("epoch \(number) is not above \(inForce), the epoch of the map in force: raise it")
         }
         if !isChange && wasInForce && map.epoch == nil {

@@ -45,7 +45,7 @@ package struct AccessList: Sendable, Hashable {
 
     package static let maxTokensPerName = 2
     package static let cannotBeLimited =
-        "administer and backup affect all keys, so they cannot be limited to prefixes: use a token of its own"
+        "administer and backup affect all keys, so they cannot be limited to prefixes: use a separate token"
 
     private var tokens: [TokenDigest: Credential] = [:]
     private var certificates: [String: [Credential]] = [:]
@@ -79,20 +79,22 @@ package struct AccessList: Sendable, Hashable {
         func fault(_ what: String) -> Fault { Fault(description: "line \(number): \(what)") }
         guard words.count >= 3 else { throw fault("expected 3 fields, found \(words.count): NAME PERMISSIONS SHA-256") }
         guard let permissions = Permissions(words[1]) else {
-            throw fault("unknown permission in the second word: use read, write, administer or backup")
+            throw fault("unknown permission in the second field: use read, write, administer or backup")
         }
         // These error messages never quote the offending word, because it may be a token.
-        if AccessToken(words[2]) != nil { throw fault("the third word is a token itself: write its SHA-256") }
+        if AccessToken(words[2]) != nil {
+            throw fault("the third field is a plaintext token: replace it with the token's SHA-256")
+        }
         let prefixes = words.dropFirst(3).compactMap { $0.hasPrefix("prefix=") ? KeyPrefix($0.dropFirst(7)) : nil }
         guard prefixes.count == words.count - 3 else {
-            throw fault("each word after the third must be prefix=TEXT, with %20 for a space and %25 for a %")
+            throw fault("each field after the third must be prefix=TEXT, with %20 for a space and %25 for a %")
         }
         if !prefixes.isEmpty, permissions.needAllKeys { throw fault(cannotBeLimited) }
         if words[2] == "certificate" {
             return Credential(name: String(words[0]), permissions: permissions, proof: .certificate, prefixes: prefixes)
         }
         guard let digest = TokenDigest(hexadecimal: words[2]) else {
-            throw fault("the third word is neither a SHA-256 in 64 digits nor \"certificate\"")
+            throw fault("the third field is neither a SHA-256 in 64 digits nor \"certificate\"")
         }
         return Credential(name: String(words[0]), permissions: permissions, proof: .token(digest), prefixes: prefixes)
     }

@@ -19,7 +19,8 @@ package struct ClusterSettings: Sendable, Hashable {
     fileprivate static let firstFormat = 5
     /// The oldest format of a cluster in which this program runs. It still reads the files of older ones.
     package static let leastFormat = 6
-    package static let howToChangeKind = "To get or give up disks, restore a backup into a new cluster"
+    package static let howToChangeKind =
+        "To switch between disk and in-memory storage, restore a backup into a new cluster"
 
     package private(set) var durability: Durability
     /// The limits of new writes.
@@ -99,20 +100,20 @@ package struct ClusterSettings: Sendable, Hashable {
         if key < 1 { return "--max-key-bytes must be above 0" }
         if value < 1 { return "--max-value-bytes must be above 0" }
         guard key > largest || value > largest || limits.maxPayloadBytes > largest else { return nil }
-        return "--max-value-bytes and --max-key-bytes are too large: with 1 KiB they make up a request "
-            + "(limit \(SettingsChange.text(bytes: largest)))"
+        return "--max-value-bytes and --max-key-bytes are too large: their sum plus 1 KiB must fit in a request (limit "
+            + "\(SettingsChange.text(bytes: largest)))"
     }
 
     /// Explains why a node cannot meet these settings and how to fix that. Returns nil if the node can meet them.
     package func objection(to capacity: NodeCapacity) -> String? {
         if format > capacity.formats.upperBound {
-            return "format \(format) is too new for the program of \(capacity.node), which has formats up to "
+            return "format \(format) is too new for the release on \(capacity.node), which supports formats up to "
                 + "\(capacity.formats.upperBound): run a newer release there"
         }
         if format < capacity.formats.lowerBound {
-            return "format \(format) is too old for the program of \(capacity.node), which needs at least "
-                + "\(capacity.formats.lowerBound): run release 0.3.0 on all nodes, "
-                + "and then its shardkv settings --upgrade-format"
+            return "format \(format) is too old for the release on \(capacity.node), which needs at least "
+                + "\(capacity.formats.lowerBound): run release 0.3.0 on all nodes, and then run that release's "
+                + "shardkv settings --upgrade-format"
         }
         if durability != .memory, !capacity.hasDisk {
             return "a durable cluster needs disks, and \(capacity.node) has none: start it with --data-dir DIR. "
@@ -198,7 +199,7 @@ package struct SettingsChange: Sendable, Hashable {
     package func objection(toLevelWithDisks hasDisks: Bool) -> String? {
         guard let durability, durability != (hasDisks ? .durable : .memory) else { return nil }
         let kind = hasDisks ? "with --data-dir is always durable" : "without --data-dir keeps its records in memory"
-        return "a cluster \(kind), so leave out --durability \(durability). \(ClusterSettings.howToChangeKind)"
+        return "a cluster \(kind), so omit --durability \(durability). \(ClusterSettings.howToChangeKind)"
     }
 
     /// Returns only the limits of this change that differ from `settings`.

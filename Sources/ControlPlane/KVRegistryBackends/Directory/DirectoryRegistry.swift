@@ -90,7 +90,8 @@ extension DirectoryRegistry {
         let holder = nodes.holder(of: node) ?? "another process"
         return RegistryError(
             .nodeIsRunning,
-            "node \(node) is running already, as \(holder); stop that one first, or start this one under another name"
+            "node \(node) is already running, as \(holder); stop that process first, or start this one under another "
+                + "name"
         )
     }
 

@@ -102,7 +102,7 @@ final class Folder: Sendable {
         let message = "cannot \(action): \(String(cString: strerror(code)))"
         switch code {
         case EACCES, EPERM, EROFS, ENOTDIR, ENAMETOOLONG, ELOOP, ENOENT:
-            return RegistryError(.unusable, "\(message); name another directory for the registry: --registry DIR")
+            return RegistryError(.unusable, "\(message); specify another directory for the registry: --registry DIR")
         default:
             return RegistryError(.unavailable, message)
         }

@@ -22,8 +22,9 @@ struct RegistryFolders {
             throw RegistryError(
                 .unusable,
                 """
-                \(path) is on a network file system, whose locks and notices cannot be relied on; name a directory on \
-                a local disk (--registry DIR), or for several machines etcd (--registry etcd://HOST:PORT)
+                \(path) is on a network file system, whose locks and change notifications cannot be relied on; \
+                specify a directory on a local disk (--registry DIR), or for several machines etcd (--registry \
+                etcd://HOST:PORT)
                 """
             )
         }
@@ -38,7 +39,7 @@ struct RegistryFolders {
         if let other = try Folder(path: path).names().first(where: { !all.contains($0) }) {
             throw RegistryError(
                 .unusable,
-                "\(path) is not a registry, and holds \(other); name an empty or a new directory: --registry DIR"
+                "\(path) is not a registry, and contains \(other); specify an empty or a new directory: --registry DIR"
             )
         }
         try makeFolder("\(path)/writes")

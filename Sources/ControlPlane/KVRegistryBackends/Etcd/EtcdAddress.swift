@@ -17,7 +17,7 @@ package struct EtcdAddress: Sendable, Hashable, CustomStringConvertible {
         guard !hosts.isEmpty, endpoints.count == hosts.count(where: { $0 == "," }) + 1 else {
             throw RegistryError(
                 .unusable,
-                "\(text) is not an address of etcd; the form is etcd://HOST:PORT,HOST:PORT/PREFIX"
+                "\(text) is not a valid etcd address; expected etcd://HOST:PORT,HOST:PORT/PREFIX"
             )
         }
     }

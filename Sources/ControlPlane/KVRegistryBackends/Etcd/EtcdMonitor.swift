@@ -72,7 +72,8 @@ package struct EtcdMonitor: Sendable {
 
     private static func failure(of voter: EtcdAnswer.Member, _ replies: Replies) -> String? {
         if let status = replies.values.compactMap(\.answer).first(where: { $0.memberID == voter.id }) {
-            return status.leader == nil ? "it runs, but has no leader until it reaches most members" : nil
+            return status.leader == nil
+                ? "it is running, but has no leader until it reaches a majority of the members" : nil
         }
         guard let reply = voter.endpoints.compactMap({ replies[$0] }).first else { return "it has never started" }
         switch reply {

@@ -133,9 +133,10 @@ extension EtcdRegistry {
         case 8:
             // Omit the member's address, so that all nodes report the same text and the status lists the problem once.
             let advice = " (if it is out of space, see docs/guides/troubleshooting.md, \"When etcd is full\")"
-            return .refused(RegistryError(.unavailable, "etcd takes no writes: \(message)\(advice)"))
-        case 3: return .invalid(RegistryError(.unusable, "etcd at \(endpoint) refuses: \(message)"))
-        case 7, 9, 11, 12, 16: return .refused(RegistryError(.unusable, "etcd at \(endpoint) refuses: \(message)"))
+            return .refused(RegistryError(.unavailable, "etcd is not accepting writes: \(message)\(advice)"))
+        case 3: return .invalid(RegistryError(.unusable, "etcd at \(endpoint) refused the request: \(message)"))
+        case 7, 9, 11, 12, 16:
+            return .refused(RegistryError(.unusable, "etcd at \(endpoint) refused the request: \(message)"))
         case 14: return .interrupted(message)
         default: return .lost(message)
         }

@@ -60,7 +60,7 @@ struct HTTPCall {
         } catch {
             failure = Self.describe(error)
         }
-        failure += tls == nil ? " (if it speaks TLS, add --etcd-ca)" : " (check --etcd-ca and --etcd-certificate)"
+        failure += tls == nil ? " (if etcd uses TLS, add --etcd-ca)" : " (check --etcd-ca and --etcd-certificate)"
         if let timeout, NIODeadline.now() >= start + timeout {
             failure = "no answer in \(timeout.nanoseconds / 1_000_000_000) s"
         }

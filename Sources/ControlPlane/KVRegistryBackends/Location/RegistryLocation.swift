@@ -35,7 +35,7 @@ package struct RegistryLocation: Sendable {
         } else {
             throw RegistryError(
                 .unusable,
-                "there is no home directory for the registry; name a directory: --registry DIR"
+                "there is no home directory for the registry; specify a directory: --registry DIR"
             )
         }
     }
@@ -154,7 +154,7 @@ package struct RegistryLocation: Sendable {
         if cluster == nil || cluster != contents.cluster {
             try vacate(registry)
             if let found = cluster.flatMap({ find($0, for: server, slot) }) {
-                try requireStopped(found, "the cluster of this data is running")
+                try requireStopped(found, "the cluster that owns this data is running")
                 try found.copy(to: registry)
             }
         }
@@ -290,7 +290,8 @@ package struct RegistryLocation: Sendable {
         close(file)
         throw RegistryError(
             .unavailable,
-            "another server has been starting for 10 s and holds \(path); end it if it hangs (`fuser \(path)` shows it)"
+            "another server has been starting for 10 s and holds \(path); stop it if it hangs (`fuser \(path)` shows "
+                + "it)"
         )
     }
 }

@@ -13,7 +13,7 @@ package struct OutageTracker: Sendable {
             case .shutdown: "was shut down"
             case .disk: "its disk failed"
             case .exit: "crashed or was killed"
-            case .silence: "fell silent"
+            case .silence: "stopped responding"
             case .slowness: "was much slower than the others"
             case .links: "kept running, but one of its links failed"
             }

@@ -23,7 +23,7 @@ package struct StallReporter: Sendable {
         guard last > .zero, gap >= Self.shortGapMilliseconds else { return }
         if gap >= Self.stallMilliseconds {
             lastStall = now
-            let text = "its process stood still for \(NodeEvent.text(milliseconds: gap))"
+            let text = "its process stalled for \(NodeEvent.text(milliseconds: gap))"
             return log.note(NodeEvent(.stall, at: node, text), from: last, to: now)
         }
         shortGaps.removeAll { now > $0.end + Self.windowMilliseconds }

@@ -99,7 +99,9 @@ final class BatchDecoder {
         // The view of another shard may have the same number, and other members.
         guard location.shard == request.shard else {
             return .refused(
-                .invalid("the key is of another shard: fetch the shard map, and route by its numShards and hashTags")
+                .invalid(
+                    "the key belongs to another shard: fetch the shard map, and route by its numShards and hashTags"
+                )
             )
         }
         return .replicate(mutation, shard: location.shard)

@@ -290,7 +290,7 @@ final class Forwarder: Sendable {
         let coversAllAttempts = [.idReused, .stepRefused, .indeterminate].contains(error.reason)
         guard write.isInDoubt, !coversAllAttempts else { return end(origin, error) }
         let mayRepeat = !write.hasAssignedID && (error.code == .unavailable || error.reason == .overloaded)
-        let cause = error.reason == .tooOld ? "the shard no longer remembers its id" : error.message
+        let cause = error.reason == .tooOld ? "the shard no longer remembers the request id" : error.message
         end(origin, .inDoubt(cause, mayRepeat: mayRepeat, view: directory.view(of: origin.shard)))
     }
 

@@ -11,14 +11,14 @@ extension Refusal {
     func error(method: Method, node: Node) -> RPCError {
         switch self {
         case .malformed: RPCError(.invalidArgument, "the payload is not a request of \(method.name)")
-        case .unknownMethod: RPCError(.unimplemented, "this server knows no method \(method.name)")
+        case .unknownMethod: RPCError(.unimplemented, "this server does not support the method \(method.name)")
         case .emptyKey: RPCError(.invalidArgument, "the key is empty")
         case .longKey(let bytes):
             RPCError(.invalidArgument, "key too large: \(bytes) bytes (limit \(node.settings.limits.maxKeyBytes))")
         case .longValue(let bytes):
             RPCError(.invalidArgument, "value too large: \(bytes) bytes (limit \(node.settings.limits.maxValueBytes))")
         case .negativeTimeToLive(let milliseconds):
-            RPCError(.invalidArgument, "a negative time to live: \(milliseconds) ms")
+            RPCError(.invalidArgument, "the time to live must not be negative: \(milliseconds) ms")
         case .invalid(let mistake): RPCError(.invalidArgument, mistake.message)
         case .notReplicable: RPCError(.invalidArgument, "Replicate takes a \(Mutation.decodedNames) that has an id")
         case .severalShards: RPCError(.invalidArgument, "a transaction's keys must be in one shard")
@@ -36,7 +36,7 @@ extension Refusal {
             )
         case .redisLimit(let limit): RPCError(.resourceExhausted, limit.message, reason: .tooLarge)
         case .shardedDatabase:
-            RPCError(.failedPrecondition, "the database is sharded: name a partition", reason: .shardedDatabase)
+            RPCError(.failedPrecondition, "the database is sharded: specify a partition", reason: .shardedDatabase)
         case .scriptDenied:
             RPCError(.permissionDenied, "storing a script needs the permission to write some key of its database")
         case .notACounter:
@@ -51,7 +51,7 @@ extension Refusal {
         case .idReused:
             RPCError(
                 .invalidArgument,
-                "a different request has used this id, so nothing was written: make a new id for each write",
+                "a different request has used this id, so nothing was written: generate a new id for each write",
                 reason: .idReused
             )
         case .notHosted(let shard) where node.isShard(shard) && node.directory.isWaiting(for: shard):
@@ -69,14 +69,15 @@ extension Refusal {
         case .replicaFull(let shard):
             RPCError(
                 .resourceExhausted,
-                "another replica of shard \(shard) has reached its memory limit: delete something, or raise --max-memory there",
+                "another replica of shard \(shard) has reached its memory limit: delete keys, or raise --max-memory "
+                    + "there",
                 reason: .memoryFull
             )
         case .awaitsMemory(let shard):
             RPCError(
                 .unavailable,
-                "a replica of shard \(shard) is out of memory, and is catching up or silent: "
-                    + "retry; if this lasts, raise --max-memory where shardkv status says so",
+                "a replica of shard \(shard) is out of memory, and is catching up or not responding: retry; if this "
+                    + "persists, raise --max-memory on the node that shardkv status reports",
                 reason: .notReady,
                 retryAfterMilliseconds: 50,
                 view: node.directory.view(of: shard)
@@ -92,19 +93,20 @@ extension Refusal {
         case .tooManyMessages(let database):
             RPCError(
                 .resourceExhausted,
-                "the messages of database \(database) have used up their allowance of memory: publish less, and retry",
+                "the messages of database \(database) have used up their memory allowance: publish less, and retry",
                 reason: .memoryFull
             )
         case .disksNearlyFull(let shard):
             RPCError(
                 .resourceExhausted,
-                "the disks of shard \(shard) are nearly full: delete keys, or make room where shardkv status says so",
+                "the disks of shard \(shard) are nearly full: delete keys, or free up disk space on the nodes that "
+                    + "shardkv status reports",
                 reason: .memoryFull
             )
         case .diskFails(let shard):
             RPCError(
                 .resourceExhausted,
-                node.directory.replicaState(of: shard)?.lackOfDisks ?? "the disks take no durable writes now",
+                node.directory.replicaState(of: shard)?.lackOfDisks ?? "the disks cannot accept durable writes now",
                 reason: .overloaded,
                 retryAfterMilliseconds: 1000
             )
@@ -112,8 +114,8 @@ extension Refusal {
         case .tooManyWaiters:
             RPCError(
                 .resourceExhausted,
-                "watchers and lock waiters have taken their share of the memory at "
-                    + "\(node.name): wait for fewer keys, or spread the callers over more nodes",
+                "watchers and lock waiters have used up their memory allowance at \(node.name): wait for fewer keys, "
+                    + "or spread the callers over more nodes",
                 reason: .overloaded,
                 retryAfterMilliseconds: 1000
             )

@@ -53,11 +53,11 @@ package struct WriteOptions {
     /// - Returns: `call`.
     @inline(__always) @discardableResult
     package func checkID() throws(Refusal) -> CallID {
-        if callField != nil, hasRequestID { throw .invalid("the write has both request_id and call: leave out call") }
+        if callField != nil, hasRequestID { throw .invalid("the write has both request_id and call: omit call") }
         let call = call
         guard hasID, call.isNone else { return call }
         guard hasRequestID else {
-            throw .invalid("the field call has no client: leave it out, and set request_id to a new UUIDv7")
+            throw .invalid("the field call has no client: omit the field, and set request_id to a new UUIDv7")
         }
         throw .invalid(
             "request_id must be a UUIDv7, or 32 hexadecimal digits that begin with the time in milliseconds as 12 digits"

@@ -45,7 +45,7 @@ package enum FollowedFile {
         // Another command may have created the file meanwhile.
         var link = stat()
         guard lstat(path, &link) == 0, link.st_mode & S_IFMT == S_IFLNK else { return path }
-        throw CommandFailure("\(path) is a link to nothing: create its target first")
+        throw CommandFailure("\(path) is a dangling symbolic link: create its target first")
     }
 
     private static func openFolder(of path: String) throws(CommandFailure) -> Int32 {
@@ -66,7 +66,9 @@ package enum FollowedFile {
         }
         let keepsReaders = old.st_mode & S_IROTH != 0 || old.st_uid == geteuid() && old.st_mode & S_IRWXG == 0
         guard fchown(file, old.st_uid, old.st_gid) == 0 || keepsReaders else {
-            throw CommandFailure("\(path) would get another owner or group, and lose readers: run this as root")
+            throw CommandFailure(
+                "\(path) would get another owner or group, so some users could no longer read it: run this as root"
+            )
         }
     }
 

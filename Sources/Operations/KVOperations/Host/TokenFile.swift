@@ -47,7 +47,7 @@ package struct TokenFile {
             }
         } catch { throw CommandFailure("\(path): \(error)") }
         guard let permissions = allow ?? known.last?.entry.permissions else {
-            throw CommandFailure("\(name) has no token yet: say what it may do, such as --allow read,write")
+            throw CommandFailure("\(name) has no token yet: specify its permissions, such as --allow read,write")
         }
         var credential = AccessList.Credential(name: name, permissions: permissions, proof: .token(token))
         credential.prefixes = prefixes ?? known.last?.entry.prefixes ?? []
@@ -94,11 +94,12 @@ package struct TokenFile {
         let left = (try? AccessList(rest.joined(separator: "\n")))?.credentials ?? rest.compactMap(Self.entry)
         if credentials.contains(where: administers), !left.contains(where: administers) {
             throw CommandFailure(
-                "nothing was changed: \(name) is the last administrator; first make another token that may administer"
+                "nothing was changed: \(name) is the last administrator; first create another token with the "
+                    + "administer permission"
             )
         }
         if left.isEmpty {
-            throw CommandFailure("nothing was changed: servers refuse an empty list; first make another token")
+            throw CommandFailure("nothing was changed: servers refuse an empty list; first create another token")
         }
         lines = rest
     }
@@ -134,7 +135,9 @@ package struct TokenFile {
             if allow == nil || allow == listed.permissions { return }
             throw CommandFailure("\(name) has the permissions \(listed.permissions): to change them, edit \(path)")
         }
-        guard let allow else { throw CommandFailure("\(name) is new: say what it may do, such as --allow read,write") }
+        guard let allow else {
+            throw CommandFailure("\(name) is new: specify its permissions, such as --allow read,write")
+        }
         lines.append(Substring(AccessList.Credential(name: name, permissions: allow, proof: .certificate).line))
     }
 

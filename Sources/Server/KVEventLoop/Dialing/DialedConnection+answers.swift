@@ -67,7 +67,7 @@ extension DialedConnection {
     func exchangeTLS(_ step: () throws(TLSError) -> Void) -> Bool {
         var failure: RPCError?
         do throws(TLSError) { try step() } catch {
-            failure = RPCError(.unavailable, "no TLS with \(address): \(error)", reason: .wrongPeer)
+            failure = RPCError(.unavailable, "TLS with \(address) failed: \(error)", reason: .wrongPeer)
         }
         let answer = loop.workspace.output.bytes
         if !answer.isEmpty && transmit(answer) != answer.count { failure = failure ?? Self.closed }
@@ -98,7 +98,7 @@ extension DialedConnection {
         case (.response, .open):
             let id = Int(header.requestID)
             guard id < slots.count, slots[id].order >= 0 else {
-                throw RPCError(.unavailable, "an answer to no request")
+                throw RPCError(.unavailable, "received a response that matches no request")
             }
             let request = exchange(&slots[id], with: Slot()).request
             freeSlots.append(id)

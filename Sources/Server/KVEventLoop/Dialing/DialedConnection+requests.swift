@@ -15,7 +15,8 @@ extension DialedConnection {
         let queuedBytes = output.count - sentBytes
         guard queuedBytes <= loop.shared.options.maxQueuedBytes, !freeSlots.isEmpty || slots.count < Self.maxRequests
         else {
-            let message = "\(queuedBytes) bytes wait to be sent, and \(pendingCount) requests for their answers"
+            let message =
+                "\(queuedBytes) bytes are waiting to be sent, and \(pendingCount) requests are waiting for responses"
             return loop.fail(request, RPCError(.resourceExhausted, message, reason: .overloaded))
         }
         if freeSlots.isEmpty {

@@ -73,7 +73,7 @@ extension DialedConnection {
     ///
     /// The socket stays open if possible: the peer may only be paused, and no new connection may reach it afterwards.
     private func end(afterSilenceOf milliseconds: UInt64) {
-        let error = RPCError(.deadlineExceeded, "silent for \(milliseconds) ms")
+        let error = RPCError(.deadlineExceeded, "no response for \(milliseconds) ms")
         guard isOpen, !isRetired, output.count - sentBytes <= Self.maxSuspendedBytes, loop.suspend(self) else {
             return end(error)
         }

@@ -145,5 +145,5 @@ final class DialedConnection {
     }
 
     static let closed = RPCError(.unavailable, "the connection was closed")
-    static let notReached = RPCError(.deadlineExceeded, "not reached in time")
+    static let notReached = RPCError(.deadlineExceeded, "timed out before the request was sent")
 }

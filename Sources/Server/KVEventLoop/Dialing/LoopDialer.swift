@@ -108,7 +108,7 @@ final class LoopDialer {
         let addresses = shared.addresses
         for (name, peer) in peers where addresses[name] != peer.address {
             peers[name] = nil
-            let error = RPCError(.unavailable, "the node has left \(peer.address)", reason: .draining)
+            let error = RPCError(.unavailable, "the node is no longer at \(peer.address)", reason: .draining)
             for connection in peer.connections { connection.retire(error) }
         }
         for (name, address) in addresses where peers[name] == nil { peers[name] = DialedPeer(name, at: address) }

@@ -44,7 +44,11 @@ final class AdminHandler: ChannelInboundHandler {
             isDone = true
             guard let request else { return }
             guard request.method == .GET || request.method == .HEAD else {
-                return write(.init(status: .methodNotAllowed, body: "only GET and HEAD\n"), to: request, context)
+                return write(
+                    .init(status: .methodNotAllowed, body: "only GET and HEAD are supported\n"),
+                    to: request,
+                    context
+                )
             }
             let parts = request.uri.split(separator: "?", maxSplits: 1)
             let path = parts.first.map(String.init) ?? ""
@@ -53,7 +57,7 @@ final class AdminHandler: ChannelInboundHandler {
                 guard parts[1].hasPrefix("wait="), let seconds = Int64(parts[1].dropFirst(5)),
                     (0...Self.maxWaitSeconds).contains(seconds)
                 else {
-                    let body = "write /may-stop?wait=SECONDS, with up to \(Self.maxWaitSeconds) seconds\n"
+                    let body = "use /may-stop?wait=SECONDS, with up to \(Self.maxWaitSeconds) seconds\n"
                     return write(.init(status: .badRequest, body: body), to: request, context)
                 }
                 wait = .seconds(seconds)

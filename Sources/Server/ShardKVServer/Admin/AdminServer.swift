@@ -109,12 +109,12 @@ package final class AdminServer: Sendable {
     func respond(to path: String, _ completion: @escaping @Sendable (Response) -> Void) {
         if path == "/healthz" {
             let isStuck = source.withLock { $0?.watchdog.isHealthy == false }
-            let stuck = Response(status: .serviceUnavailable, body: "an event loop stands still: restart the node\n")
+            let stuck = Response(status: .serviceUnavailable, body: "an event loop is stalled: restart the node\n")
             return completion(isStuck ? stuck : Response(status: .ok, body: "ok\n"))
         }
         if path == "/" { return completion(Self.page) }
         guard let reader = readers[path] else {
-            let body = "there are /, /status.json, /healthz, /readyz, /may-stop and /metrics\n"
+            let body = "not found; the available paths are /, /status.json, /healthz, /readyz, /may-stop and /metrics\n"
             return completion(Response(status: .notFound, body: body))
         }
         let isFirst = waiting.withLock { waiting in
@@ -136,7 +136,8 @@ package final class AdminServer: Sendable {
     }
 
     private func reading(for path: String) -> Response {
-        let waits = "the node is starting: it reads its disk, or waits for the registry or for the first shard map\n"
+        let waits =
+            "the node is starting: it is reading its disk, or waiting for the registry or for the first shard map\n"
         let starting = Response(status: .serviceUnavailable, body: waits)
         guard let source = source.withLock({ $0 }) else {
             return isNewNode ? Response(status: .serviceUnavailable, body: EtcdAdmission.newNodeText) : starting

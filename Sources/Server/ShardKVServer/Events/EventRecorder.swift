@@ -112,19 +112,23 @@ final class EventRecorder: Sendable {
             if let usage = status.connections,
                 case let count = usage.turnedAway - exchange(&state.turnedAway, with: usage.turnedAway), count > 0
             {
-                let text = "turned clients away at its limit of \(usage.limit) connections (--max-connections)"
+                let text = "refused clients at its limit of \(usage.limit) connections (--max-connections)"
                 events.append(NodeEvent(.connectionLimit, at: node.name, text, count: count))
             }
             if host.flushMicroseconds >= Self.slowFlushMicroseconds {
                 let length = NodeEvent.text(milliseconds: UInt64(host.flushMicroseconds / 1000))
                 events.append(
-                    NodeEvent(.slowDisk, at: node.name, "the disk was slow: a flush took \(length) on average")
+                    NodeEvent(.slowDisk, at: node.name, "the disk was slow: an fsync took \(length) on average")
                 )
             }
             let shed = Overload.count.load(ordering: .relaxed)
             if shed > exchange(&state.shedRequests, with: shed) || host.busyPercent >= Self.saturatedPercent {
                 events.append(
-                    NodeEvent(.overload, at: node.name, "an event loop was saturated; shardkv top names the clients")
+                    NodeEvent(
+                        .overload,
+                        at: node.name,
+                        "an event loop was saturated; run shardkv top to find the busiest clients"
+                    )
                 )
             }
             let (stalledAt, tickedAt) = stalls.withLock { ($0.lastStall, $0.lastTick) }
@@ -147,7 +151,7 @@ final class EventRecorder: Sendable {
         guard call.microseconds >= Self.slowCallMicroseconds, !Self.steppedCalls.contains(call.command) else { return }
         let milliseconds = call.microseconds / 1000
         let subject = call.command + (call.database.map { " in database \($0)" } ?? "")
-        let text = "\(subject) held up an event loop for \(NodeEvent.text(milliseconds: milliseconds))"
+        let text = "\(subject) blocked an event loop for \(NodeEvent.text(milliseconds: milliseconds))"
         let details = "\(text), sent by \(NodeEvent.caller(name: call.caller.token, host: call.caller.host))"
         var event = NodeEvent(.slowCall, at: node.name, topic: subject, text, details: details)
         event.author = call.caller.token

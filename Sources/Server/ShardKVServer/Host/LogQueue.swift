@@ -49,8 +49,7 @@ package final class LogQueue: TextOutputStream, Sendable {
                 if !isWritten { state.droppedCount += 1 }
                 return isWritten && state.bytes == 0 ? state.droppedCount - state.toldCount : 0
             }
-            if untold > 0, send("warning: \(untold) log lines were dropped, because standard error did not take them\n")
-            {
+            if untold > 0, send("warning: \(untold) log lines were dropped, because standard error was blocked\n") {
                 state.withLock { $0.toldCount += untold }
             }
         }

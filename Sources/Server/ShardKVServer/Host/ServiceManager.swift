@@ -23,7 +23,7 @@ struct ServiceManager: Sendable {
         while !Task.isCancelled {
             if let obstacle = obstacles().first {
                 if obstacle != told, send("STATUS=\(obstacle.onOneLine)") { told = obstacle }
-            } else if send("READY=1\nSTATUS=started; shardkv status tells more") {
+            } else if send("READY=1\nSTATUS=started; run shardkv status for details") {
                 return
             }
             try? await Task.sleep(for: .milliseconds(200))

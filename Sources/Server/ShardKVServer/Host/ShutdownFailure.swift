@@ -21,7 +21,8 @@ package enum ShutdownFailure: Error, CustomStringConvertible {
     package var description: String {
         switch self {
         case .diskLacksRecords(let reason):
-            "the disk lacks records: \(reason); repair it, and stop no other node until this one runs again"
+            "the disk is missing records: \(reason); repair the disk, and do not stop any other node until this one "
+                + "is running again"
         case .lastCopyLost(let shards):
             "the records of \(shards.listedShards) are lost: this process had their last copy, and no --data-dir"
         case .leftOut(let node): RegistrationCheck.leftOut(node)

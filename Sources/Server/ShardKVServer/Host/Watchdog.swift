@@ -40,8 +40,10 @@ final class Watchdog: Sendable {
                 let seconds = standstill.longest
                 stuckSeconds.store(seconds, ordering: .relaxed)
                 if wasHealthy, !isHealthy {
-                    let outcome = mayExit ? "this node exits at \(Self.exitSeconds) s" : "restart this node"
-                    logger.critical("an event loop has stood still for \(seconds) s; if that lasts, \(outcome)")
+                    let outcome = mayExit ? "this node exits after \(Self.exitSeconds) s" : "restart this node"
+                    logger.critical(
+                        "an event loop has been stalled for \(seconds) s; if the stall continues, \(outcome)"
+                    )
                 }
                 if mayExit, seconds >= Self.exitSeconds { _exit(EX_SOFTWARE) }
                 // Neither a signal nor a step of the wall clock may change the length of this pause.

@@ -95,7 +95,7 @@ final class SettingsReloader: Sendable {
                 logger.info("the cluster's settings are\(logged.settings == nil ? "" : " now") \(current.options)")
             }
             if let fault, fault != logged.fault {
-                logger.error("the cluster's new settings are unreadable, so the old ones stay in force: \(fault)")
+                logger.error("the cluster's new settings are unreadable, so the old ones remain in effect: \(fault)")
             }
             logged = (current, fault)
         }
@@ -116,9 +116,9 @@ final class SettingsReloader: Sendable {
         if isLowered(settings) {
             throw StartFailure(
                 """
-                \(capacity.node) has a disk, but the cluster's level is \(settings.durability). If it has disks, \
-                first run shardkv settings --durability durable with release 0.3.0. Otherwise leave out --data-dir. \
-                \(ClusterSettings.howToChangeKind)
+                \(capacity.node) has a disk, but the cluster's durability level is \(settings.durability). If the \
+                cluster has disks, first run shardkv settings --durability durable with release 0.3.0. \
+                Otherwise omit --data-dir. \(ClusterSettings.howToChangeKind)
                 """
             )
         }
@@ -133,8 +133,8 @@ final class SettingsReloader: Sendable {
         guard !ignored.isEmpty else { return }
         logger.warning(
             """
-            \(ignored.options) has no effect, because the cluster has its settings already. To change them, run: \
-            shardkv settings \(ignored.options)
+            \(ignored.options) has no effect, because the cluster already has settings. To change them, run: shardkv \
+            settings \(ignored.options)
             """
         )
     }

@@ -79,8 +79,8 @@ final class SimulatedRebuilder {
                 let named = schedule.scenario.nodes.filter { error.message.contains("--without \($0)") }
                 let silent = schedule.scenario.nodes.filter { error.message.contains($0) && waitsWithEmptyDisk($0) }
                 let lost =
-                    error.message.contains("give that disk up")
-                    ? named : error.message.contains("hears nothing") ? silent : []
+                    error.message.contains("abandon that disk")
+                    ? named : error.message.contains("gets no response") ? silent : []
                 nodesWithoutDisk = lost.isEmpty ? [] : nodesWithoutDisk.union(lost)
                 throw error
             }

@@ -210,7 +210,7 @@ struct DialerTests {
         _ = try caller.get("open").wait()
         let patient = caller.start(Self.delete)
         #expect(caller.start(Self.delete, timeout: 300).error?.code == .deadlineExceeded)
-        #expect(patient.error?.message.hasPrefix("silent for 100 ms") == true)
+        #expect(patient.error?.message.hasPrefix("no response for 100 ms") == true)
         _ = try caller.get("again").wait()
     }
 
@@ -265,7 +265,7 @@ struct DialerTests {
         try dropPackets(ofConnectionTo: target.address)
         let patient = caller.start(Self.delete, timeout: 60_000)
         try eventually("it is replaced") { caller.get("again", timeout: 300).error == nil }
-        #expect(patient.error?.message.hasPrefix("silent for 100 ms") == true)
+        #expect(patient.error?.message.hasPrefix("no response for 100 ms") == true)
         #expect(patient.error?.code == .deadlineExceeded, "only a timeout counts against the link")
     }
 

@@ -132,16 +132,16 @@ struct ServerTLSTests {
         let (server, _) = try server(needsCertificate: true)
         try ours.make(["old"], days: -1)
         let foreign = try TestCertificates(["web"])
-        let place = "no TLS with 127.0.0.1:\(server.address.port): "
+        let place = "TLS with 127.0.0.1:\(server.address.port) failed: "
         #expect(
             await failure(try client(server, certificate: "old")) == place
-                + "it refuses this side's certificate: expired"
+                + "the peer rejected the local certificate: expired"
         )
         #expect(
             await failure(try client(server, certificate: "web", of: foreign))
-                == place + "it refuses this side's certificate: unknown CA"
+                == place + "the peer rejected the local certificate: unknown CA"
         )
-        #expect(await failure(try client(server)) == place + "it requires a client certificate")
+        #expect(await failure(try client(server)) == place + "the peer requires a client certificate")
         #expect(
             await failure(try client(server, certificate: "web", authority: foreign.authority))
                 == place + "its certificate is from an unknown CA"
@@ -156,9 +156,9 @@ struct ServerTLSTests {
     @Test func aClientWithoutTLSIsToldSoAndTheOtherWayRound() async throws {
         let (secure, _) = try server()
         let message = await failure(Self.client(secure, ConnectionOptions()))
-        #expect(message.contains("the server speaks TLS at this port"))
+        #expect(message.contains("the server requires TLS on this port"))
         let plain = try TestServer()
-        #expect(await failure(try client(plain)).hasSuffix("it does not speak TLS"))
+        #expect(await failure(try client(plain)).hasSuffix("the peer does not use TLS"))
     }
 
     /// For a cluster that goes over to TLS while it runs.

@@ -126,7 +126,7 @@ def slack_ms(slack: object, ttl: object) -> int:
     """Converts the slack of a Touch to milliseconds, rounded up."""
     seconds = _seconds("slack", slack)
     if seconds < 0 or (seconds > 0 and ttl is None):
-        raise InvalidArgumentError("a slack must not be negative, and needs a TTL")
+        raise InvalidArgumentError("slack must not be negative, and requires a TTL")
     return ttl_ms(seconds) if seconds else 0
 
 
@@ -136,7 +136,7 @@ def integer(what: str, value: object) -> int:
         raise TypeError(f"{what} must be an int, not {type(value).__name__}")
     result = operator.index(value)
     if not -(2**63) <= result < 2**63:
-        raise InvalidArgumentError(f"{what} must be a number of 64 bits: from {-(2**63)} to {2**63 - 1}")
+        raise InvalidArgumentError(f"{what} must be a 64-bit integer: from {-(2**63)} to {2**63 - 1}")
     return result
 
 
@@ -156,7 +156,7 @@ def version(what: str, value: object) -> int:
     if isinstance(value, bool) or not isinstance(value, int):
         raise TypeError(f"{what} must be an int, not {type(value).__name__}")
     if not 0 < value < 2**64:
-        raise InvalidArgumentError(f"{what} is no entry's version: it must be from 1 to 2**64 - 1")
+        raise InvalidArgumentError(f"{what} is not a valid version: it must be from 1 to 2**64 - 1")
     return value
 
 

@@ -78,7 +78,7 @@ class Batch(ABC, Generic[AnyMessage]):
             if self._cluster.is_closed:
                 self.failures |= dict.fromkeys(keys, ClientClosedError("the client was closed"))
             elif began >= self._deadline or max_wait <= 0:
-                unsent = ShardKVError(StatusCode.DEADLINE_EXCEEDED, "the call's time was over before this key was sent")
+                unsent = ShardKVError(StatusCode.DEADLINE_EXCEEDED, "the deadline passed before this key was sent")
                 self.failures |= dict.fromkeys(keys, unsent)
             else:
                 await self._round(keys, began)

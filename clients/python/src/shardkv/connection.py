@@ -141,7 +141,7 @@ class Connection:
             self._unsent.append((method, answers, monotonic() + timeout))
             return
         if self._stream.unsent_bytes > MAX_UNSENT_BYTES:
-            message = f"more than {MAX_UNSENT_BYTES} bytes wait to be sent"
+            message = f"more than {MAX_UNSENT_BYTES} bytes are waiting to be sent"
             for answer in answers:
                 answer.end(ReplicaError(StatusCode.RESOURCE_EXHAUSTED, message, Reason.OVERLOADED))
             return
@@ -153,7 +153,7 @@ class Connection:
         for answer in answers:
             request = answer.request
             if len(request) > self._max_payload_bytes:
-                message = f"a request of {len(request)} bytes; the node takes at most {self._max_payload_bytes}"
+                message = f"request too large: {len(request)} bytes (limit {self._max_payload_bytes})"
                 answer.end(ReplicaError(StatusCode.RESOURCE_EXHAUSTED, message, Reason.TOO_LARGE))
                 continue
             request_id = request_id % 0xFFFFFFFF + 1

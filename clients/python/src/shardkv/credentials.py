@@ -43,7 +43,9 @@ class _Followed(Generic[Value]):
             self.value = self._load()
         except InvalidArgumentError as error:
             if stamp == self._refused and not self._is_reported:
-                logger.warning("the changed credentials are refused, the last good ones stay: %s", error.message)
+                logger.warning(
+                    "the changed credentials are refused, so the previous ones remain in use: %s", error.message
+                )
             self._is_reported = stamp == self._refused
             self._refused = stamp
         else:

@@ -167,7 +167,9 @@ class BeginAgainError(ShardKVError):
     """
 
     def __init__(self) -> None:
-        super().__init__(StatusCode.OUT_OF_RANGE, "the watch may have missed deletes: forget its keys, and iterate on")
+        super().__init__(
+            StatusCode.OUT_OF_RANGE, "the watch may have missed deletes: discard cached keys, then keep iterating"
+        )
 
 
 class ShardMapError(ShardKVError):

@@ -99,7 +99,7 @@ class FrameParser:
         while size - start >= HEADER_BYTES:
             length, kind, flags, code, request_id, auxiliary = HEADER.unpack_from(data, start)
             if length > self.max_payload_bytes:
-                raise FrameTooLargeError(f"a frame of {length} bytes; at most {self.max_payload_bytes} are read")
+                raise FrameTooLargeError(f"frame too large: {length} bytes (limit {self.max_payload_bytes})")
             end = start + HEADER_BYTES + length
             if end > size:
                 self._missing_bytes, self.arriving_id = end - size, request_id

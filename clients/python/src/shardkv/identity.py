@@ -29,8 +29,8 @@ class ServerVerifier:
         is_other = self._cluster not in ("", hello.cluster)
         if is_other and (hello.lineage not in self._lineages or 0 in self._lineages):
             raise _wrong_peer(
-                f"node {hello.node} is of another cluster, {hello.cluster}, than this client, {self._cluster}: correct"
-                " its address, or open a new client if the cluster was recreated"
+                f"node {hello.node} belongs to another cluster, {hello.cluster}, but this client uses cluster"
+                f" {self._cluster}: correct the node's address, or open a new client if the cluster was recreated"
             )
         self._lineages.add(hello.lineage)
         self._cluster = hello.cluster

@@ -41,7 +41,7 @@ def _members(pairs: list[tuple[str, object]]) -> Members:
 
 
 def _refuse(constant: str) -> NoReturn:
-    raise ValueError(f"{constant} is no value of JSON")
+    raise ValueError(f"{constant} is not a valid JSON value")
 
 
 def _check_depth(text: str) -> None:

@@ -6,7 +6,7 @@ import ssl
 
 # By OpenSSL's X509_V_ERR numbers.
 _VERDICTS = {
-    9: "its certificate is not valid yet: compare the clocks",
+    9: "its certificate is not valid yet: check the clocks of both hosts",
     10: "its certificate has expired",
     **dict.fromkeys((2, 7, 18, 19, 20, 21), "its certificate is from an unknown CA"),
     **dict.fromkeys(
@@ -16,10 +16,10 @@ _VERDICTS = {
     ),
 }
 _REASONS = {
-    "WRONG_VERSION_NUMBER": "it does not speak TLS",
-    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "it refuses this side's certificate: expired",
-    "TLSV1_ALERT_UNKNOWN_CA": "it refuses this side's certificate: unknown CA",
-    "TLSV13_ALERT_CERTIFICATE_REQUIRED": "it requires a client certificate",
+    "WRONG_VERSION_NUMBER": "the peer does not use TLS",
+    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "the peer rejected the local certificate: expired",
+    "TLSV1_ALERT_UNKNOWN_CA": "the peer rejected the local certificate: unknown CA",
+    "TLSV13_ALERT_CERTIFICATE_REQUIRED": "the peer requires a client certificate",
 }
 
 

@@ -76,7 +76,7 @@ class _Watch:
                 if not error.may_pass or monotonic() >= end:
                     raise
                 if not failures:
-                    logger.warning("the watch of %r tries again: %s", self._request.key, error)
+                    logger.warning("retrying the watch of %r: %s", self._request.key, error)
                 with await self._session.borrow(self._timeout) as link:
                     await link.sleep(retry_wait(None, failures) + min(0.05 * failures, 1.0))
                 failures += 1

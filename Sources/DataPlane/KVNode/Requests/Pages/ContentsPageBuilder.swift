@@ -140,7 +140,7 @@ final class ContentsPageBuilder: ShardPage {
     private func restartWithSmallerPage() throws(RPCError) {
         if request.maxPageBytes == 0 { throw .shardTooLarge(request.shard, limit: maxBytes) }
         if pageBytes == 1 {
-            throw RPCError(.internal, "a record of shard \(request.shard) is larger than a response can be")
+            throw RPCError(.internal, "a record of shard \(request.shard) exceeds the maximum response size")
         }
         pageBytes = max(1, min(pageBytes, maxBytes) / 4)
         cursor = startCursor

@@ -149,7 +149,7 @@ struct ContentsService {
     private func parseToken(_ bytes: [UInt8]) throws(RPCError) -> PageToken? {
         if bytes.isEmpty { return nil }
         guard let token = PageToken(bytes) else {
-            throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page")
+            throw RPCError(.invalidArgument, "invalid page token: use the token from the previous page")
         }
         return token
     }
@@ -161,7 +161,10 @@ struct ContentsService {
 extension ContentsService {
     private func validateSnapshotOptions(of request: GetShardContentsRequest) throws(RPCError) {
         guard request.since.isNone || request.snapshot && !request.staleAllowed else {
-            throw RPCError(.invalidArgument, "since needs snapshot, and cannot be combined with stale_allowed")
+            throw RPCError(
+                .invalidArgument,
+                "the field since requires snapshot, and cannot be combined with stale_allowed"
+            )
         }
     }
 
@@ -187,8 +190,7 @@ extension RPCError {
     static func shardTooLarge(_ shard: Int, limit: Int) -> RPCError {
         RPCError(
             .resourceExhausted,
-            "shard \(shard) is larger than a response can be "
-                + "(\(limit) bytes): ask for it in pages (max_page_bytes)",
+            "shard \(shard) exceeds the maximum response size (\(limit) bytes): request it in pages (max_page_bytes)",
             reason: .tooLarge
         )
     }

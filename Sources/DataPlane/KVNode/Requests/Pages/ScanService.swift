@@ -27,7 +27,10 @@ struct ScanService {
         guard var token = request.pageToken.isEmpty ? ScanToken(shard: shards.lowerBound) : given,
             shards.contains(token.shard)
         else {
-            throw RPCError(.invalidArgument, "invalid page token: use the one of the previous page, with its prefix")
+            throw RPCError(
+                .invalidArgument,
+                "invalid page token: use the token from the previous page, with the same prefix"
+            )
         }
         if exchange(&request.beginsDeletion, with: false) {
             try requireUnprotected(request.prefix, frame)

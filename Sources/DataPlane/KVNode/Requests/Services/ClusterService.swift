@@ -139,7 +139,8 @@ struct ClusterService {
         else { return }
         throw RPCError(
             .permissionDenied,
-            "version \(request.above) is ahead of the clock: check the clocks, or use a token that may administer"
+            "version \(request.above) is ahead of the clock: check the clocks, or use a token with the administer "
+                + "permission"
         )
     }
 

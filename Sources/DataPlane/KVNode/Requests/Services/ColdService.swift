@@ -62,7 +62,7 @@ struct ColdService {
         case .introduce(let request): respond(try cluster.introduce(request, connection: frame.connection))
         case .heartbeat(let request):
             guard !node.membership.waitsForRegistry else {
-                throw RPCError(.unavailable, "\(node.name) waits for its registry", reason: .notReady)
+                throw RPCError(.unavailable, "\(node.name) is waiting for the registry", reason: .notReady)
             }
             var response = node.membership.heartbeat(request)
             response.mastersHash = node.redisMasters.hash
@@ -91,7 +91,7 @@ struct ColdService {
 
     private func recover(_ request: RecoverRequest) throws(RPCError) {
         guard !request.node.isEmpty || request.withoutDisks || request.acknowledgedView > 0 else {
-            throw RPCError(.invalidArgument, "say what is lost: set without, without_disks or acknowledged_view")
+            throw RPCError(.invalidArgument, "specify what is lost: set without, without_disks or acknowledged_view")
         }
         if try !relay(request, to: request.recipient) { respond(node.membership.recover(request)) }
     }

@@ -282,7 +282,7 @@ struct ShardCopier: Sendable {
         while try !handle.update({ $0.isCaughtUp }) {
             let waitedMilliseconds = node.environment.now.milliseconds(since: start)
             guard waitedMilliseconds <= node.times.silence else {
-                throw RPCError(.unavailable, "the primary's entries do not arrive", reason: .notReady)
+                throw RPCError(.unavailable, "the primary's entries are not arriving", reason: .notReady)
             }
             try await sleep(milliseconds: Self.minEntryPollMilliseconds + waitedMilliseconds / 2)
         }

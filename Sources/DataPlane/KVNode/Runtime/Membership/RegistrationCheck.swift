@@ -38,11 +38,12 @@ package struct RegistrationCheck: Sendable {
         let cluster = entries.first { $0.key == "cluster" }.flatMap { try? ClusterIdentity(json: $0.value) }
         guard hello.cluster == cluster?.name else {
             let isLost = cluster == nil && hello.registry == Self.hash(ofRegistry: registry)
-            return isLost ? outdated("\(hello.node) runs in cluster \(hello.cluster), which it does not have") : nil
+            return isLost
+                ? outdated("\(hello.node) runs in cluster \(hello.cluster), which the registry does not have") : nil
         }
         if hello.node == node {
             let message =
-                "node \(node) is running already; stop that process first, or start this one under another name"
+                "node \(node) is already running; stop that process first, or start this one under another name"
             return Objection(message: message, needsRebuild: false)
         }
         let newest = entries.map(\.revision).max() ?? 0
@@ -67,8 +68,8 @@ package struct RegistrationCheck: Sendable {
 
     /// The message for a node that took no part in a rebuild of the registry.
     package static func leftOut(_ node: String) -> String {
-        "the registry was rebuilt without \(node), so it can only join anew: start it without its records. If it has a "
-            + "data directory, \(LogError.howToBeginAnew)"
+        "the registry was rebuilt without \(node), so it can only join as a new node: start it without its records. "
+            + "If it has a data directory, \(LogError.howToBeginAnew)"
     }
 
     private func outdated(_ evidence: String) -> Objection {

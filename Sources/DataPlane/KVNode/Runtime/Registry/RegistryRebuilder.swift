@@ -64,13 +64,13 @@ final class RegistryRebuilder: Sendable {
         _ completion: @escaping @Sendable (Result<GetRegistryCopyResponse, RPCError>) -> Void
     ) {
         guard generation <= RegistryGeneration.last, let copy = membership.gate.promise(generation) else {
-            return completion(.failure(RPCError(.failedPrecondition, "it takes part in another rebuild")))
+            return completion(.failure(RPCError(.failedPrecondition, "it is taking part in another rebuild")))
         }
         node.environment.rejectRegistry(generationsBefore: generation)
         let report = report(of: copy)
         guard let log = node.log else { return completion(.success(report)) }
         log.whenFlushed { isDurable in
-            completion(isDurable ? .success(report) : .failure(RPCError(.unavailable, "its disk fails")))
+            completion(isDurable ? .success(report) : .failure(RPCError(.unavailable, "its disk is failing")))
         }
     }
 
@@ -225,7 +225,7 @@ final class RegistryRebuilder: Sendable {
 
     /// It has a code of its own, because another node may still find the registry stale.
     private var soundRegistry: RPCError {
-        RPCError(.alreadyExists, "nothing was changed: the registry \(location) is sound")
+        RPCError(.alreadyExists, "nothing was changed: the registry \(location) is healthy")
     }
 
     /// The registry must answer, belong to no other cluster, and lack something of this node's copy.
@@ -253,7 +253,7 @@ final class RegistryRebuilder: Sendable {
         for (name, report) in reports.sorted(by: { $0.key < $1.key }) where report.findsRegistrySound {
             let entries = report.entries.map { RegistryEntry($0) }
             guard stale.values.allSatisfy({ RegistryCopy($0).standing(of: entries) == .sound }) else { continue }
-            throw refusal("the registry of \(name) is sound: give \(stale.keys.sorted().listed) the same --registry")
+            throw refusal("the registry of \(name) is healthy: give \(stale.keys.sorted().listed) the same --registry")
         }
     }
 
@@ -262,8 +262,9 @@ final class RegistryRebuilder: Sendable {
         for name in plan.silentNodes {
             guard let address = given[name] else { continue }
             throw refusal(
-                "\(name) runs at \(address), but \(node.name) cannot ask it (\(round.failures[name] ?? "no answer")). "
-                    + "Give --url the addresses at which the nodes reach each other, and check their certificates and secrets"
+                "\(name) runs at \(address), but \(node.name) cannot query it "
+                    + "(\(round.failures[name] ?? "no answer")). Set --url to the addresses at which the nodes reach "
+                    + "each other, and check their certificates and secrets"
             )
         }
     }
@@ -273,7 +274,7 @@ final class RegistryRebuilder: Sendable {
         for name in without {
             if !plan.knows(name) { throw refusal("the cluster has no node \(name)") }
             if plan.reports[name] != nil, !plan.nodesWithoutDisk.contains(name) {
-                throw refusal("\(name) answers: leave out --without \(name)")
+                throw refusal("\(name) is responding: omit --without \(name)")
             }
         }
         func options(_ nodes: [String]) -> String { nodes.map { "--without \($0)" }.joined(separator: " ") }
@@ -282,18 +283,18 @@ final class RegistryRebuilder: Sendable {
             // Where some nodes have moved, the others probably have too, so the refusal offers no shortcut.
             let lastResort =
                 plan.hasMovedNodes
-                ? "For a disk that is lost for good, see shardkv registry rebuild --help"
-                : "Only if its disk is lost for good, switch it off, and add \(options(silent))"
+                ? "For a disk that is permanently lost, see shardkv registry rebuild --help"
+                : "Only if a node's disk is permanently lost, power off its host, and add \(options(silent))"
             throw refusal(
-                "\(node.name) hears nothing from \(silent.listed). Start each node that has its disk, and if its address "
-                    + "has changed, add the present one to --url. \(lastResort)"
+                "\(node.name) gets no response from \(silent.listed). Start each node that has its disk, and if its "
+                    + "address has changed, add the current address to --url. \(lastResort)"
             )
         }
         let diskless = plan.nodesWithoutDisk.filter { !without.contains($0) }
         if !diskless.isEmpty {
             throw refusal(
-                "\(diskless.listed) restarted with a damaged disk, or another than before. Mount each earlier disk that "
-                    + "still has data, and restart its node. Otherwise give that disk up, and add \(options(diskless))"
+                "\(diskless.listed) restarted with a damaged or different disk. Mount each earlier disk that still "
+                    + "has data, and restart its node. Otherwise abandon that disk, and add \(options(diskless))"
             )
         }
     }

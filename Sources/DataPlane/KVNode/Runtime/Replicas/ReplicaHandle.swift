@@ -25,5 +25,5 @@ struct ReplicaHandle: Sendable {
 }
 
 extension RPCError {
-    static let replicaEnded = RPCError(.cancelled, "the replica has ended")
+    static let replicaEnded = RPCError(.cancelled, "the replica has stopped")
 }

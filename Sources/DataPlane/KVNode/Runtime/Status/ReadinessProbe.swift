@@ -57,7 +57,7 @@ final class ReadinessProbe: Sendable {
         if !hasStarted, canServe, missing.isEmpty, let share = membership.read({ $0.awaitedShare }) {
             let obstacle =
                 switch share {
-                case .coming: "the node is new, and waits until the planner has given it its share"
+                case .coming: "the node is new, and is waiting for the planner to assign its shards"
                 case .plannerIsPaused: "the node is new, and gets no shards until shardkv policy --resume"
                 case .nodeIsRemoved: "the node was removed, and gets no shards until shardkv node add \(node.name)"
                 }
@@ -67,7 +67,7 @@ final class ReadinessProbe: Sendable {
         return history.withLock { history in
             history.unableSince = canServe ? nil : history.unableSince ?? now
             if !missing.isEmpty {
-                return Readiness(obstacles: ["the node has started, and still copies \(missing.listedShards)"])
+                return Readiness(obstacles: ["the node has started, and is still copying \(missing.listedShards)"])
             }
             if canServe { history.hasStarted = true }
             // Stay ready through a brief interruption. One node's failure pauses shards on all the others, which must

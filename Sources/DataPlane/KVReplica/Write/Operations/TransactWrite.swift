@@ -40,7 +40,9 @@ package struct TransactWrite: WriteOperation {
         case .read(let get): try rules.check(get.key)
         case .write(let mutation):
             try mutation.check(rules)
-            if mutation.options.hasID { throw .invalid("an operation has an id: give it to the transaction") }
+            if mutation.options.hasID {
+                throw .invalid("an operation has an id: set the id on the transaction instead")
+            }
         case nil: throw .invalid("an operation of the transaction has no request")
         }
     }

@@ -68,7 +68,7 @@ final class LockWaiter: Waiter {
         budget -= 5000
         let standing = queues.standing(of: place, for: lock.key)
         if standing == .replaced {
-            return refuse(.inDoubt("a retry of the call waits in its place", mayRepeat: true, view: nil))
+            return refuse(.inDoubt("the call was superseded by its retry", mayRepeat: true, view: nil))
         }
         if interruption == .callerLeft { return refuse(RPCError(.cancelled, "the wait for the lock is cancelled")) }
         if now >= deadline ?? place.waitEnd + NodeRequest.defaultTimeout, !loop.node.ablations.contains(.writeAge) {

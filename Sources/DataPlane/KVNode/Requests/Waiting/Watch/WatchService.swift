@@ -96,16 +96,22 @@ struct WatchService {
             if let cursor = WatchCursor(request.cursor, check: check, shards: shards, isSubset: channel != nil) {
                 return cursor
             }
-            throw RPCError(.invalidArgument, "invalid cursor: use the one of the previous answer, with the same key")
+            throw RPCError(
+                .invalidArgument,
+                "invalid cursor: use the cursor from the previous response, with the same key"
+            )
         }
         if !request.after.isNone, request.withExisting {
-            throw RPCError(.invalidArgument, "a watch begins either after a version or with the existing values")
+            throw RPCError(
+                .invalidArgument,
+                "a watch can start after a version or with the existing values, but not both"
+            )
         }
         if !request.after.isNone, shards.count > 1 {
             throw RPCError(
                 .invalidArgument,
-                "versions count in each shard, and this prefix is in \(shards.count): watch one key or a prefix "
-                    + "with a whole {tag}, or begin with the existing values"
+                "versions are per shard, and this prefix spans \(shards.count) shards: watch one key or a prefix with "
+                    + "a whole {tag}, or begin with the existing values"
             )
         }
         let position = WatchPosition(since: request.after, isFromNow: request.after.isNone && !request.withExisting)
