@@ -1,7 +1,8 @@
 #if ABLATIONS
     internal import Synchronization
 
-    /// A client rule from docs/internals/replication.md that a mutation test can disable, to show what goes wrong without it.
+    /// A client rule from docs/internals/replication.md that a mutation test can disable, to show what goes wrong
+    /// without it.
     package enum ClientAblation: String, Sendable, CaseIterable {
         /// Disables S5: the client restarts a write with a new call id after a `tooOld` error, although an earlier
         /// attempt may have been executed.

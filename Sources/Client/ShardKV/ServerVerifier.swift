@@ -1,9 +1,9 @@
 internal import KVWire
 internal import Synchronization
 
-/// Checks the identity of servers (rule R1 in docs/internals/replication.md). Each must be the node that was dialled, and belong
-/// to the same cluster as the first server that the client connected to. Only a local cluster without disks may be
-/// replaced, by its own next run.
+/// Checks the identity of servers (rule R1 in docs/internals/replication.md). Each must be the node that was dialled,
+/// and belong to the same cluster as the first server that the client connected to. Only a local cluster without disks
+/// may be replaced, by its own next run.
 final class ServerVerifier: Sendable {
     private struct Cluster {
         let name: String

@@ -1,4 +1,5 @@
-/// What a node's own disk allows it to do (rule R17 of docs/internals/replication.md). A node without a disk counts as `good`.
+/// What a node's own disk allows it to do (rule R17 of docs/internals/replication.md). A node without a disk counts as
+/// `good`.
 package enum DiskCondition: Sendable, Hashable {
     case good
     /// The disk works again after a failure. The node joins only the shards that lack their minimum of members.

@@ -2,9 +2,9 @@ import KVCore
 import KVMetadata
 import KVShardMap
 
-/// The grants that a node has given and received (rules R7 and P1 of docs/internals/replication.md). A replica needs one from
-/// every other replica of its shard in order to serve reads. A grant is *fresh* for a short time, and *valid* for a
-/// longer one.
+/// The grants that a node has given and received (rules R7 and P1 of docs/internals/replication.md). A replica needs
+/// one from every other replica of its shard in order to serve reads. A grant is *fresh* for a short time, and *valid*
+/// for a longer one.
 struct LeaseGrants: Sendable {
     /// For how many milliseconds a grant is fresh, and valid.
     struct Terms: Sendable, Equatable {

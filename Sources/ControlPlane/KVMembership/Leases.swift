@@ -2,8 +2,8 @@ import KVCore
 import KVMetadata
 import KVShardMap
 
-/// The leases under which this node answers reads (rule R7 of docs/internals/replication.md). Shards whose other replicas are the
-/// same processes share one lease, so a new grant renews a few leases, however many shards there are.
+/// The leases under which this node answers reads (rule R7 of docs/internals/replication.md). Shards whose other
+/// replicas are the same processes share one lease, so a new grant renews a few leases, however many shards there are.
 struct Leases: Sendable {
     /// What a lease depends on.
     struct Terms: Hashable, Sendable {

@@ -2,8 +2,8 @@ import KVCore
 import KVMetadata
 import KVShardMap
 
-/// Decides which replicas a partition leaves out of this node's shards (rule R8 of docs/internals/replication.md). Shards with
-/// the same replicas share one decision and one wait, so they fail over in one batch.
+/// Decides which replicas a partition leaves out of this node's shards (rule R8 of docs/internals/replication.md).
+/// Shards with the same replicas share one decision and one wait, so they fail over in one batch.
 struct PartitionResolver: Sendable {
     /// The nodes of a shard's replicas whose processes still run.
     struct Replicas: Hashable, Sendable {

@@ -7,7 +7,8 @@ import KVShardMap
 /// outcome is known.
 ///
 /// One batch is in flight at a time. A proposal whose response was lost stays *in doubt* until the shard's next view is
-/// known. Meanwhile this node holds no lease if the proposal drops its own replica (rule P4 of docs/internals/replication.md).
+/// known. Meanwhile this node holds no lease if the proposal drops its own replica (rule P4 of
+/// docs/internals/replication.md).
 struct Proposals: Sendable {
     /// What has become of a proposal.
     enum Outcome {

@@ -1,8 +1,9 @@
 import KVCore
 
 /// Tracks how long the registry has been reachable without a break. In a partition, a replica first waits for a
-/// better-connected group of replicas to act (rule R8 of docs/internals/replication.md). That wait must not count time in which
-/// the registry was down. The reads also renew the leases of durable shards below their minimum of members (R7).
+/// better-connected group of replicas to act (rule R8 of docs/internals/replication.md). That wait must not count time
+/// in which the registry was down. The reads also renew the leases of durable shards below their minimum of members
+/// (R7).
 struct RegistryContact: Sendable {
     private let times: ReplicationTimes
     private var lastRequestAt: MonotonicTime?

@@ -11,7 +11,8 @@ import KVWire
 /// ```
 /// The view decides the role. A shard's first view, and the view of a recovery, make a node a member at once.
 ///
-/// An entry is one write in the shard's replication log. Tags such as R15 and S7 name rules of docs/internals/replication.md.
+/// An entry is one write in the shard's replication log. Tags such as R15 and S7 name rules of
+/// docs/internals/replication.md.
 struct Replica: Sendable {
     enum Role: Sendable {
         case outside(Outsider)

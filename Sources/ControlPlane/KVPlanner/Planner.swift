@@ -4,8 +4,8 @@ package import KVShardMap
 /// Computes the next shard map, which assigns shards to nodes, as a pure function of one observer's knowledge.
 ///
 /// The map is only a goal; each shard's view lists its actual replicas. A member (an in-sync replica) leaves only when
-/// its replacements are members, so a bad plan causes needless copying, but loses no data. docs/reference/shard-map.md lists the
-/// planner's steps and safeguards.
+/// its replacements are members, so a bad plan causes needless copying, but loses no data. docs/reference/shard-map.md
+/// lists the planner's steps and safeguards.
 package struct Planner: Sendable {
     /// Whether a node can hold its shards.
     package enum Condition: Sendable, Hashable {

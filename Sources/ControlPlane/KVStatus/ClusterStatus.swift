@@ -103,8 +103,8 @@ package struct ClusterStatus: Sendable {
     }
 
     /// The longest normal time for which a shard refuses writes with a `request_id`. A shard does so for 10 s after
-    /// losing the table that deduplicates retries (rule S5 of docs/internals/replication.md). A longer wait indicates a wrong
-    /// clock, and is reported in `problems` instead of `obstacles`.
+    /// losing the table that deduplicates retries (rule S5 of docs/internals/replication.md). A longer wait indicates a
+    /// wrong clock, and is reported in `problems` instead of `obstacles`.
     static let longestRequestIDWaitMilliseconds: UInt64 = 15_000
 
     /// The temporary refusal of writes with a `request_id`, if any. Unlike other obstacles, it is not in `problems`.

@@ -1,6 +1,7 @@
 import KVCore
 
-/// The header before a record's key and value in a log file. It consists of four varints (see docs/internals/write-ahead-log.md).
+/// The header before a record's key and value in a log file. It consists of four varints (see
+/// docs/internals/write-ahead-log.md).
 ///
 /// Neighbours in a frame mostly share the upper bits of their versions and deadlines, so these fields are stored XORed
 /// with those of the previous header.

@@ -1,6 +1,7 @@
 import Synchronization
 
-/// A node's records on disk: a write-ahead log, and checkpoints that keep it short. docs/internals/write-ahead-log.md describes it.
+/// A node's records on disk: a write-ahead log, and checkpoints that keep it short. docs/internals/write-ahead-log.md
+/// describes it.
 ///
 /// It has no thread and reads no clock. Event loops append, and never wait for the disk. One thread calls `flush`, at
 /// least once a second, and `tidy` and `scrub` when it has time.

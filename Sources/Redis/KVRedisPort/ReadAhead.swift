@@ -2,8 +2,9 @@ internal import KVCore
 
 /// A short period after a stall in which a connection reads its long pipeline without executing it.
 ///
-/// A node refuses the writes of clients that have disconnected during a stall (rule S11 of docs/internals/replication.md). If a
-/// pipeline has filled the socket's buffer, the close arrives only after the node has read the rest.
+/// A node refuses the writes of clients that have disconnected during a stall (rule S11 of
+/// docs/internals/replication.md). If a pipeline has filled the socket's buffer, the close arrives only after the node
+/// has read the rest.
 struct ReadAhead {
     private static var durationMilliseconds: UInt64 { 300 }
     /// A connection whose pipeline has waited through a stall is served within this time afterwards.

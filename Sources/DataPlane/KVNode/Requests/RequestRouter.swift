@@ -88,7 +88,8 @@ final class RequestRouter {
         } catch { return .malformed }
     }
 
-    /// Forwards a Lock, and extends its deadline by the time that it may wait (rule L3 of docs/internals/replication.md).
+    /// Forwards a Lock, and extends its deadline by the time that it may wait (rule L3 of
+    /// docs/internals/replication.md).
     private func forward(_ lock: LockRequest, _ frame: NodeRequest, of shard: Int, now: MonotonicTime) {
         let wait = min(
             UInt64(clamping: lock.waitMilliseconds),

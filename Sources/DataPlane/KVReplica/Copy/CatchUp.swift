@@ -2,9 +2,9 @@ package import KVCore
 import KVMembership
 package import KVStorage
 
-/// The steps that remain until a node's copy of a shard matches an in-sync replica (rule R9 of docs/internals/replication.md).
-/// This state is kept with the records when the replica is dropped, so that the next replica can resume. The first copy
-/// of a shard is a catch-up that starts empty.
+/// The steps that remain until a node's copy of a shard matches an in-sync replica (rule R9 of
+/// docs/internals/replication.md). This state is kept with the records when the replica is dropped, so that the next
+/// replica can resume. The first copy of a shard is a catch-up that starts empty.
 ///
 /// A joining replica receives all new entries. Each time it joins, it has therefore missed only the changes since
 /// `version`, and fetches those before it resumes the older steps. The size of this state is independent of the size of

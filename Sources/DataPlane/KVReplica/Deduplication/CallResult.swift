@@ -173,8 +173,8 @@ struct KeptResponse: BitwiseCopyable {
 }
 
 /// Tracks when the newest call of each lane began. A lane is a client's sequence of calls that never overlap, so a
-/// newer call proves that earlier results can be freed (rule S5 of docs/internals/replication.md). A hash collision evicts a
-/// lane, which only delays freeing its results.
+/// newer call proves that earlier results can be freed (rule S5 of docs/internals/replication.md). A hash collision
+/// evicts a lane, which only delays freeing its results.
 final class Lanes: @unchecked Sendable {
     private static let count = 8192
     /// The bits of a `words` element that hold the newest call's start time. The bits above them hold the high bits of

@@ -1,7 +1,7 @@
 package import KVCore
 
-/// What a response must wait for before it may leave the node (rule S4 of docs/internals/replication.md). Only a replica makes
-/// one.
+/// What a response must wait for before it may leave the node (rule S4 of docs/internals/replication.md). Only a
+/// replica makes one.
 package struct Dependency {
     package enum Need: Int {
         /// A page for a joining replica waits until all replicas have its records in memory.

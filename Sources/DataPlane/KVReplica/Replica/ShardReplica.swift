@@ -86,7 +86,8 @@ package final class ReplicaSettings: Sendable {
     func wall(at now: MonotonicTime) -> WallTime { clock.wall(at: now) }
 }
 
-/// One node's replica of one shard, as a state machine without I/O. It implements the S rules of docs/internals/replication.md.
+/// One node's replica of one shard, as a state machine without I/O. It implements the S rules of
+/// docs/internals/replication.md.
 ///
 /// The primary of the shard's view orders writes into a replication log, and starts each view with
 /// a no-op entry. An entry is *replicated* once all replicas have it in memory, and *committed* once enough

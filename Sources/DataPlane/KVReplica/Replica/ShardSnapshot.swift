@@ -11,7 +11,8 @@ import Synchronization
 /// that the scan has not reached, the snapshot saves the old one for the next page. So the reader gets each key once,
 /// and the snapshot never grows beyond the shard's size at that entry, however fast the writes come.
 ///
-/// With `since` it has only the changes after that version, including deletes (rules C1 to C4 of docs/internals/change-capture.md).
+/// With `since` it has only the changes after that version, including deletes (rules C1 to C4 of
+/// docs/internals/change-capture.md).
 package final class ShardSnapshot {
     private struct Saved {
         var value: ShardValue

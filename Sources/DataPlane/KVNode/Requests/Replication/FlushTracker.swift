@@ -5,8 +5,8 @@ import KVReplica
 import KVServerProtocol
 import KVWire
 
-/// Follows the node's disk for one event loop (rule R14 of docs/internals/replication.md). It requests the flushes that durable
-/// shards need, tells their replicas when those have succeeded, and reports that to their primaries.
+/// Follows the node's disk for one event loop (rule R14 of docs/internals/replication.md). It requests the flushes that
+/// durable shards need, tells their replicas when those have succeeded, and reports that to their primaries.
 ///
 /// While the disk is quick, the answer to an AppendEntries request stays here for a moment, so that one message reports
 /// both the replication and the flush. Otherwise the answer leaves at once, and a ReportFlushes follows.

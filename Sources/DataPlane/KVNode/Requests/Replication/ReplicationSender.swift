@@ -71,8 +71,8 @@ final class ReplicationSender: @unchecked Sendable {
     @exclusivity(unchecked) private var dueAt = MonotonicTime.max
 
     /// How long the announcement of a commit is delayed if no replica has asked for it, in milliseconds (rule S3 of
-    /// docs/internals/replication.md). After the lower bound it is piggybacked on the next AppendEntries request, and after the
-    /// upper bound it is sent in a request of its own.
+    /// docs/internals/replication.md). After the lower bound it is piggybacked on the next AppendEntries request, and
+    /// after the upper bound it is sent in a request of its own.
     static let commitDelay: ClosedRange<UInt64> = 20...100
     private static let maxPause: UInt64 = 100
     /// The number of consecutive failures after which a link is reported as down. Their backoffs add up to about a

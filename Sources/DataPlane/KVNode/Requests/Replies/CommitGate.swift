@@ -5,8 +5,8 @@ import KVServerProtocol
 import KVWire
 
 /// Keeps clients from seeing uncommitted data. Every response from a shard passes through its event loop's gate, which
-/// holds the response until the version that it depends on is committed (rule S4 of docs/internals/replication.md). The gate also
-/// forwards requests that only the primary can answer.
+/// holds the response until the version that it depends on is committed (rule S4 of docs/internals/replication.md). The
+/// gate also forwards requests that only the primary can answer.
 ///
 /// Services cannot write to a connection. They pass each response to the gate, together with its `Dependency`.
 final class CommitGate {

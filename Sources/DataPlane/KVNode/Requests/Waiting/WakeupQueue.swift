@@ -1,4 +1,5 @@
-/// The waiters of one key that a write must not wake all at once, the oldest first (rule F3 of docs/internals/replication.md).
+/// The waiters of one key that a write must not wake all at once, the oldest first (rule F3 of
+/// docs/internals/replication.md).
 ///
 /// A write gives the first its turn. A waiter may leave without using its turn, so it passes it on. It does so to two
 /// others, which gets past any number of waiters whose callers are gone in a logarithmic time.

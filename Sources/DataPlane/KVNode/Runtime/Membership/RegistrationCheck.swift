@@ -6,8 +6,8 @@ import KVShardMap
 package import KVWire
 
 /// Decides whether a new process may register. It checks the registry against the running servers and the local disk,
-/// to detect that the registry has lost writes (rule R12 of docs/internals/replication.md) or that this node is already running
-/// (R10).
+/// to detect that the registry has lost writes (rule R12 of docs/internals/replication.md) or that this node is already
+/// running (R10).
 package struct RegistrationCheck: Sendable {
     /// Why a process must not register.
     package struct Objection: Error, Equatable, CustomStringConvertible {

@@ -2,7 +2,8 @@ import KVCore
 import KVMembership
 import Synchronization
 
-/// Detects stalls that are long enough for the other nodes to drop this one (rule S11 of docs/internals/replication.md).
+/// Detects stalls that are long enough for the other nodes to drop this one (rule S11 of
+/// docs/internals/replication.md).
 ///
 /// It watches the node's timer, because an idle event loop cannot distinguish a short stall from its own sleep. Any
 /// thread may read it.

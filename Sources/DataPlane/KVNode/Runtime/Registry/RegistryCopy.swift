@@ -5,7 +5,8 @@ import KVReplica
 import KVWire
 
 /// The newest entry of each key of the registry that a node has seen, and the generation that it follows. A node keeps
-/// this in its write-ahead log, so that the registry can be rebuilt from the nodes (rule R19 of docs/internals/replication.md).
+/// this in its write-ahead log, so that the registry can be rebuilt from the nodes (rule R19 of
+/// docs/internals/replication.md).
 package struct RegistryCopy: Sendable {
     /// How a registry compares with a copy.
     package enum Standing: Sendable {

@@ -7,8 +7,8 @@ import KVReplica
 import KVShardMap
 import KVWire
 
-/// Rebuilds a lost or stale registry from the nodes' copies (rule R19 of docs/internals/replication.md), and answers another node
-/// that does so.
+/// Rebuilds a lost or stale registry from the nodes' copies (rule R19 of docs/internals/replication.md), and answers
+/// another node that does so.
 ///
 /// The node that an operator asks makes two rounds. The first changes nothing: it finds out whether the registry needs
 /// a rebuild, and who is silent. In the second, each node promises to use only the next generation, and reports its

@@ -49,7 +49,8 @@ final class ReadinessProbe: Sendable {
     /// Returns the node's readiness, and visits every shard for that. Call it whenever it `mayHaveChanged`, because it
     /// also measures how long the node has been unable to serve.
     ///
-    /// The HAProxy recipe of docs/guides/redis-clients.md recognizes a node that drains or has started by the first words.
+    /// The HAProxy recipe of docs/guides/redis-clients.md recognizes a node that drains or has started by the first
+    /// words.
     func check(isDraining: Bool) -> Readiness {
         if isDraining { return Readiness(obstacles: ["the node is draining"]) }
         let hasStarted = history.withLock { $0.hasStarted }

@@ -1,9 +1,9 @@
 import KVCore
 import Synchronization
 
-/// The queues of callers that wait for locks at a primary, ordered by ticket (rule L1 of docs/internals/replication.md). A ticket
-/// is the time at which a caller first asked for the lock, which `LockTickets` signs. The queues are not replicated:
-/// after a failover, the callers retry with their tickets.
+/// The queues of callers that wait for locks at a primary, ordered by ticket (rule L1 of
+/// docs/internals/replication.md). A ticket is the time at which a caller first asked for the lock, which `LockTickets`
+/// signs. The queues are not replicated: after a failover, the callers retry with their tickets.
 final class LockQueues: Sendable {
     struct Place: Sendable {
         let ticket: UInt64

@@ -5,8 +5,9 @@ import KVReplica
 import KVServerProtocol
 import KVWire
 
-/// Answers Lock, which is a conditional write that may first wait in its key's queue (rule L1 of docs/internals/replication.md).
-/// It also answers each Delete with a condition on the value, which may release a lock or end a wait for one (L4).
+/// Answers Lock, which is a conditional write that may first wait in its key's queue (rule L1 of
+/// docs/internals/replication.md). It also answers each Delete with a condition on the value, which may release a lock
+/// or end a wait for one (L4).
 final class LockService {
     private let loop: LoopContext
     private let gate: CommitGate

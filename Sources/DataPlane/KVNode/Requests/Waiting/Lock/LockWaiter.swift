@@ -6,8 +6,8 @@ import KVStorage
 import KVWire
 import Synchronization
 
-/// A Lock request that waits for its turn at the primary (rule L1 of docs/internals/replication.md). Nothing is written until its
-/// wait ends and it is executed.
+/// A Lock request that waits for its turn at the primary (rule L1 of docs/internals/replication.md). Nothing is written
+/// until its wait ends and it is executed.
 final class LockWaiter: Waiter {
 
     private let lock: LockRequest
