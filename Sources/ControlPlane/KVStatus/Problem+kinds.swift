@@ -727,8 +727,8 @@ extension Problem {
             nodes: [node],
             "Redis database \(database) (db\(database)) uses over \(percent / 10 * 10)% of the memory for records, "
                 + "and cannot outgrow one node",
-            remedy: "raise --max-memory, or shard it while a second copy still fits: see \"Shard a full database\" in "
-                + "docs/guides/redis-clients.md"
+            remedy: "raise --max-memory, or shard it while a second copy still fits: see "
+                + "docs/guides/shard-a-redis-database.md"
         )
     }
 

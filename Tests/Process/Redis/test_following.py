@@ -1,4 +1,4 @@
-"""Continuous backups, and the stories of docs/guides/backup-and-restore.md. With -s the tests print what the commands say."""
+"""Continuous backups, and the procedures of docs/guides/backup-and-restore.md. With -s the tests print the output."""
 
 from __future__ import annotations
 

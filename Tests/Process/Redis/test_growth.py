@@ -100,7 +100,7 @@ def test_a_database_that_outgrows_a_node_is_named_and_not_restored(small: Cluste
             if number == 10:
                 assert not larger.problems("database_large")
         (problem,) = eventually("status warns", lambda: larger.problems("database_large"))
-        assert "Redis database 5" in str(problem) and "Shard a full database" in str(problem)
+        assert "Redis database 5" in str(problem) and "shard-a-redis-database.md" in str(problem)
         larger.run("backup", tmp_path / "backup")
     with pytest.raises(HarnessError, match=r"nothing was changed: the keys need over \d+ MiB at n1"):
         small.run("restore", tmp_path / "backup", "--yes")

@@ -22,7 +22,7 @@ from redis.retry import Retry
 def haproxy(cluster: Cluster, folder: Path, changes: dict[str, str] | None = None) -> Iterator[int]:
     assert cluster.credentials
     port = free_port()
-    text = (ROOT / "docs/guides/redis-clients.md").read_text().split("```haproxy")[1].split("```")[0]
+    text = (ROOT / "docs/guides/redis-clients.md").read_text().split("```haproxy")[1].split("```")[0].rstrip(" ")
     places = {"127.0.0.1:6379": f"127.0.0.1:{port}", "/etc/haproxy/ca.pem": str(cluster.credentials.authority)}
     for name, node in cluster.nodes.items():
         admin_port = str(node.options["admin_listen"]).rpartition(":")[2]

@@ -257,7 +257,7 @@ def test_the_choice_of_a_backup_and_of_the_files_to_download(tmp_path: Path) -> 
     needed = {each.name for each in folder.glob("2*")} - {doubtful.name}
     shutil.copytree(follower.full_backups()[0], folder / "2020-01-01T00-00-00Z")
     (folder / "2020-01-01T00-00-10.000Z.round").touch()
-    (script,) = re.findall(r"```\n( *rclone lsf .*?)```", GUIDE.read_text(), re.S)
+    (script,) = re.findall(r"```sh\n( *rclone lsf .*?)```", GUIDE.read_text(), re.S)
     rclone = """rclone() {
         if [ $1 = lsf ]; then find offsite -type f -printf '%P\\n'
         else mkdir download && tar -C offsite -cT "$PWD/$3" | tar -C download -x; fi

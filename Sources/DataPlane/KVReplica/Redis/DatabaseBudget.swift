@@ -5,7 +5,7 @@ import KVRedisKeys
 import KVStorage
 import KVWire
 
-/// Says how much of a node's memory each Redis database takes, and may take (docs/guides/redis-clients.md, "Memory").
+/// Says how much of a node's memory each Redis database takes, and may take (docs/reference/redis.md#memory-limits).
 ///
 /// Suppose that database 1 has filled the node, and a client of database 0 releases a lock by a script that wakes the
 /// waiters. The script's source and its message are records, but no data of the application. So each database has an
