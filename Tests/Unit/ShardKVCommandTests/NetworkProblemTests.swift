@@ -13,8 +13,8 @@ import Testing
     private let waits = "shard 1: n1 is waiting for n2 and n3: check the network between them"
 
     @Test func theManualListsAllKindsInTheirOrder() throws {
-        let text = try Repository.text(of: "docs/guides/monitor.md")
-        let table = text.split(separator: "\n", omittingEmptySubsequences: false).drop { $0 != "| kind | meaning |" }
+        let text = try Repository.text(of: "docs/reference/problems.md")
+        let table = text.split(separator: "\n", omittingEmptySubsequences: false).drop { !$0.hasPrefix("| Kind |") }
         let kinds = table.dropFirst(2).prefix { !$0.isEmpty }.map { String($0.split(separator: "`")[1]) }
         #expect(kinds == Problem.Kind.allCases.map(\.rawValue))
     }
