@@ -295,7 +295,7 @@ class Load:
 
 def take_through(store: Store, faults: list[str], options: Namespace, rate: int) -> Outcome:
     """The load has this `rate` of calls a second, or with 0 half of the store's capacity."""
-    # docs/guides/install.md gives the records' share of a node's memory.
+    # docs/concepts/sizing.md gives the records' share of a node's memory.
     room = (options.memory << 20) * (7 / 8 if options.memory >= 512 else 3 / 4)
     keys = int(round(room * 2 / 3 / BYTES_OF_A_KEY, -3))
     load, outcome = Load(store, keys), Outcome()

@@ -5,7 +5,7 @@ package import KVStorage
 import KVWire
 package import Synchronization
 
-/// Accounts for all memory that `--max-memory` limits, and decides which allocations to admit (docs/guides/install.md,
+/// Accounts for all memory that `--max-memory` limits, and decides which allocations to admit (docs/concepts/sizing.md,
 /// "Memory").
 ///
 /// Records cannot be evicted, so their pool has its own limit. All other parts share the *working memory*, which is a

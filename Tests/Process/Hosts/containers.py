@@ -1,4 +1,4 @@
-"""Runs the commands of docs/guides/kubernetes.md, as they stand there, on a kubelet. scripts/test.sh containers runs it."""
+"""Runs the commands of the Kubernetes and Docker guides on a kubelet. scripts/test.sh containers runs it."""
 
 import argparse
 import base64
@@ -14,10 +14,11 @@ from pathlib import Path
 
 from harness import ROOT, HarnessError, Process, call, etcd_program, eventually, fetch
 from kubelet import Kubernetes, enter_namespaces
-from pages import save_page
+from pages import blocks, commands, guide, save_page
 from service_load import ServiceLoad
 
-PAGE = (ROOT / "docs/guides/kubernetes.md").read_text()
+PAGE = guide("kubernetes")
+DOCKER_PAGE = guide("docker")
 CHART = "packaging/helm/shardkv"
 ETCD_IMAGE = re.search(r"image: (\S+etcd\S+)", (ROOT / CHART / "values.yaml").read_text())[1]
 INSTALLED_IMAGE = re.search(r"helm install .* image=([^\s,]+)", PAGE)[1]
@@ -25,12 +26,6 @@ NEXT_IMAGE = "registry.example/shardkv:next"
 NODES = ["kv-0", "kv-1", "kv-2"]
 MEMBERS = ["kv-etcd-0", "kv-etcd-1", "kv-etcd-2"]
 PATIENT = 900
-
-
-def blocks(heading, language=""):
-    """The blocks in a section of the page. Those without a language have commands."""
-    section = PAGE.split(f"# {heading}\n")[1].split("\n#")[0]
-    return [text for kind, text in re.findall(r"(?ms)^```(\w*)\n(.*?)^```", section) if kind == language]
 
 
 def wait(what, attempt):
@@ -68,10 +63,9 @@ class Operator:
             return str(error).partition(script)[2]
         raise AssertionError(f"{script} has succeeded: {output}")
 
-    def follow(self, heading, index=0, prelude=""):
-        script = blocks(heading)[index]
-        self.followed.add(script)
-        return self.run(prelude + script)
+    def follow(self, heading, prelude=""):
+        self.followed.add(heading)
+        return self.run(prelude + commands(PAGE, heading))
 
     def report(self, part, what):
         self.passed.append([part, what])
@@ -97,8 +91,8 @@ class Operator:
         return answer["header"]["cluster_id"], {each.get("name"): each["ID"] for each in answer["members"]}
 
     def erase(self):
-        self.follow("Uninstall", 0)
-        self.follow("Uninstall", 1)
+        self.follow("Uninstall")
+        self.follow("Delete all data")
         wait("no claim", lambda: not self.get("persistentvolumeclaims")["items"])
 
 
@@ -126,7 +120,7 @@ def start_pod(operator, name, image, arguments, variables, restart="OnFailure"):
 
 def execute(operator, heading):
     """Runs the section's `docker exec` in the pod of that name, as soon as it has started."""
-    name, command = re.search(r"docker (?:compose )?exec (\S+) (.*)", blocks(heading)[0]).groups()
+    name, command = re.search(r"docker (?:compose )?exec (\S+) (.*)", commands(DOCKER_PAGE, heading)).groups()
     wait(command, lambda: operator.run(f"kubectl -n docker exec {name} -- {command}; echo done"))
 
 
@@ -156,9 +150,10 @@ def try_docker(operator):
     operator.report("Dockerfile", "it names the same command, user, variables and version as the image")
 
     operator.run("kubectl create namespace docker")
-    image, arguments = re.search(r"docker run .* (\S+) (server .*)", blocks("One node")[0]).groups()
+    script = commands(DOCKER_PAGE, "Run a single node")
+    image, arguments = re.search(r"docker run .* (\S+) (server .*)", script).groups()
     start_pod(operator, "kv", image, arguments.split(), {"SHARDKV_SERVER_REDIS_LISTEN": "0.0.0.0:6379"})
-    execute(operator, "One node")
+    execute(operator, "Run a single node")
     address = operator.kubernetes.api("/api/v1/namespaces/docker/pods/kv")["status"]["podIP"]
     with socket.create_connection((address, 6379), timeout=60) as connection:
         connection.sendall(b"EVAL return(cjson.decode(ARGV[1])[1]) 0 [42]\r\n")
@@ -169,17 +164,17 @@ def try_docker(operator):
     for name, service in json.loads(call("docker-compose", "-f", file, "config", "--format=json"))["services"].items():
         restart = {"unless-stopped": "Always", "on-failure": "OnFailure"}[service["restart"]]
         start_pod(operator, name, service["image"], service.get("command"), service.get("environment", {}), restart)
-    execute(operator, "Three nodes with Compose")
+    execute(operator, "Run three nodes with Compose")
     operator.report("Compose", "its services form a ready cluster, on read-only roots")
 
     shardkv = "kubectl -n docker exec n1 -- shardkv {} --nodes n1:9000 --timeout 60s".format
     operator.run(shardkv("set color blue"))
     assert end_containers(operator, "SIGKILL", "n2") == [137]
     assert operator.run(shardkv("get color")) == "blue"
-    execute(operator, "Three nodes with Compose")
+    execute(operator, "Run three nodes with Compose")
     operator.report("Compose", "a node that is killed becomes ready again")
     assert end_containers(operator, "SIGTERM", "n1", "n2", "n3") == [0, 0, 0]
-    execute(operator, "Three nodes with Compose")
+    execute(operator, "Run three nodes with Compose")
     assert operator.run(shardkv("get color")) == "blue"
     operator.report("Compose", "SIGTERM ends all nodes with code 0, and they start again with their data")
     operator.run("kubectl -n docker delete pods --all")
@@ -196,9 +191,8 @@ def install(operator):
 
 
 def connect(operator, load):
-    operator.follow("Connect an application", 0)
-    assert "green" in operator.follow("Connect an application", 1)
-    operator.follow("Connect an application", 2)
+    assert "green" in operator.follow("Connect an application")
+    operator.follow("Create a token")
     token = (operator.folder / "shop.token").read_text().strip()
     wait("the nodes know the new token", lambda: load.write_with(token))
     assert sorted(load.endpoints()) == NODES
@@ -214,7 +208,7 @@ def upgrade(operator, _):
 
 def resize(operator, load):
     before = operator.pod_ids(NODES + MEMBERS)
-    operator.follow("Add and remove nodes", 0)
+    operator.follow("Add nodes")
     wait("five endpoints", lambda: len(load.endpoints()) == 5)
 
     def holders():
@@ -222,7 +216,7 @@ def resize(operator, load):
         return {node for nodes in shard_map["shards"].values() for node in nodes}
 
     wait("five nodes have shards", lambda: len(holders()) == 5)
-    operator.follow("Add and remove nodes", 1)
+    operator.follow("Remove nodes")
     assert sorted(load.endpoints()) == NODES and operator.pod_ids(NODES + MEMBERS) == before
     return "3 → 5 → 3 nodes, and no other pod restarts"
 
@@ -234,7 +228,7 @@ def back_up(operator, load):
 
 
 def back_up_and_restore(operator):
-    operator.follow("Back up and restore", 0)
+    operator.follow("Schedule backups")
     wait("the status has the backup", lambda: operator.status()["last_backup_at_ms"])
     (operator.folder / "backup.token").write_text(operator.secret("kv-tokens")["backup.token"])
     url = f"shardkv://{operator.get('pods', 'kv-0')['status']['podIP']}:9000?routed=true"
@@ -244,22 +238,22 @@ def back_up_and_restore(operator):
         assert "PERMISSION_DENIED" in message, message
     before = operator.run("date -u +%FT%T.%3NZ").strip()
     operator.run("kubectl exec kv-0 -- shardkv delete color --timeout 60s")
-    operator.follow("Back up and restore", 1, prelude=f"BEFORE={before}\n")
+    operator.follow("Restore from a backup", prelude=f"BEFORE={before}\n")
     assert operator.run("kubectl exec kv-0 -- shardkv get color") == "green"
     return "the continuous backups restore a key, and their token changes nothing"
 
 
 def lose_volume_of_node(operator, _):
     before = operator.get("persistentvolumeclaims", "data-kv-1")["spec"]["volumeName"]
-    operator.follow("When a node loses its volume")
+    operator.follow("A node has lost its volume")
     assert operator.get("persistentvolumeclaims", "data-kv-1")["spec"]["volumeName"] != before
     return "the node copies its shards to a new volume"
 
 
 def lose_volume_of_member(operator, _):
-    heading = "When a member of etcd loses its volume"
+    heading = "One etcd member has lost its volume"
     cluster, before = operator.members()
-    assert operator.follow(heading).endswith(blocks(heading, "text")[0].splitlines()[-1] + "\n")
+    assert operator.follow(heading).endswith(blocks(PAGE, heading, "text")[0].splitlines()[-1] + "\n")
     same_cluster, after = operator.members()
     assert same_cluster == cluster and sorted(after) == MEMBERS
     assert [name for name in MEMBERS if after[name] != before[name]] == ["kv-etcd-1"]
@@ -271,7 +265,7 @@ def lose_volume_of_member(operator, _):
 
 
 def lose_quorum(operator, load):
-    heading = "When etcd loses two volumes, or all"
+    heading = "Two or all etcd members have lost their volumes"
     cluster, _ = operator.members()
     for names in (MEMBERS[:2], MEMBERS):
         operator.run(f"kubectl delete pvc data-{' data-'.join(names)} --wait=false")
@@ -279,7 +273,7 @@ def lose_quorum(operator, load):
         operator.run(f"kubectl delete pod {' '.join(names)} --now")
         for name in names:
             logs = f"kubectl logs {name} -c prepare"
-            wait(f"{name} waits", lambda: blocks(heading, "text")[0] in operator.run(logs))  # noqa: B023
+            wait(f"{name} waits", lambda: blocks(PAGE, heading, "text")[0] in operator.run(logs))  # noqa: B023
         load.check()
         assert all(operator.get("pods", name)["status"]["phase"] == "Pending" for name in names)
     assert "rebuilt" in operator.follow(heading)
@@ -289,7 +283,7 @@ def lose_quorum(operator, load):
 
 def delete_all_pods(operator, _):
     before = operator.pod_ids(NODES + MEMBERS)
-    operator.follow("When all pods stop at once")
+    operator.follow("All pods have stopped at once")
     operator.run("kubectl rollout status statefulset/kv-etcd")
     assert not before & operator.pod_ids(NODES + MEMBERS)
     return "they return by themselves"
@@ -315,7 +309,7 @@ def hold_back_a_stop(operator, load):
 
 def reinstall(operator, _):
     began = time.monotonic()
-    operator.follow("Uninstall", 0)
+    operator.follow("Uninstall")
     wait("no pod", lambda: not operator.get("pods")["items"])
     seconds = time.monotonic() - began
     operator.follow("Install")
@@ -364,8 +358,8 @@ def try_chart(operator):
 
 def try_certificate(operator):
     """cert-manager's defaults are an RSA key in PKCS #1, and an empty subject."""
-    heading = "Your own certificate and tokens"
-    (resource,) = blocks(heading, "yaml")
+    heading = "Use your own certificate and tokens"
+    (resource,) = blocks(PAGE, heading, "yaml")
     names = re.search(r"dnsNames: \[(.*)\]", resource)[1].replace('"', "").split(", ")
     operator.run(f"""
         mkdir issued; cd issued
@@ -417,8 +411,8 @@ def main():
             describe_failure()
             raise
     if not arguments.only:
-        headings = re.findall(r"(?m)^### (.*)", PAGE)
-        left_out = {name for name in headings if not set(blocks(name)) <= operator.followed}
+        headings = re.findall(r"(?m)^#+ (.*)", PAGE)
+        left_out = {name for name in headings if blocks(PAGE, name)} - operator.followed
         assert not left_out, f"not run: {left_out}"
     if arguments.save:
         text = f"""`scripts/test.sh containers --save` ran these steps on Kubernetes {version} in

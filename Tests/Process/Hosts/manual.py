@@ -8,22 +8,11 @@ import sys
 from contextlib import ExitStack
 from pathlib import Path
 
-from harness import ROOT, HarnessError, Machine, Network, eventually, fetch
+from harness import HarnessError, Machine, Network, eventually, fetch
+from pages import blocks, commands, guide
 
-FIRST = "A secure cluster in five commands"
 INSTALL = "shardkv setup install cluster"
-MANUAL = "".join((ROOT / "docs" / page).read_text() for page in ("install.md", "backups.md"))
-
-
-def blocks(heading):
-    """The blocks of commands in a section of the manual."""
-    section = MANUAL.split(f"# {heading}\n")[1].split("\n#")[0]
-    return section.split("```\n")[1::2]
-
-
-def commands(block):
-    """A block without the output that it shows, if its commands have a prompt."""
-    return "".join(re.findall(r"(?m)^\$ (.*\n)", block)) or block
+INSTALL_PACKAGES, *FIRST_STEPS = blocks(guide("install"), "Install ShardKV")
 
 
 def failure(run, script):
@@ -65,7 +54,7 @@ class Site(ExitStack):
         # Debian resolves a host's own name to a loopback address.
         names = {"localhost": "127.0.0.1", "host3": self._addresses[3], name: "127.0.1.1"}
         machine.run("cat >/etc/hosts", given="".join(f"{address} {each}\n" for each, address in names.items()))
-        machine.run(blocks(FIRST)[0], given="y\n")
+        machine.run(INSTALL_PACKAGES, given="y\n")
         return machine
 
     def kill(self, number):
@@ -76,9 +65,9 @@ class Site(ExitStack):
         script = re.sub(r"10\.0\.0\.(\d)", lambda found: self.names[int(found[1])], script)
         return self.operator.run(f"[ ! -e cluster ] || source cluster/operator/env\n{script}")
 
-    def follow(self, heading):
+    def follow(self, page, heading):
         print(f"== {heading}", flush=True)
-        print(self.run(commands(blocks(heading)[-1])), flush=True)
+        print(self.run(commands(guide(page), heading)), flush=True)
 
     def expect(self, nodes, members):
         assert json.loads(self.run("shardkv plan --json"))["nodes"] == nodes.split()
@@ -114,12 +103,12 @@ class Site(ExitStack):
 
 
 def first_write(site):
-    assert len("".join(blocks(FIRST)).splitlines()) == 5
+    assert len(commands(guide("install"), "Install ShardKV").splitlines()) == 5
     site.boot_operator()
     for number in (1, 2, 3):
         site.boot(number)
     site.hosts[1].run("etcdctl put foreign kept")
-    site.follow(FIRST)
+    print(site.run("".join(FIRST_STEPS)), flush=True)
     site.expect("n1 n2 n3", "e1 e2 e3")
     assert site.hosts[1].run("etcdctl get --print-value-only foreign") == "kept\n"
     site.hosts[1].run("systemd-analyze verify --man=no shardkv@n1.service shardkv-etcd.service")
@@ -132,19 +121,20 @@ def first_write(site):
 
 def changes_without_restarts(site):
     before = site.processes()
-    assert "installed" not in site.run(blocks(FIRST)[1])
+    assert "installed" not in site.run("".join(FIRST_STEPS))
     other = "shardkv setup create other 10.0.0.1 10.0.0.2 10.0.0.3; shardkv setup install other"
     assert "another cluster" in failure(site.run, other)
 
     old = site.run("cat cluster/hosts/n1/node.pem")
-    site.follow("Renew the certificates")
+    site.follow("rotate-certificates", "Renew certificates")
     assert site.run("cat cluster/hosts/n1/node.pem") != old
     for number in site.hosts:
         eventually("the node has reloaded", lambda n=number: site.shows(n, 9000, "ca.pem", f"n{n}/node.pem"))
         for port in (9379, 9380):
             assert site.shows(number, port, "etcd-ca.pem", f"n{number}/etcd-member.pem")
 
-    site.follow("Give an application access")
+    site.follow("manage-tokens", "Create a token")
+    site.follow("manage-tokens", "Create a client certificate")
     site.run("shardkv set cart full --token-file shop.token")
     billing = "cd cluster/clients/billing; SHARDKV_TOKEN= SHARDKV_TLS_CERTIFICATE=client.pem SHARDKV_TLS_KEY=client.key"
     assert site.run(f"{billing} shardkv get cart") == "full"
@@ -153,7 +143,7 @@ def changes_without_restarts(site):
 
 
 def scheduled_backups(site):
-    site.follow("Schedule backups")
+    site.follow("backup-and-restore", "Schedule backups")
     # The hosts have no rclone, and no other site.
     site.run(f"shardkv setup backups cluster --copy 'cp -r \"$BACKUP\" /srv/copies/.'; {INSTALL}")
     host = site.hosts[1]
@@ -180,13 +170,12 @@ def changes_with_restarts(site):
     before = site.processes()
     for host in site.hosts.values():
         host.run("dpkg --install shardkv_*.deb")
-    site.follow("Upgrade and roll back")
+    site.follow("upgrade", "Upgrade to 0.5.0")
     assert all(sorted(old) != sorted(new) for old, new in zip(before, site.processes()))
     assert all(b"shardkv_build_info" in site.fetch(number, "/metrics") for number in site.hosts)
 
     site.run("cp -a cluster older")
-    for _ in range(3):
-        site.follow("Replace the keys")
+    site.follow("rotate-certificates", "Rotate the CAs and keys")
     site.expect("n1 n2 n3", "e1 e2 e3")
     failure(
         site.run, "ETCDCTL_CERT=older/hosts/n1/etcd-client.pem ETCDCTL_KEY=older/hosts/n1/etcd-client.key etcdctl get x"
@@ -196,9 +185,9 @@ def changes_with_restarts(site):
 
 def changes_of_hosts(site):
     site.boot(4)
-    site.follow("Add a host")
+    site.follow("change-hosts", "Add a node")
     site.expect("n1 n2 n3 n4", "e1 e2 e3")
-    site.follow("Remove a host")
+    site.follow("change-hosts", "Remove a node")
     site.expect("n1 n2 n3", "e1 e2 e3")
     site.kill(4)
 
@@ -206,7 +195,7 @@ def changes_of_hosts(site):
     assert "stay in force on n2" in failure(site.run, f"sed -i /^shop/d cluster/operator/tokens; {INSTALL}")
     assert "shop" not in site.hosts[3].run("cat /etc/shardkv/tokens")
     site.boot(5)
-    site.follow("Replace a host")
+    site.follow("change-hosts", "Replace a node")
     site.expect("n1 n3 n5", "e1 e3 e4")
     running = site.hosts[3].run("cat /proc/$(systemctl show -P MainPID shardkv@n3)/environ")
     assert f"{site.names[5]}:9379" in running

@@ -1,8 +1,28 @@
-"""Result pages."""
+"""Reads the commands in the guides, and writes result pages."""
 
+import re
 import textwrap
 
+from harness import ROOT
 from harness.results import revision, save_section
+
+
+def guide(name):
+    return (ROOT / f"docs/guides/{name}.md").read_text()
+
+
+def blocks(page, heading, language="sh"):
+    """The code blocks between a heading and the next one, without the indentation of their numbered steps."""
+    section = page.split(f"# {heading}\n")[1].split("\n#")[0]
+    fenced = re.findall(r"(?ms)^ *```(\w*)\n(.*?)^ *```", section)
+    return [textwrap.dedent(text) for kind, text in fenced if kind == language]
+
+
+def commands(page, heading):
+    """All shell blocks of a section, as one script."""
+    script = "".join(blocks(page, heading))
+    assert script, f"the section {heading!r} has no commands"
+    return script
 
 
 def save_page(name, title, text, header, rows):

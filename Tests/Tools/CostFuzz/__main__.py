@@ -26,7 +26,7 @@ from shardkv.frames import HEADER, PREFACE, ROUTED, Frame, FrameType
 
 BUDGET_MIB = 256
 PROVIDED_MIB = BUDGET_MIB * 4 / 3
-"""What docs/guides/install.md says to provide."""
+"""What docs/concepts/sizing.md says to provide."""
 BOUNDS = {"ms of CPU": 500, "MiB": 48}
 """For one request at one node. After half a second of silence, a link counts as down."""
 TOKENS = ["reader", "reader", "writer"]

@@ -19,7 +19,7 @@ metadata:
 {{- $namespace := .Release.Namespace }}
 {{- /* New keys would lock out the clients of a cluster that runs, and its nodes too. */}}
 {{- $isRunning := lookup "apps/v1" "StatefulSet" $namespace $release }}
-{{- $advice := "see \"Upgrade from 0.2.0\" and \"Your own certificate and tokens\" in docs/guides/kubernetes.md" }}
+{{- $advice := "see \"Use your own certificate and tokens\" in docs/guides/kubernetes.md, and docs/guides/upgrade.md" }}
 
 {{- if .Values.tlsSecret }}
 {{- with lookup "v1" "Secret" $namespace .Values.tlsSecret }}
