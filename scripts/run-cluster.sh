@@ -173,7 +173,7 @@ stop_servers() {
     for process in "${!servers[@]}"; do
         while kill -0 "$process" 2>/dev/null; do
             if [ $waited -eq 600 ]; then
-                echo "${servers[$process]} does not stop; killing the rest" >&3
+                echo "${servers[$process]} did not stop; killing the remaining servers" >&3
                 kill -KILL "${!servers[@]}" 2>/dev/null || true
             fi
             pause 0.1
@@ -242,7 +242,7 @@ if ! await_ready "$@" 2>/dev/null; then
     fail "the cluster did not start; the servers' logs are in $logs$advice"
 fi
 
-kept="Its data is lost then; --data-dir DIR would keep it."
+kept="Its data is lost when it stops; use --data-dir DIR to keep the data."
 [ -z "$data" ] || kept="Its data stays in $data."
 
 cat <<END

@@ -103,7 +103,7 @@ luajit_package() {
 
 # install_packages PACKAGE… installs Debian packages, unless that would remove another.
 install_packages() {
-    command -v apt-get >/dev/null || fail "missing: $*; install what your system calls them"
+    command -v apt-get >/dev/null || fail "missing: $*; install the equivalent packages for your system"
     echo "installing $*" >&2
     as_root apt-get update -qq >&2
     as_root apt-get install -qq -y --no-remove --no-install-recommends "$@" >&2 ||
@@ -114,7 +114,7 @@ as_root() {
     if [ "$(id -u)" -eq 0 ]; then
         "$@"
     else
-        command -v sudo >/dev/null || fail "not allowed; run this as root: $*"
+        command -v sudo >/dev/null || fail "sudo is not available; run this as root: $*"
         sudo "$@"
     fi
 }
@@ -130,7 +130,7 @@ provide() {
         ln -sf "$installed" "$tools/usr/bin/$command"
         return 0
     fi
-    command -v apt-get >/dev/null || fail "$command is missing; install what your system calls it"
+    command -v apt-get >/dev/null || fail "$command is missing; install it with your system's package manager"
     echo "unpacking $* into $tools" >&2
     (
         cd "$tools" || exit

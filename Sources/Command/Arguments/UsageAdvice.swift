@@ -12,7 +12,7 @@ enum UsageAdvice {
             guard let next = subcommands.first(where: { $0._commandName == word }) else {
                 if command.configuration.defaultSubcommand != nil { return nil }
                 let near = nearest(to: word, in: subcommands.map { $0._commandName })
-                let advice = near.map { "did you mean '\($0)'?" } ?? "'\(path) --help' lists them"
+                let advice = near.map { "did you mean '\($0)'?" } ?? "run '\(path) --help' to list the commands"
                 return "\(path) has no command '\(word)'; \(advice)"
             }
             command = next

@@ -60,7 +60,7 @@ struct RedisLimitCommand: AsyncParsableCommand {
             throw ValidationError("The database must be a number from 0 to 15")
         }
         if let bytes = size?.bytes, bytes > 0, bytes < 1 << 10 {
-            throw ValidationError("A limit of \(bytes) bytes holds hardly a key: add a unit, as in \(bytes)MiB")
+            throw ValidationError("A limit of \(bytes) bytes is too small to be useful: add a unit, as in \(bytes)MiB")
         }
     }
 

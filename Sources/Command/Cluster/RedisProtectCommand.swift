@@ -60,6 +60,6 @@ struct RedisProtectCommand: AsyncParsableCommand {
         let others = status.nodes.filter { !($0.status?.servesChanges ?? off) }.map(\.name)
         if others.isEmpty { return }
         let cause = status.faults.first ?? "upgrade or start \(others.listed)"
-        throw CommandFailure("nothing was changed: all nodes must answer, with a release after 0.3.0: \(cause)")
+        throw CommandFailure("nothing was changed: all nodes must be reachable and run a release after 0.3.0: \(cause)")
     }
 }

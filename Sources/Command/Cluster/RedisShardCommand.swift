@@ -74,7 +74,7 @@ struct RedisShardCommand: AsyncParsableCommand {
             let sharding = try await DatabaseSharding(database, in: session, transfer)
             guard cancel else { return try await shard(sharding) }
             try await sharding.cancel()
-            return "stays as it was"
+            return "is unchanged"
         }
         try json.print(Document(database: database, sharded: !cancel), or: "database \(database) \(result)\n")
     }
@@ -91,8 +91,8 @@ struct RedisShardCommand: AsyncParsableCommand {
         let outcome = try await sharding.run()
         if outcome.leftCount > 0 {
             StandardStream.note(
-                "warning: a native client has written \(outcome.leftCount) keys after the switch, which Redis clients "
-                    + "do not see: shardkv keys '{db\(database)}:' lists them"
+                "warning: a native client wrote \(outcome.leftCount) keys after the cutover, and Redis clients "
+                    + "cannot see them: list them with shardkv keys '{db\(database)}:'"
             )
         }
         guard let pause = outcome.pause, outlook?.keyCount != 0 else { return "is sharded" }
@@ -100,11 +100,13 @@ struct RedisShardCommand: AsyncParsableCommand {
     }
 
     private func description(of outlook: ShardingOutlook) -> String {
-        var finding = "no command of the last \(outlook.observedSeconds) s would have got CROSSSLOT"
-        if outlook.observedSeconds == 0 { finding = "warning: a node does not say which commands would get CROSSSLOT" }
+        var finding = "no command in the last \(outlook.observedSeconds) s would have failed with CROSSSLOT"
+        if outlook.observedSeconds == 0 {
+            finding = "warning: at least one node did not report which commands would fail with CROSSSLOT"
+        }
         if let use = outlook.crossSlotUse {
             finding =
-                "warning: \(use.count) commands would have got CROSSSLOT; the last was "
+                "warning: \(use.count) commands would have failed with CROSSSLOT; the last was "
                 + "\(use.command.uppercased().onOneLine), \(use.ageMilliseconds / 1000) s ago"
         }
         return """

@@ -49,18 +49,24 @@ extension RegistryCommand {
                 throw ValidationError("Give --registry and --nodes-file, or --found")
             }
             if let found, found.isEmpty || !found.allSatisfy({ $0.isLetter || $0.isNumber || $0 == "-" }) {
-                throw ValidationError("--found takes letters, digits and -")
+                throw ValidationError("--found may contain only letters, digits and hyphens")
             }
         }
 
         func run() async throws {
             let hasData = Self.exists(try Self.variable("ETCD_DATA_DIR") + "/member/wal")
             if let found {
-                if hasData { throw CommandFailure("this member has data: erase the volumes of all members first") }
+                if hasData {
+                    throw CommandFailure("this etcd member already has data: erase the volumes of all members first")
+                }
                 // The token keeps the members of an earlier etcd out.
-                return try write(state: "new", token: found, "this member founds the etcd \(found)")
+                return try write(
+                    state: "new",
+                    token: found,
+                    "this member is bootstrapping the new etcd cluster \(found)"
+                )
             }
-            if hasData { return try write(state: "existing", "this member has its data") }
+            if hasData { return try write(state: "existing", "this member is starting from its existing data") }
             guard let registry, let nodesFile else { return }
             try await awaitAdmission(to: EtcdAddress(registry), nodesFile: nodesFile)
         }
@@ -72,8 +78,13 @@ extension RegistryCommand {
             unlink(file)
             while !Self.exists(file) {
                 switch await admission.attempt(nodes: try Self.addresses(in: nodesFile)) {
-                case .join: return try write(state: "existing", "this member joins as a new one")
-                case .found: return try write(state: "new", "all nodes are new, so this member founds etcd")
+                case .join:
+                    return try write(state: "existing", "this member is joining the etcd cluster as a new member")
+                case .found:
+                    return try write(
+                        state: "new",
+                        "all nodes are new, so this member is bootstrapping a new etcd cluster"
+                    )
                 case .wait(let reason):
                     if reason != lastReason { StandardStream.note("waiting: \(reason)") }
                     lastReason = reason

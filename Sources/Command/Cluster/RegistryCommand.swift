@@ -69,15 +69,17 @@ struct RegistryCommand: ParsableCommand {
             let silent = without.filter { !outcome.nodes.contains($0) }
             if !silent.isEmpty {
                 text += """
-                    \(silent.listed) cannot be fenced: you assert that each is switched off, and stays off with its etcd.
-                    Otherwise two clusters may serve the same keys. A node that returns can only join anew.
+                    \(silent.listed) cannot be fenced: you must ensure that each is powered off, and stays off \
+                    along with its etcd member.
+                    Otherwise two clusters may serve the same keys. A node that returns can only join as a new node.
 
                     """
             }
             if !outcome.doubtfulShards.isEmpty {
                 text += """
-                    \(outcome.doubtfulShards.listedShards) may have taken writes that the remaining nodes never saw.
-                    If so, those writes are lost. shardkv status reports this until you run shardkv recover --acknowledge.
+                    \(outcome.doubtfulShards.listedShards) may have accepted writes that the remaining nodes never saw.
+                    If so, those writes are lost. shardkv status reports this until you run \
+                    shardkv recover --acknowledge.
 
                     """
             }

@@ -71,7 +71,9 @@ struct ArchiveOptions: ParsableArguments {
             StandardStream.note("warning: \($0)")
         }
         for (path, label) in archive.backups { StandardStream.note("\(path): \(label)") }
-        if let reach = archive.reach { StandardStream.note("it has every write that returned before \(reach.text)") }
+        if let reach = archive.reach {
+            StandardStream.note("the backup contains every write that was acknowledged before \(reach.text)")
+        }
         return archive
     }
 

@@ -104,7 +104,7 @@ struct BackupCommand: AsyncParsableCommand {
         if let keep, keep < 1 { throw ValidationError("--keep must be 1 or more") }
         if every != nil, !follow { throw ValidationError("--every needs --follow") }
         if let every, every < .seconds(10) { throw ValidationError("--every must be at least 10s") }
-        if follow, stale || json.isOn { throw ValidationError("--follow takes neither --stale nor --json") }
+        if follow, stale || json.isOn { throw ValidationError("--follow cannot be combined with --stale or --json") }
     }
 
     func run() async throws {
@@ -125,7 +125,8 @@ struct BackupCommand: AsyncParsableCommand {
         }
         if backup.doubt == .reportedLoss {
             StandardStream.note(
-                "warning: the cluster reports a loss, so this backup does not count as good: see shardkv status"
+                "warning: the cluster reports data loss, so this backup may lack acknowledged writes and does not "
+                    + "count as a good backup: see shardkv status"
             )
         }
         let document = Document(records: backup.recordCount, directory: keep == nil ? nil : backup.path)
@@ -133,7 +134,9 @@ struct BackupCommand: AsyncParsableCommand {
         if let copyCommand { try backup.copyOffSite(by: copyCommand) }
         // A failure is only a warning, because a backup is most needed when the registry has failed.
         do throws(CommandFailure) { try await backup.recordIfGood(through: options.connector()) } catch {
-            StandardStream.note("warning: the backup is good, but shardkv status does not know of it: \(error.message)")
+            StandardStream.note(
+                "warning: the backup succeeded, but could not be recorded for shardkv status: \(error.message)"
+            )
         }
     }
 

@@ -116,7 +116,10 @@ extension SeriesReport {
         for burst in bursts {
             lines.append("\(burst.deletes) keys were deleted right after \(burst.after)")
             guard let earlier = burst.perhapsAfter else { continue }
-            lines.append("  the round before has deletes too: if that was the beginning, also restore \(earlier)")
+            lines.append(
+                "  the previous incremental backup also contains deletes: if the deletion began there, also restore "
+                    + "\(earlier)"
+            )
         }
         return table.text + lines.map { $0 + "\n" }.joined()
     }

@@ -65,7 +65,7 @@ struct RecoverCommand: AsyncParsableCommand {
     func validate() throws {
         guard without?.isEmpty != true, choiceCount == 1 || choiceCount == 0 && !confirmation.isGiven && !json else {
             throw ValidationError(
-                "name what is lost: either --without NODE or --without-disks; or use --acknowledge alone"
+                "specify what was lost, with either --without NODE or --without-disks; or use --acknowledge alone"
             )
         }
     }

@@ -16,7 +16,7 @@ struct RecoverOutput {
         let lines = groups.map { screen.shortened("\($0.shards.listedShards): \($0.answer.text)", toRows: 3) }
         let repetitions = groups.map(\.answer.outcome).repetitions
         // Leave three rows for the confirmation prompt and the result.
-        let shown = screen.fit(lines, rows: Screen.rows - 3, noun: "lines like these") { repetitions[$0] }
+        let shown = screen.fit(lines, rows: Screen.rows - 3, noun: "similar lines") { repetitions[$0] }
         return shown.map { $0 + "\n" }.joined()
     }
 
@@ -26,10 +26,11 @@ struct RecoverOutput {
         let resumed = applied.subtracting(waiting)
         var text = ""
         if !resumed.isEmpty {
-            text += "\(resumed.listedShards) \(resumed.count == 1 ? "goes" : "go") on without \(loss)\n"
+            text += "\(resumed.listedShards) \(resumed.count == 1 ? "continues" : "continue") without \(loss)\n"
         }
         if !waiting.isEmpty {
-            text += "\(waiting.listedShards): given up \(loss), but still waiting; run shardkv recover again\n"
+            text +=
+                "\(waiting.listedShards): accepted the loss of \(loss), but still waiting; run shardkv recover again\n"
         }
         return text
     }

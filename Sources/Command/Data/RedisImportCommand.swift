@@ -180,14 +180,16 @@ struct RedisImportCommand: AsyncParsableCommand {
         let hasURL = source.contains { $0.contains("://") }
         if hasURL, source.count > 1 {
             throw ValidationError(
-                "Give one URL, or only dump files. The import finds a Cluster's other nodes by itself"
+                "Give either one URL or only dump files. The import discovers the other nodes of a Redis Cluster "
+                    + "automatically"
             )
         }
         if !hasURL, sentinelMaster != nil { throw ValidationError("--sentinel-master needs a sentinel's URL") }
         var address = source.first.flatMap(SourceAddress.init(url:))
         if address == nil, hasURL {
             throw ValidationError(
-                "The source must be redis://[USER:PASSWORD@]HOST[:PORT], or rediss://…; choose databases with --database"
+                "The source must be redis://[USER:PASSWORD@]HOST[:PORT], or rediss://…; choose databases with "
+                    + "--database"
             )
         }
         if address?.tls == nil, sourceCa ?? sourceCertificate ?? sourceKey != nil {

@@ -159,7 +159,7 @@ struct RestoreCommand: AsyncParsableCommand {
         }
         if let count = counts.protected, !dryRun {
             throw CommandFailure(
-                "the values are restored, but \(count) lost deletes remain in protected databases: see above"
+                "the values were restored, but \(count) lost deletes were not applied to protected databases: see above"
             )
         }
     }
@@ -178,7 +178,7 @@ struct RestoreCommand: AsyncParsableCommand {
     private func summary(_ counts: Restore.Counts) -> String {
         let other =
             ifOlder
-            ? ", or are unchanged" : rule == .overwrite && (confirmation.isGiven || dryRun) ? "" : ", or have a value"
+            ? ", or are unchanged" : rule == .overwrite && (confirmation.isGiven || dryRun) ? "" : ", or already exist"
         var left = counts.newer.map { ", \($0) newer keys kept" } ?? ""
         if let count = counts.deleted {
             left += ", \(count) keys \(counts.overwritten == nil ? "" : "would be ")deleted"

@@ -27,7 +27,7 @@ struct TransferOptions: ParsableArguments {
         while (try? await Task.sleep(for: isTerminal ? .milliseconds(250) : .seconds(5))) != nil {
             let state = transfer.progress
             let rate = ByteSize(bytes: Int(Double(state.bytes) / (began.duration(to: .now) / .seconds(1))))
-            var line = "\(Int(100 * state.fraction)) %, \(state.recordCount) records, \(ByteSize(bytes: state.bytes))"
+            var line = "\(Int(100 * state.fraction))%, \(state.recordCount) records, \(ByteSize(bytes: state.bytes))"
             line += state.failure.map { ", waiting: \($0)" } ?? ", \(rate)/s"
             try? StandardStream.error.write(isTerminal ? clearLine + line.prefix(79) : line + "\n")
         }

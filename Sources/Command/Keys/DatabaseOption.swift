@@ -34,10 +34,12 @@ struct DatabaseOption: ParsableArguments {
         let result = try await body(before)
         guard case .redis(let number, isSharded: false) = before else { return result }
         guard let after = try? await scope(in: session) else {
-            throw CommandFailure("the command has run, but then database \(number) did not answer: check the key")
+            throw CommandFailure("the command ran, but database \(number) did not respond afterward: check the key")
         }
         guard after == before else {
-            throw CommandFailure("database \(number) was sharded meanwhile, so a write may be missing: check the key")
+            throw CommandFailure(
+                "database \(number) was sharded while the command ran, so a write may be missing: check the key"
+            )
         }
         return result
     }

@@ -53,7 +53,7 @@ struct GetCommand: AsyncParsableCommand {
         guard slack.duration != .zero else { return }
         if touch == nil { throw ValidationError("--slack needs --touch") }
         if showTtl || json.isOn {
-            throw ValidationError("With --slack a Touch does not report the TTL: leave out --show-ttl and --json")
+            throw ValidationError("A read with --slack does not report the TTL: leave out --show-ttl and --json")
         }
     }
 

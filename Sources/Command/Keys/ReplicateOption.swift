@@ -14,7 +14,7 @@ struct ReplicateOption: ParsableArguments {
     var isOn = false
 
     func check(_ options: ClientOptions) throws {
-        if isOn, options.node != nil { throw ValidationError("--replicate does not go with --node") }
+        if isOn, options.node != nil { throw ValidationError("--replicate cannot be combined with --node") }
     }
 
     func apply(to configuration: inout ShardKVClient.Configuration) { configuration.replicatesWrites = isOn }

@@ -176,8 +176,8 @@ package struct Backup {
                 if backup.hasFailed || error.isAboutKey { throw error }
                 let advice =
                     stale
-                    ? ". If the shard has no member, stop a node and copy its data directory instead"
-                    : ", with --stale if the shard has too few members or disks"
+                    ? ". If the shard has no in-sync replica, stop a node and copy its data directory instead"
+                    : ", with --stale if the shard has too few in-sync replicas or disks"
                 throw CommandFailure("\(error.message); the backup is unfinished: run it again\(advice)")
             }
             transfer.reach(Double(shard) / Double(map.numShards))

@@ -133,7 +133,7 @@ final class BackupRetention: Sendable {
         let older = entries
         let new = try series.add(label, as: kind)
         guard verifier.label(of: new) != nil else {
-            throw CommandFailure("\(new.path) cannot be read back, so it replaces no older backup: check the disk")
+            throw CommandFailure("\(new.path) cannot be read back, so the older backups were kept: check the disk")
         }
         let rivals = older.filter { $0.kind == kind }
         if kind != .extra, rivals.count >= keep {

@@ -96,7 +96,7 @@ struct BackupSeries: Sendable {
     /// Throws if the path no longer leads to the open folder, whose files no restore would then find.
     func requireSameFolder() throws(CommandFailure) {
         if Self.fileID(of: path) == folderID { return }
-        throw CommandFailure("\(path) was replaced or removed, such as by a mount: start the backups again")
+        throw CommandFailure("\(path) was replaced or removed, for example by a mount: restart the backups")
     }
 
     private static func fileID(of path: String) -> [UInt64]? {

@@ -78,8 +78,8 @@ final class BackupVolume: Sendable {
     /// Says how much space is needed, and what to do.
     func shortage(of missingBytes: Int, for subject: String) -> CommandFailure {
         let missing = max(0, missingBytes) >> 20 + 1
-        let owner = state.withLock { $0.reservedForNodes > 0 } ? " for the node that shares it" : ""
-        let reserve = reservedBytes > 0 ? ", of which \(reservedBytes >> 20) MiB stay free\(owner)" : ""
+        let owner = state.withLock { $0.reservedForNodes > 0 } ? " for the node on the same volume" : ""
+        let reserve = reservedBytes > 0 ? ", of which \(reservedBytes >> 20) MiB are reserved\(owner)" : ""
         // The margin grows with the volume.
         let added = leavesMargin ? missing + missing / 9 + 1 : missing
         var failure = CommandFailure(

@@ -84,7 +84,7 @@ final class BackupWriter {
         }
         if !log.flush(now: 0) || log.state != .healthy {
             hasFailed = true
-            throw CommandFailure("the backup is not complete: \(log.state.reason ?? "the disk fails")")
+            throw CommandFailure("the backup is not complete: \(log.state.reason ?? "disk failure")")
         }
     }
 

@@ -124,15 +124,16 @@ package struct ClusterCapacity: Sendable {
             guard let bytes = bytesByDatabase[limit.database] else { continue }
             let needed = nodes.map { map.shards(of: $0).reduce(0) { $0 + bytes[$1, default: 0] } }.max() ?? 0
             guard needed > limit.bytes else { continue }
-            return "the keys of database \(limit.database) need over \(needed >> 10) KiB at a node, and its limit is "
-                + "\(limit.bytes >> 10) KiB; \(Self.advice(toFit: needed, inDatabase: limit.database))"
+            return "the keys of database \(limit.database) need over \(needed >> 10) KiB on one node, but the "
+                + "database's limit is \(limit.bytes >> 10) KiB; "
+                + "\(Self.advice(toFit: needed, inDatabase: limit.database))"
         }
         return nil
     }
 
     /// Advises a limit with which a Redis database holds so many bytes, and has room to grow.
     static func advice(toFit bytes: Int, inDatabase database: Int) -> String {
-        "raise that with shardkv redis limit \(database) \((bytes + bytes / 4) >> 20 + 1)MiB"
+        "raise the limit with shardkv redis limit \(database) \((bytes + bytes / 4) >> 20 + 1)MiB"
     }
 
     /// Returns why a node is too small and the `--max-memory` that it needs, or nil if the records may fit.
@@ -147,8 +148,8 @@ package struct ClusterCapacity: Sendable {
         let isCrowded = keepsMargin ? expected > room.limit : others - slack + least > room.hardLimit
         guard least > room.hardLimit || others > 0 && usual > replaced && isCrowded else { return nil }
         let cause =
-            "the keys need over \(least >> 20) MiB at \(room.node), whose records may use \(room.limit >> 20) MiB, "
-            + "of which other databases have \(others >> 20) MiB"
+            "the keys need over \(least >> 20) MiB on \(room.node), but that node's limit for records is "
+            + "\(room.limit >> 20) MiB, of which other databases use \(others >> 20) MiB"
         return (cause, room.maxMemoryMebibytes(for: expected))
     }
 }

@@ -151,8 +151,8 @@ private struct RedisExport: ExportWriter {
     private mutating func requireUnique(_ name: [UInt8]) throws(CommandFailure) {
         guard names?.insert(name.withUnsafeBytes(KeyDigest.init)).inserted == false else { return }
         throw CommandFailure(
-            "the export is unfinished: \(Quoting.excerpt(name)) is both a native key and a key of "
-                + "database \(nativeDatabase); give the native keys another one with --native-database"
+            "the export is unfinished: \(Quoting.excerpt(name)) is both a native key and a key of database "
+                + "\(nativeDatabase); choose another database for the native keys with --native-database"
         )
     }
 }

@@ -29,7 +29,7 @@ package struct FinishedBackup: Sendable {
             marker?.remove()
             return
         }
-        throw CommandFailure("the backup in \(path) is complete, but was not copied: the command of --copy \(outcome)")
+        throw CommandFailure("the backup in \(path) is complete, but was not copied: the --copy command \(outcome)")
     }
 
     /// The request that records a good backup in the cluster, or nil for a doubtful one.

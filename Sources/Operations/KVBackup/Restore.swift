@@ -203,8 +203,8 @@ package struct Restore: Sendable {
         let deletes = try await LostDeletes(archive, session, transfer)
         if try await !deletes.load(layout) {
             onWarning(
-                "lost deletes may remain, because this token cannot list the selected keys: "
-                    + "run the command again with a token that can read all keys"
+                "lost deletes may not have been applied, because this token cannot list the selected keys: run the "
+                    + "command again with a token that can read all keys"
             )
         }
         return deletes

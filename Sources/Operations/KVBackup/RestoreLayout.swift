@@ -43,7 +43,7 @@ struct RestoreLayout: Sendable {
     func confirm(in session: any TransferSession) async throws(CommandFailure) {
         for number in targets.values.filter({ !$0.isSharded }).map(\.number).sorted()
         where try await RedisDatabase(number, in: session).isSharded() == true {
-            throw CommandFailure("database \(number) was sharded meanwhile")
+            throw CommandFailure("database \(number) was sharded during the restore")
         }
     }
 

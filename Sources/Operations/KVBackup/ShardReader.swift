@@ -96,7 +96,7 @@ package struct ShardReader: Sendable {
             }
         }
         if let gap { return (gap, true) }
-        var last = failure ?? CommandFailure("no node can tell the changes of shard \(shard): upgrade all nodes")
+        var last = failure ?? CommandFailure("no node can report the changes to shard \(shard): upgrade all nodes")
         last.isTransient = true
         throw last
     }

@@ -37,12 +37,14 @@ package struct CertificateAuthority {
             )
             try folder.write(pem, text)
         }
-        guard folder.has(keyFile) else { throw CommandFailure("\(folder[keyFile]) is missing: put the CA's key back") }
+        guard folder.has(keyFile) else {
+            throw CommandFailure("\(folder[keyFile]) is missing: restore the CA's private key to that path")
+        }
         key = try Self.key(keyFile, in: folder)
         certificate = try Self.read(folder[pem], "a certificate", X509_free) { PEM_read_bio_X509($0, nil, nil, nil) }
         guard X509_check_private_key(certificate.pointer, key.pointer) == 1 else {
             throw CommandFailure(
-                "\(folder[keyFile]) is not the key of the first CA in \(folder[pem]): put that key back"
+                "\(folder[keyFile]) is not the key of the first CA in \(folder[pem]): restore the matching key"
             )
         }
     }

@@ -44,7 +44,7 @@ package final class ClusterFolder {
     package convenience init(_ path: String, serverCheck: @escaping ServerCheck) throws {
         guard access("\(path)/operator/\(Self.inventoryFile)", F_OK) == 0 else {
             throw CommandFailure(
-                "\(path) has no operator/\(Self.inventoryFile): name the folder of shardkv setup create"
+                "\(path) has no operator/\(Self.inventoryFile): specify the output folder of shardkv setup create"
             )
         }
         try self.init(path, new: nil, serverCheck)
@@ -56,8 +56,8 @@ package final class ClusterFolder {
         guard inventory.hosts == new.hosts, inventory.shards == new.shards, inventory.sharedNames == new.sharedNames
         else {
             throw CommandFailure(
-                "\(path) has a cluster with other hosts or options: name a new folder, or change it with the "
-                    + "subcommands add, replace and renew of shardkv setup"
+                "\(path) already has a cluster with other hosts or options: specify a new folder, or change that "
+                    + "cluster with the add, replace or renew subcommand of shardkv setup"
             )
         }
     }

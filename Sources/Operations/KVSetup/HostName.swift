@@ -19,7 +19,9 @@ package struct HostName: RawRepresentable, Codable, Hashable, CustomStringConver
     package static func parse(_ text: String) throws -> HostName {
         let canonical = canonicalIPv6(text) ?? text
         if canonical == "0.0.0.0" || canonical == "::" {
-            throw CommandFailure("'\(text)' names no host; give the address at which the others reach it")
+            throw CommandFailure(
+                "'\(text)' does not identify a host; give the address that the other hosts use to reach it"
+            )
         }
         if let name = HostName(rawValue: canonical) { return name }
         throw CommandFailure("'\(text)' is neither a DNS name nor an IP address; give it without a port or a user")

@@ -13,7 +13,11 @@ package struct Inventory: Codable, Equatable {
             zone = parts.dropFirst().first
             guard let zone else { return }
             guard (1...63).contains(zone.count), zone.allSatisfy({ $0.isLetter || $0.isNumber || "-_.".contains($0) })
-            else { throw CommandFailure("a zone has 1 to 63 letters, digits, dots, hyphens and underscores") }
+            else {
+                throw CommandFailure(
+                    "a zone name must consist of 1 to 63 letters, digits, dots, hyphens and underscores"
+                )
+            }
         }
     }
 
@@ -99,11 +103,11 @@ package struct Inventory: Codable, Equatable {
             throw CommandFailure("\(place.address) is already the host of \(other.node)")
         }
         if let other = retired.first(where: { $0.address == place.address }) {
-            throw CommandFailure("\(other.label) has yet to leave the cluster: run shardkv setup install FOLDER first")
+            throw CommandFailure("\(other.label) has not left the cluster yet: run shardkv setup install FOLDER first")
         }
         if let first = hosts.first, (first.zone == nil) != (place.zone == nil) {
             throw CommandFailure(
-                "either all hosts have a zone (HOST=ZONE) or none: see \(first.address) and \(place.address)"
+                "either all hosts or none must have a zone (HOST=ZONE): compare \(first.address) and \(place.address)"
             )
         }
         lastNode += 1
@@ -164,6 +168,6 @@ package struct Inventory: Codable, Equatable {
     package func index(of name: String) throws(CommandFailure) -> Int {
         let found = hosts.indices.filter { hosts[$0].address.rawValue == name || hosts[$0].node == name }
         if let index = found.first(where: { hosts[$0].node != name }) ?? found.first { return index }
-        throw CommandFailure("there is no host \(name); there are \(hosts.map(\.label).joined(separator: ", "))")
+        throw CommandFailure("there is no host \(name); the hosts are \(hosts.map(\.label).joined(separator: ", "))")
     }
 }

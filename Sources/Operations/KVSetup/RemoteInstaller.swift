@@ -38,9 +38,13 @@ struct RemoteInstaller {
         let code = Shell.exitCode(of: "tar -chf - -C \(folder.quotedForShell) . | \(login)")
         if let outcome = code.flatMap(Outcome.init) { return outcome }
         switch code {
-        case 127: throw CommandFailure("\(host.label) lacks the package shardkv, or a program that is named above")
+        case 127:
+            throw CommandFailure(
+                "a command was not found on \(host.label): install the ShardKV package there, or the program named "
+                    + "above"
+            )
         case 255: throw CommandFailure("cannot log in to \(host.label): check the host, and --ssh")
-        default: throw CommandFailure("shardkv-install fails on \(host.label): see its message above")
+        default: throw CommandFailure("shardkv-install failed on \(host.label): see its message above")
         }
     }
 }

@@ -57,9 +57,10 @@ package struct Rollout {
     package func run(onVerdict: (StopVerdict) throws -> Void) async throws -> Ending {
         if let schedule = inventory.backups, schedule.isContinuous == nil {
             throw CommandFailure(
-                "nothing was changed: the scheduled backups are about to become continuous. They then need more room, "
-                    + "and their copy command gets a single file every 10 s. Check both by docs/guides/backup-and-restore.md, "
-                    + "and confirm with: shardkv setup backups FOLDER"
+                "nothing was changed: this installation would make the scheduled backups continuous. Continuous "
+                    + "backups need more disk space, and run the copy command with a single file every 10 seconds. "
+                    + "Check the disk and the command as described in docs/guides/backup-and-restore.md, and confirm "
+                    + "with: shardkv setup backups FOLDER"
             )
         }
         try folder.update()
@@ -68,8 +69,8 @@ package struct Rollout {
         let checked = try run(.check, onEach: hosts)
         if !checked.isEmpty, checked.count < hosts.count, checked.allSatisfy({ $0.outcome == .hostIsNew }) {
             throw CommandFailure(
-                "nothing was changed: only new hosts answer, and they cannot tell whether this folder is the newest. "
-                    + "Repair the login to the others, then install again"
+                "nothing was changed: only new hosts are reachable, and they cannot verify that this folder is up to "
+                    + "date. Fix the login to the other hosts, then run shardkv setup install FOLDER again"
             )
         }
         var installed = try run(.install, onEach: checked.map(\.host))
@@ -80,8 +81,9 @@ package struct Rollout {
         }
         guard missed.isEmpty else {
             throw CommandFailure(
-                "the old files stay in force on \(missed.map(\.label).listed), and no node was removed or restarted: "
-                    + "repair that or run shardkv setup replace FOLDER OLD NEW, then install again"
+                "the old files are still in effect on \(missed.map(\.label).listed), and no node was removed or "
+                    + "restarted: fix the errors above or run shardkv setup replace FOLDER OLD NEW, then run shardkv "
+                    + "setup install FOLDER again"
             )
         }
         if inventory.hasNewEtcd == true {
@@ -162,7 +164,9 @@ package struct Rollout {
             authorities: folder.own["etcd-ca.pem"]
         )
         let security: EtcdSecurity
-        do { security = try EtcdSecurity(files) } catch { throw RegistryError(.unusable, "no TLS with etcd: \(error)") }
+        do { security = try EtcdSecurity(files) } catch {
+            throw RegistryError(.unusable, "cannot set up TLS for etcd: \(error)")
+        }
         return EtcdRegistry(try EtcdAddress(inventory.registry)) { security.makeHandler(host: $0) }
     }
 
@@ -184,7 +188,8 @@ package struct Rollout {
         for host in inventory.joiners { try run(.check, on: host) }
         let etcd = try openEtcd()
         let advice =
-            "etcd's other members must run, and this machine must reach their port \(Inventory.Port.etcdClient)"
+            "check that the other etcd members are running, and that this machine can reach their port "
+            + "\(Inventory.Port.etcdClient)"
         try await wait(for: "etcd to remove the replaced member", advice) {
             guard let old = try await etcd.listMembers().first(where: isRetired) else { return true }
             try await etcd.remove(old)
@@ -240,8 +245,8 @@ package struct Rollout {
     }
 
     private static let etcdAdvice =
-        "read journalctl -u shardkv-etcd there, and check the ports \(Inventory.Port.etcdClient), also from this "
-        + "machine, and \(Inventory.Port.etcdPeer)"
+        "read journalctl -u shardkv-etcd on the etcd hosts, and check that port \(Inventory.Port.etcdClient) is "
+        + "reachable from the hosts and this machine, and port \(Inventory.Port.etcdPeer) from the hosts"
 
     private func waitForMembers(_ hosts: [Inventory.Host], of etcd: EtcdRegistry) async throws {
         try await wait(for: "etcd on \(hosts.map(\.address.rawValue).listed)", Self.etcdAdvice) {
@@ -257,7 +262,8 @@ package struct Rollout {
     private func restartNode(on host: Inventory.Host) async throws {
         guard try run(.restart, on: host) != .nodeIsOutdated else {
             throw CommandFailure(
-                "\(host.label) was not restarted: install the present package there, then install again"
+                "\(host.label) was not restarted: install the current ShardKV package on that host, then run shardkv "
+                    + "setup install FOLDER again"
             )
         }
         try await wait(for: "\(host.node) to serve again", "read journalctl -u 'shardkv@*' on \(host.label)") {
@@ -295,8 +301,8 @@ package struct Rollout {
             } catch let failure as CommandFailure where !failure.isTransient {}
             note(
                 "\(host.label) has left the cluster: shut it down. Keep its disks until shardkv status is ready and "
-                    + "reports no loss, because they may have the last copy. Its keys stay valid until a new "
-                    + "shardkv setup rotate FOLDER has been completed"
+                    + "reports no loss, because they may have the last copy of some data. The host's credentials "
+                    + "stay valid until you complete a new rotation with shardkv setup rotate FOLDER"
             )
         }
         try folder.update { $0.retired = [] }
@@ -312,7 +318,9 @@ package struct Rollout {
             do { if try await attempt() { return } } catch { reason = " (\(error))" }
             let waited = ContinuousClock.now - start
             let message = "waiting for \(subject)\(reason): \(advice)"
-            if waited >= timeout { throw CommandFailure("gave up \(message); then install again") }
+            if waited >= timeout {
+                throw CommandFailure("gave up \(message); then run shardkv setup install FOLDER again")
+            }
             if waited >= .seconds(20), !exchange(&hasAdvised, with: true) { note("still \(message)") }
             try await Task.sleep(for: .milliseconds(500))
         }

@@ -70,10 +70,12 @@ package struct Rotation: Codable, Equatable {
         let next = "then run shardkv setup rotate FOLDER again"
         return switch stage {
         case .trust: "stage 1 of 3 is installed. Give all clients operator/ca.pem, which has both CAs; \(next)"
-        case .use: "stage 2 of 3 is installed. Give clients with a certificate the new one from clients/; \(next)"
+        case .use:
+            "stage 2 of 3 is installed. Give each client that uses a certificate its new certificate from clients/; "
+                + "\(next)"
         case .revoke where !departedHosts.isEmpty:
-            "stage 3 of 3 is installed, but \(departedHosts.listed) left meanwhile, and may know the new keys. Give all "
-                + "clients operator/ca.pem; \(next), through all three stages"
+            "stage 3 of 3 is installed, but \(departedHosts.listed) left during the rotation, and may have the new "
+                + "keys. Give all clients operator/ca.pem; \(next), through all three stages"
         case .revoke: "the old keys are revoked. Give all clients operator/ca.pem, which has only the new CA"
         }
     }

@@ -33,14 +33,18 @@ final class Assessment {
                 calls[name.uppercased().replacing("|", with: " "), default: 0] += server.info.calls(of: name)
             }
             if server.info.usedCommands.isEmpty {
-                warn("the source has no INFO commandstats", "look up your commands in docs/reference/redis.md")
+                warn(
+                    "the source does not provide INFO commandstats",
+                    "look up your commands in docs/reference/redis.md"
+                )
             }
             if try !server.ask(command("FUNCTION", "LIST")).elements.isEmpty {
                 warn("the source has functions, which are not imported: the Redis port has no FCALL")
             }
             let info = ServerInfo(try server.require(command("INFO")))
             let policy = info["maxmemory_policy"]
-            let remedy = "the Redis port refuses writes when it is full, so give the keys TTLs, and provide the memory"
+            let remedy =
+                "the Redis port refuses writes when memory is full, so set TTLs on the keys and provide enough memory"
             if info.number("evicted_keys") > 0 {
                 warn("the source relies on eviction", "it has evicted \(info["evicted_keys"]) keys; \(remedy)")
             } else if info.mayEvict {
@@ -72,7 +76,7 @@ final class Assessment {
             let keyBytes = RedisKey(key.name, database: database, isSharded: isSharded).record.count
             if let excess = ClusterCapacity.excess(keyBytes: keyBytes, valueBytes: value.longestItemBytes, over: limits)
             {
-                return "\(excess); shardkv settings raises the limits"
+                return "\(excess); raise the limits with shardkv settings"
             }
             if value.isLarge, value.replyBytes > limits.maxValueBytes {
                 let read = String(decoding: Value.reads(of: value.type, at: [])[0][0], as: UTF8.self)
@@ -117,7 +121,10 @@ final class Assessment {
         for prefix in unusedPrefixes { warn("no key of the source begins with \(Quoting.excerpt(prefix))") }
         if let gaps = coverage?.gaps, !gaps.isEmpty {
             let ranges = gaps.map { "\($0.lowerBound)-\($0.upperBound)" }.joined(separator: ", ")
-            warn("the dumps have no key in the slots \(ranges)", "for a Cluster, give the dumps of all its primaries")
+            warn(
+                "the dumps have no key in the slots \(ranges)",
+                "for a Redis Cluster, give the dumps of all its primaries"
+            )
         }
         if obstacleCount == 0 { return nil }
         return "the cluster cannot store \(obstacleCount) keys; leave them out by selecting the others with "

@@ -62,7 +62,7 @@ final class Comparison {
         for names in names.batches(of: 4096) {
             for (name, expiry) in try await target.expiries(of: keys.absent(of: names, in: database))
             where target.lasts(until: expiry ?? -1) {
-                differences[SourceKey(database: database, name: name)] = "only the cluster has it"
+                differences[SourceKey(database: database, name: name)] = "the key exists only in the cluster"
             }
         }
     }

@@ -56,7 +56,7 @@ package final class ImportMonitor: Sendable {
 
     func refuseSwitch(_ reason: String) {
         state.withLock { $0.isSwitchRequested = false }
-        report(.switchRefused, "not switched: \(reason); the import goes on following the source")
+        report(.switchRefused, "not switched: \(reason); the import continues to follow the source")
     }
 
     func begin(_ activity: String, keyCount: Int? = nil) {

@@ -81,8 +81,8 @@ final class Mirror {
             let copied = ledger.countWithoutTTL(in: database)
             guard count.all - count.expiring != copied else { continue }
             isAllStale = true
-            return "the source counts \(count.all - count.expiring) keys without a TTL in database \(database), but "
-                + "has shown \(copied): stop all writers, and ask again"
+            return "the source reports \(count.all - count.expiring) keys without a TTL in database \(database), but "
+                + "the import found \(copied): stop all writers, and request the cutover again"
         }
         return nil
     }

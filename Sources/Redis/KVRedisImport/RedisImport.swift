@@ -33,8 +33,8 @@ package struct RedisImport: Sendable {
     static let restartGuide = "docs/guides/migrate-from-redis.md#restart-an-import"
     /// The advice for a source that could evict keys. It omits `noeviction`, with which a full source refuses writes.
     static let memoryAdvice =
-        "raise its maxmemory by that much, plus what its writers will add, or use a dump if it is a cache that fills "
-        + "any limit (docs/guides/migrate-from-redis.md#free-memory-at-the-source)"
+        "raise the source's maxmemory by that much, plus what its writers will add; if the source is a cache that is "
+        + "always full, import a dump instead (docs/guides/migrate-from-redis.md#free-memory-at-the-source)"
 
     private let source: Source
     private let choice: Choice
@@ -73,7 +73,7 @@ package struct RedisImport: Sendable {
                     + "\(budget)MiB or more"
             )
             let warnings = assessment.findings.count
-            let verdict = warnings == 0 ? "nothing stands in the way of a move" : "see the \(warnings) warnings"
+            let verdict = warnings == 0 ? "no compatibility problems were found" : "see the \(warnings) warnings"
             monitor.report(.checked, "checked: \(refusal ?? "the cluster can store all keys; \(verdict)")")
             return refusal == nil && warnings == 0
         } catch { throw CommandFailure(wrapping: error) }
@@ -114,7 +114,8 @@ package struct RedisImport: Sendable {
             let failure = CommandFailure(wrapping: error)
             guard written?.claimed.isEmpty == false else { throw CommandFailure("nothing was changed: \(failure)") }
             throw CommandFailure(
-                "\(failure); the import is unfinished: keep the writers at the source, and see \(Self.restartGuide)"
+                "\(failure); the import is unfinished: keep your applications on the source, and see "
+                    + "\(Self.restartGuide)"
             )
         }
     }

@@ -33,8 +33,9 @@ struct Switchover {
         let count = mirror.keyCount
         if count == 0 { throw CommandFailure(Self.emptySource) }
         try await finish(
-            "the \(count) keys of \(keys.source.names.joined(separator: ", ")) were compared, and are equal; start the "
-                + "writers at the cluster if these dumps have all of the source, and its last writes"
+            "the \(count) keys of \(keys.source.names.joined(separator: ", ")) were compared, and are equal; point "
+                + "your applications at the cluster if these dumps contain all of the source's data, including its "
+                + "last writes"
         )
     }
 
@@ -98,7 +99,7 @@ struct Switchover {
 
     private var blockage: String? {
         mirror.obstacles.first.map {
-            "\(mirror.obstacles.count) keys block the switch, such as \($0.key): \($0.value)"
+            "\(mirror.obstacles.count) keys block the cutover, such as \($0.key): \($0.value)"
         }
     }
 
@@ -114,7 +115,9 @@ struct Switchover {
             try source.confirmPrimaries()
             try await catchUp(with: source)
             if let blockage { return blockage }
-            guard mirror.writeCount == writeCount else { return "the source still gets writes: stop all writers" }
+            guard mirror.writeCount == writeCount else {
+                return "the source is still receiving writes: stop all writers"
+            }
             return mirror.checkCounts()
         }
         try await Task.sleep(for: Self.quietTime)
@@ -129,11 +132,12 @@ struct Switchover {
         if let refusal = try await refusal() { return refusal }
         // The change that excused this difference may have been to a key of the same name in another database.
         if let (key, difference) = comparison.differences.first {
-            return "\(key) differs (\(difference)): stop all writers and ask again, or see \(RedisImport.restartGuide)"
+            return "\(key) differs (\(difference)): stop all writers and request the cutover again, or see "
+                + "\(RedisImport.restartGuide)"
         }
         let keyCount = mirror.keyCount
         if keyCount == 0 { return Self.emptySource }
-        try await finish("\(keyCount) keys were compared, and are equal; start the writers at the cluster")
+        try await finish("\(keyCount) keys were compared, and are equal; point your applications at the cluster")
         return nil
     }
 

@@ -146,8 +146,9 @@ final class Targets {
         let state = try await transfer.retry { try await KeyValueAccess(session).getEntry(stateKey(database)) }
         guard isOwn(state, "switched", database) else { return state }
         throw CommandFailure(
-            "the writers of \(sourceNames[0]) have switched to database \(number(of: database)), so another import "
-                + "would undo their writes; if that was a rehearsal, see \(RedisImport.restartGuide)"
+            "the cutover from \(sourceNames[0]) to database \(number(of: database)) is already complete, so another "
+                + "import would undo the writes made since then; if that was a rehearsal, see "
+                + "\(RedisImport.restartGuide)"
         )
     }
 

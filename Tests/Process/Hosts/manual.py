@@ -192,7 +192,7 @@ def changes_of_hosts(site):
     site.kill(4)
 
     site.kill(2)
-    assert "stay in force on n2" in failure(site.run, f"sed -i /^shop/d cluster/operator/tokens; {INSTALL}")
+    assert "still in effect on n2" in failure(site.run, f"sed -i /^shop/d cluster/operator/tokens; {INSTALL}")
     assert "shop" not in site.hosts[3].run("cat /etc/shardkv/tokens")
     site.boot(5)
     site.follow("change-hosts", "Replace a node")

@@ -209,7 +209,7 @@ extension ProcessTests {
             #expect(!preview.text.contains(#""applied":true"#), "\(preview)")
             #expect(preview.text.hasPrefix(#"{"shards":[{"applied":false,"#), "\(preview)")
             let done = try await cluster.run("recover", "--without", "n1", "--yes")
-            #expect(done.text.hasSuffix("\nshards 1, 2 go on without n1\n"), "\(done)")
+            #expect(done.text.hasSuffix("\nshards 1, 2 continue without n1\n"), "\(done)")
             let read = try await cluster.get("k", "--timeout", "20s")
             #expect(read.text == "v", "\(read)")
         }

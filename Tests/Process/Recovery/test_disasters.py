@@ -77,7 +77,7 @@ def test_the_disks_are_enough_and_a_node_that_was_left_out_joins_anew(etcd_membe
         wait_for_advice(cluster)
         with pytest.raises(HarnessError, match="add --without n1"):
             cluster.run("registry", "rebuild", "--yes")
-        assert "switched off" in cluster.run("registry", "rebuild", "--without", "n1", "--yes")
+        assert "powered off" in cluster.run("registry", "rebuild", "--without", "n1", "--yes")
         assert cluster.run("get", "order", "--timeout", "60s").strip() == "paid"
         assert cluster.run("settings") == settings
 

@@ -65,7 +65,7 @@ def test_an_older_folder_undoes_no_revocation() -> None:
         # The first host misses the revocation, so only the others can object to the older folder.
         unreachable = site.folder / site.hosts[0] / "unreachable"
         unreachable.touch()
-        with pytest.raises(HarnessError, match="stay in force on n1"):
+        with pytest.raises(HarnessError, match="still in effect on n1"):
             site.install()
         unreachable.unlink()
         with pytest.raises(HarnessError, match="changes that this folder lacks"):
@@ -82,7 +82,7 @@ def test_an_older_folder_undoes_no_revocation() -> None:
         site.setup("add", site.spare_hosts[0], folder=with_new_host)
         for host in site.hosts:
             (site.folder / host / "unreachable").touch()
-        with pytest.raises(HarnessError, match="only new hosts answer"):
+        with pytest.raises(HarnessError, match="only new hosts are reachable"):
             site.install(with_new_host)
         for host in site.hosts:
             (site.folder / host / "unreachable").unlink()
@@ -104,7 +104,7 @@ def test_a_host_that_has_lost_its_settings_keeps_its_data() -> None:
     with Site() as site:
         settings = site.folder / site.hosts[0] / "etc/shardkv"
         settings.rename(site.folder / "lost")
-        with pytest.raises(HarnessError, match="copy the folder's file secret there"):
+        with pytest.raises(HarnessError, match="copy the file named 'secret'"):
             site.install()
         settings.mkdir()
         shutil.copy(site.cluster / "operator/secret", settings)
@@ -206,7 +206,7 @@ def test_a_rotation_does_not_claim_to_revoke_a_host_that_left_meanwhile() -> Non
         for _ in range(2):
             site.setup("rotate")
             notes = site.notes_of_install()
-        assert f"n2 ({site.hosts[1]}) left meanwhile" in notes
+        assert f"n2 ({site.hosts[1]}) left during the rotation" in notes
         assert "stage 1 of 3" in site.setup("rotate")
 
 
@@ -221,7 +221,9 @@ def test_the_manual_repairs_the_loss_of_two_hosts() -> None:
             site.run("registry", "rebuild", "--without", "n1", "--without", "n2", "--yes")
         site.setup("replace-etcd")
         site.install()
-        assert "may have taken writes" in site.run("registry", "rebuild", "--without", "n1", "--without", "n2", "--yes")
+        assert "may have accepted writes" in site.run(
+            "registry", "rebuild", "--without", "n1", "--without", "n2", "--yes"
+        )
         site.install()
         site.run("recover", "--acknowledge", "--yes")
         assert site.run("get", "order", token="app") == "paid"

@@ -284,7 +284,7 @@ def test_service_waits_for_its_cluster_and_exits_if_it_is_replaced(site: Cluster
     service = follow(site, tmp_path, "--give-up-after", "1ms")
     eventually("the service waits", lambda: "waiting for the cluster" in service.errors)
     site.start()
-    eventually("the service has connected", lambda: "following cluster" in service.errors)
+    eventually("the service has connected", lambda: "backing up cluster" in service.errors)
     eventually("a full backup", lambda: full_backups(tmp_path))
     site.kill()
     shutil.rmtree(site.nodes["n1"].data)

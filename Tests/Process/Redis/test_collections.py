@@ -136,7 +136,7 @@ def test_a_restore_replaces_a_later_state_as_a_whole(cluster: Cluster, client: r
     newest = max(key for key in tree_records(cluster) if "." not in key)
     cluster.run("delete", "--prefix", f"{newest}.", "--yes")
     cluster.run("backup", tmp_path / "damaged")
-    with pytest.raises(HarnessError, match="lacks pages"):
+    with pytest.raises(HarnessError, match="pages are missing"):
         cluster.run("restore", tmp_path / "damaged", "--database", 0, "--yes")
     client.flushdb()
 

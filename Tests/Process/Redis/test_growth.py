@@ -102,7 +102,7 @@ def test_a_database_that_outgrows_a_node_is_named_and_not_restored(small: Cluste
         (problem,) = eventually("status warns", lambda: larger.problems("database_large"))
         assert "Redis database 5" in str(problem) and "shard-a-redis-database.md" in str(problem)
         larger.run("backup", tmp_path / "backup")
-    with pytest.raises(HarnessError, match=r"nothing was changed: the keys need over \d+ MiB at n1"):
+    with pytest.raises(HarnessError, match=r"nothing was changed: the keys need over \d+ MiB on n1"):
         small.run("restore", tmp_path / "backup", "--yes")
     assert connect(small, db=5).dbsize() == 0
 
@@ -115,10 +115,10 @@ def test_new_keys_must_leave_the_other_databases_their_memory(tmp_path: Path) ->
             resident.set(str(number), value)
             source.set(str(number), value)
         cluster.run("backup", tmp_path / "backup")
-        assert "of which other databases have" in Import(cluster, port, "--database", "0:1").failure()
-        with pytest.raises(HarnessError, match=r"nothing was changed: .* of which other databases have"):
+        assert "of which other databases use" in Import(cluster, port, "--database", "0:1").failure()
+        with pytest.raises(HarnessError, match=r"nothing was changed: .* of which other databases use"):
             cluster.run("restore", tmp_path / "backup", "--database", 0, "--into", 1, "--yes")
-        with pytest.raises(HarnessError, match="nothing was changed: with both layouts"):
+        with pytest.raises(HarnessError, match="nothing was changed: to hold both the unsharded and the sharded copy"):
             cluster.run("redis", "shard", 0, "--yes")
         assert connect(cluster, db=1).dbsize() == 0
         cluster.run("restore", tmp_path / "backup", "--yes")

@@ -71,7 +71,7 @@ def test_both_layouts_get_all_types_and_their_changes(target: Cluster, port: int
     assert connect(target, db=2).get("plain") == b"text"
 
     pairs[0][1].set("session", "newer")
-    assert "have switched" in Import(target, port).failure()
+    assert "is already complete" in Import(target, port).failure()
     assert pairs[0][1].get("session") == b"newer"
 
 
@@ -188,7 +188,7 @@ def test_the_switch_waits_for_obstacles_and_writers(target: Cluster, port: int) 
     running.wait_for("ready", 2)
     running.ask_to_switch()
     eventually("a refusal", lambda: old.incr("count") and running.messages("switch_refused")[1:], pause=0.001)
-    assert "still gets writes" in running.wait_for("switch_refused", 2)
+    assert "still receiving writes" in running.wait_for("switch_refused", 2)
     running.switch()
     assert connect(target).get("count") == old.get("count")
 
@@ -275,7 +275,7 @@ def test_a_dry_run_needs_no_cluster_and_changes_nothing(port: int) -> None:
     fill(old)
     # The second run sees the commands of the first.
     for _ in range(2):
-        assert "nothing stands in the way" in dry_run(f"redis://127.0.0.1:{port}", exit_code=0)
+        assert "no compatibility problems" in dry_run(f"redis://127.0.0.1:{port}", exit_code=0)
     old.xadd("jobs", {"a": 1})
     old.hset("wide", mapping={str(number): "x" * 100_000 for number in range(50)})
     old.function_load("#!lua name=mine\nredis.register_function('one', function() return 1 end)")
@@ -496,7 +496,7 @@ def test_a_source_with_a_password_and_tls(target: Cluster, tmp_path: Path) -> No
         needed = re.findall(r"ACL SETUSER mover on >PASSWORD (.*)", page)[0].split()
         old.execute_command("ACL", "SETUSER", "mover", "on", '>p@ss "word', *needed)
         url = f"rediss://mover:p%40ss%20%22word@127.0.0.1:{secure}"
-        assert "certificate is refused" in Import(target, url, *trust[:4]).failure()
+        assert "certificate was rejected" in Import(target, url, *trust[:4]).failure()
         assert "WRONGPASS" in Import(target, url.replace("word", ""), *trust).failure()
         running = Import(target, url, *trust)
         running.wait_for("ready")

@@ -116,7 +116,7 @@ def test_a_primary_is_doubted_if_its_sentinels_cannot_be_asked(target: Cluster) 
         store_sessions(old.primary, 0, 100)
         old.sentinel.ask("ACL", "SETUSER", "default", ">own")
         old.replica.kill()
-        assert "may have been deposed" in Import(target, old.primary.port).failure()
+        assert "may no longer be the primary" in Import(target, old.primary.port).failure()
         ready(target, f"redis://:own@127.0.0.1:{old.sentinel.port}").switch()
         assert sessions(target) == list(range(100))
 

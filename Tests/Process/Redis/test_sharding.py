@@ -135,17 +135,17 @@ def test_it_warns_of_the_commands_that_would_get_crossslot(cluster: Cluster) -> 
     client.flushdb()
     client.pipeline(transaction=False).set("a", 1).set("b", 1).mget("a", "b").delete("c", "d").execute()
     client.pipeline().set("{a}1", 1).eval("return redis.call('get', '{a}2')", 1, "a").execute()
-    assert "no command of the last" in finding()
+    assert "no command in the last" in finding()
 
     client.mset({"a": 1, "b": 2})
-    assert "1 commands would have got CROSSSLOT; the last was MSET" in finding()
+    assert "1 commands would have failed with CROSSSLOT; the last was MSET" in finding()
     client.pipeline().get("a").get("b").execute()
     client.pipeline().delete("c", "d").execute()
     client.eval("return redis.call('get', 'b')", 1, "a")
     client.eval("return redis.call('get', 'b')", 0)
     with Wire(cluster) as wire:
         wire.ask("SELECT 7", "WATCH a", "MULTI", "SET b 1", "EXEC")
-    assert "6 commands would have got CROSSSLOT" in finding()
+    assert "6 commands would have failed with CROSSSLOT" in finding()
 
 
 def test_it_survives_the_death_of_the_primary(cluster: Cluster) -> None:

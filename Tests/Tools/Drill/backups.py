@@ -57,7 +57,7 @@ def restore_what_was_followed(drill: Drill) -> None:
         restoring = third.launch("restore", drill.series)
         if restoring.finish(1800) != 0:
             raise HarnessError(restoring.errors)
-        (printed,) = re.findall(r"returned before (\S+)Z", restoring.errors)
+        (printed,) = re.findall(r"acknowledged before (\S+)Z", restoring.errors)
         age = time.time() - datetime.fromisoformat(printed + "+00:00").timestamp()
         drill.check(third, as_of=monotonic() - age, is_complete=True)
 

@@ -47,7 +47,7 @@ final class SetupTests: Sendable {
         #expect(try await shell(secrets).text == before)
         #expect(try await shell("cat hosts/n1/node.pem").text != certificate)
         _ = try await shell("rm operator/ca.key")
-        #expect(try await setup("renew").errors.contains("put the CA's key back"))
+        #expect(try await setup("renew").errors.contains("restore the CA's private key"))
     }
 
     @Test func oneHostHasTheScheduleAndTheTokenOfTheBackups() async throws {
@@ -97,13 +97,13 @@ final class SetupTests: Sendable {
     }
 
     @Test func wrongInputChangesNothing() async throws {
-        #expect(try await setup("renew").errors.contains("name the folder of shardkv setup create"))
+        #expect(try await setup("renew").errors.contains("specify the output folder of shardkv setup create"))
         try await setup("create", hosts)
         let content = "find . -type f | sort | xargs sha256sum"
         let before = try await shell(content).text
         for (command, words, advice) in [
             ("create", "a b", "at least 3 hosts"), ("create", "a b c", "other hosts"),
-            ("add", "10.0.0.1=a", "already the host of n1"), ("add", "10.0.0.9", "all hosts have a zone"),
+            ("add", "10.0.0.1=a", "already the host of n1"), ("add", "10.0.0.9", "or none must have a zone"),
             ("add", "10.0.0.9:9000=a", "without a port"), ("add", "$(reboot)=a", "neither a DNS name"),
             ("remove", "n1", "shardkv setup replace"), ("remove", "n9", "there is no host n9"),
             ("client", "N17 --allow read", "reserved for servers"), ("client", "web", "--allow read,write"),

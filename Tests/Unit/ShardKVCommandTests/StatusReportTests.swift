@@ -98,8 +98,8 @@ import Testing
         let steps = outcomes.map { Recovery.Step(shard: $0, answer: RecoverResponse(text: "", outcome: $1)) }
         #expect(
             RecoverOutput(steps: steps, applied: [1, 2]).result(without: .node("n2")) == """
-                shard 1 goes on without n2
-                shard 2: given up n2, but still waiting; run shardkv recover again
+                shard 1 continues without n2
+                shard 2: accepted the loss of n2, but still waiting; run shardkv recover again
 
                 """
         )

@@ -7,7 +7,7 @@ import Testing
         (["gett", "color"], "shardkv has no command 'gett'; did you mean 'get'?"),
         (["help", "stauts"], "shardkv has no command 'stauts'; did you mean 'status'?"),
         (["del", "k"], "shardkv has no command 'del'; did you mean 'delete'?"),
-        (["put", "k", "v"], "shardkv has no command 'put'; 'shardkv --help' lists them"),
+        (["put", "k", "v"], "shardkv has no command 'put'; run 'shardkv --help' to list the commands"),
         (["shardmap", "chekc", "f"], "shardkv shardmap has no command 'chekc'; did you mean 'check'?"),
     ])
     func namesTheCommandThatIsMeant(words: [String], expected: String) {

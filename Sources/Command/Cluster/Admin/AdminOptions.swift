@@ -87,7 +87,9 @@ extension RegistryOptions {
     func opened() throws(CommandFailure) -> GenerationalRegistry {
         let registry: (any Registry)?
         do throws(RegistryError) { registry = try open() } catch { throw CommandFailure(error.message) }
-        guard let registry else { throw CommandFailure("name the servers' --registry") }
+        guard let registry else {
+            throw CommandFailure("the registry is not specified: give the same --registry as the servers use")
+        }
         return GenerationalRegistry(registry)
     }
 }

@@ -54,7 +54,12 @@ struct RecoveryCredentials: ParsableArguments {
         registry.location = location
         guard let identity = try await ClusterRecord(reading: registry.opened()).identity,
             status.statuses.isEmpty || status.statuses.contains(where: { $0.cluster == identity.name })
-        else { throw CommandFailure("from here \(location) is not the registry of these nodes: give their --registry") }
+        else {
+            throw CommandFailure(
+                "on this machine, \(location) is not the registry of these nodes: specify their registry with "
+                    + "--registry"
+            )
+        }
         return identity
     }
 

@@ -27,7 +27,10 @@ struct ChangeOptions: ParsableArguments {
     func mapChange(_ request: ChangePolicyRequest, _ admin: Admin) async throws -> MapChange? {
         let change = try await MapChange(request, admin)
         guard change == nil, dryRun else { return change }
-        throw CommandFailure("the cluster is planned, and --dry-run needs a map file: see shardkv plan --without NODE")
+        throw CommandFailure(
+            "--dry-run needs a cluster that follows a map file; for this planned cluster, run "
+                + "shardkv plan --without NODE"
+        )
     }
 
     /// Makes a change and prints its progress, or with `--dry-run` prints its result. A change that erases a shard or

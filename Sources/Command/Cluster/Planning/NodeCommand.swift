@@ -115,7 +115,10 @@ struct NodeCommand: ParsableCommand {
             try await options.cluster.withAdmin { admin in
                 guard let change = try await options.mapChange(request, admin) else {
                     let policy = PolicyDocument(try await admin.call(request))
-                    return try json.print(policy, or: "once it runs, a node gets its share: \(names.listed)\n")
+                    return try json.print(
+                        policy,
+                        or: "the planner will assign shards to these nodes once they are running: \(names.listed)\n"
+                    )
                 }
                 guard let result = try await options.apply(change, admin, isJSON: json.isOn) else { return }
                 try json.print(PolicyDocument(PolicyReport()), or: result.text)
@@ -184,7 +187,7 @@ struct NodeCommand: ParsableCommand {
             try options.confirmation.require(toAccept: losses, isJSON: json.isOn)
             try await removal.remove()
             isDone = options.wait > .zero
-            text = isDone ? "" : "the planner empties \(names.listed)\n"
+            text = isDone ? "" : "the planner is moving all shards off \(names.listed)\n"
         }
         let removed = isDone ? "removed: \(names.listed) can be stopped\n" : ""
         try json.print(RemovalDocument(nodes: names, mayStop: isDone), or: text + removed)

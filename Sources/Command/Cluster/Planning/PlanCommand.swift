@@ -74,7 +74,7 @@ struct PlanCommand: AsyncParsableCommand {
         }
         if plan.silent == plan.nodes { throw CommandFailure("no node answers: see shardkv status") }
         var lines = plan.isPlanned ? [] : ["the cluster follows a map file; if it were planned:"]
-        if !plan.silent.isEmpty { lines.append("if there is no answer from \(plan.silent.listed) for good:") }
+        if !plan.silent.isEmpty { lines.append("if the outage of \(plan.silent.listed) is permanent:") }
         lines.append(plan.summary)
         if moves { lines += document.moves.map { "shard \($0.shard): \($0.from ?? "(new)") → \($0.to ?? "(none)")" } }
         let copying = plan.copyingReplicas

@@ -71,7 +71,7 @@ struct InitCommand: AsyncParsableCommand {
     @OptionGroup var registry: RegistryOptions
 
     func validate() throws {
-        if registry.location == nil { throw ValidationError("Give the servers' --registry") }
+        if registry.location == nil { throw ValidationError("Give the same --registry as the servers use") }
         if nodes < 1 { throw ValidationError("--nodes must be above 0") }
         if let replicas = values.replicas, replicas > nodes {
             throw ValidationError("--replicas \(replicas) needs at least --nodes \(replicas)")
@@ -98,7 +98,9 @@ struct InitCommand: AsyncParsableCommand {
         }
         if !outcome.ignored.isEmpty {
             let command = "shardkv settings \(outcome.ignored.options)"
-            StandardStream.note("note: the cluster has its settings already; to change them, run: \(command)")
+            StandardStream.note(
+                "note: the cluster already has settings, which were kept; to change them, run: \(command)"
+            )
         }
         try StandardStream.output.write("\(outcome.headline)\n\(outcome.policy.text)")
     }
@@ -176,9 +178,9 @@ struct PolicyCommand: AsyncParsableCommand {
         try json.print(PolicyDocument(policy), or: policy.text)
         guard mode == .file, !policy.shardMap.isEmpty else { return }
         let path = options.client.shardMapPath
-        if path.isEmpty { return StandardStream.note("shardkv shardmap get prints the map in force") }
+        if path.isEmpty { return StandardStream.note("run shardkv shardmap get to print the current shard map") }
         try options.updateMapFile(with: policy.shardMap)
-        StandardStream.note("\(path) has the map in force")
+        StandardStream.note("\(path) now contains the current shard map")
     }
 }
 

@@ -49,7 +49,7 @@ struct RegistryOptions: ParsableArguments {
         if location == nil { throw RegistryError(.unusable, "--etcd-ca needs --registry etcd://HOST:PORT") }
         do { return try EtcdSecurity(TLSFiles(certificate: etcdCertificate, key: etcdKey, authorities: etcdCa)) } catch
         {
-            throw RegistryError(.unusable, "no TLS with etcd: \(error)")
+            throw RegistryError(.unusable, "cannot set up TLS for etcd: \(error)")
         }
     }
 }

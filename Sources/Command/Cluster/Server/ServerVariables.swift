@@ -25,7 +25,9 @@ struct ServerVariables {
     }
 
     /// A hint for usage errors that lists the variables in use, or nil if there are none.
-    var advice: String? { names.isEmpty ? nil : "These variables gave options too: \(names.joined(separator: ", "))" }
+    var advice: String? {
+        names.isEmpty ? nil : "Options were also set by these environment variables: \(names.joined(separator: ", "))"
+    }
 
     /// The `NAME=VALUE` entries of this process.
     static var environment: [String] {

@@ -43,7 +43,9 @@ struct SettingsOptions: ParsableArguments {
     /// Validates the options by themselves. Their combination with the cluster's other limits is checked later.
     func validate() throws {
         if durability == .logged {
-            throw ValidationError("The level logged is gone: leave out --durability. A cluster with disks is durable")
+            throw ValidationError(
+                "The durability level 'logged' was removed: leave out --durability. A cluster with disks is durable"
+            )
         }
         let least = ClusterSettings(durability: .memory, limits: Limits(maxKeyBytes: 1, maxValueBytes: 1))
         if let fault = least.applying(change).fault { throw ValidationError(fault) }

@@ -52,7 +52,7 @@ extension SetupCommand {
             }
             if let keep, keep < 1 { throw ValidationError("--keep must be 1 or more") }
             if off, every != nil || keep != nil || copy != nil || host != nil {
-                throw ValidationError("--off takes no other option")
+                throw ValidationError("--off cannot be combined with other options")
             }
         }
 
@@ -68,11 +68,11 @@ extension SetupCommand {
             let interval = minutes % 60 != 0 ? "\(minutes)m" : "\(minutes / 60)h"
             try StandardStream.output.write(
                 """
-                \(schedule.host(in: cluster.inventory).label) saves the changes every 10 s, \
+                \(schedule.host(in: cluster.inventory).label) takes an incremental backup every 10 seconds, \
                 takes a full backup every \(interval), \
                 and keeps \(schedule.keep) in \(BackupSchedule.directory)
-                \(schedule.copy.map { "each is copied by: \($0)" } ?? "none is copied off the site: add --copy")
-                \(target.nextStep)then shardkv status shows up to when the cluster can be restored
+                \(schedule.copy.map { "the copy command is: \($0)" } ?? "backups are not copied off site: add --copy")
+                \(target.nextStep)then run shardkv status to see the latest restore point
 
                 """
             )

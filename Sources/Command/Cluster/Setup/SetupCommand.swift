@@ -161,7 +161,8 @@ struct SetupCommand: ParsableCommand {
             switch try await rollout.run(onVerdict: { try StandardStream.output.write($0.text) }) {
             case .etcdIsEmpty:
                 StandardStream.note(
-                    "etcd is empty. Next: shardkv registry rebuild; if hosts have changed, then install again"
+                    "etcd is empty. Next, run shardkv registry rebuild. If hosts have changed, run shardkv setup "
+                        + "install FOLDER again afterward"
                 )
             case .restartIsUnsafe:
                 throw CommandFailure("", exitCode: 1)
@@ -344,7 +345,9 @@ struct SetupCommand: ParsableCommand {
                 name = try HostName.parse(String(parts[0])).rawValue
                 let addresses = parts.dropFirst().flatMap { $0.split(separator: ",", omittingEmptySubsequences: false) }
                 hosts = try addresses.map { try HostName.parse(String($0)) }
-                if name == "ca" { throw ValidationError("ca is the name of the CA's files: choose another name") }
+                if name == "ca" {
+                    throw ValidationError("the name ca is reserved for the CA's files: choose another name")
+                }
             }
         }
 

@@ -43,7 +43,7 @@ struct TokenCreateCommand: ParsableCommand {
         ),
         transform: { text in
             if let prefix = KeyPrefix(text), !text.hasSuffix("*") { return prefix }
-            throw ValidationError("give the keys' first bytes, without a wildcard; write %25 for % and %2A for *")
+            throw ValidationError("give a literal key prefix, without a wildcard; write %25 for % and %2A for *")
         }
     )
     var prefix: [KeyPrefix] = []
@@ -61,7 +61,7 @@ struct TokenCreateCommand: ParsableCommand {
     func validate() throws {
         if allKeys, !prefix.isEmpty { throw ValidationError("Give either --prefix or --all-keys") }
         if name.isEmpty || name.contains(where: { $0.isWhitespace || $0 == "#" }) {
-            throw ValidationError("a name has neither spaces nor #")
+            throw ValidationError("a name must not contain spaces or #")
         }
     }
 

@@ -20,7 +20,10 @@ struct TokenRollout: Encodable {
             switch node.answer.map(\.tokens?.fingerprint) {
             case .success(fingerprint): (state, detail) = (.current, "has these tokens")
             case .success(""): (state, detail) = (.differs, "runs without --tokens")
-            case .success(nil): (state, detail) = (.unknown, "may lack these tokens: its release does not say")
+            case .success(nil):
+                (state, detail) = (
+                    .unknown, "may lack these tokens: its release does not report which tokens it has loaded"
+                )
             case .success: (state, detail) = (.differs, "still has other tokens")
             case .failure(let failure): (state, detail) = (.unknown, "may lack these tokens: \(failure.message)")
             }
@@ -54,9 +57,9 @@ struct TokenRollout: Encodable {
 
     var text: String {
         let current = nodes.filter { $0.state == .current }.map(\.name)
-        var lines = current.isEmpty ? [] : ["the file is in force at \(current.listed)"]
+        var lines = current.isEmpty ? [] : ["the token file is in effect on \(current.listed)"]
         lines += nodes.filter { $0.state != .current }.map { "! \($0.name) (\($0.address)) \($0.detail)" }
-        if let error { lines.append("! any host may lack these tokens, because none could be asked: \(error)") }
+        if let error { lines.append("! any host may lack these tokens, because no node could be queried: \(error)") }
         if !complete { lines.append("run shardkv setup install FOLDER, or copy the file to each host that lacks it") }
         return lines.map { $0.onOneLine + "\n" }.joined()
     }

@@ -10,7 +10,11 @@ enum ProcessTree {
     static func adoptOrphans() throws(CommandFailure) {
         // If SIGCHLD were inherited as ignored, the kernel would discard the children's exit codes.
         signal(SIGCHLD, SIG_DFL)
-        if become_subreaper() != 0 { throw CommandFailure("cannot adopt orphans: \(String(cString: strerror(errno)))") }
+        if become_subreaper() != 0 {
+            throw CommandFailure(
+                "cannot become the subreaper of the command's child processes: \(String(cString: strerror(errno)))"
+            )
+        }
     }
 
     /// Sends a signal to all descendants, parents first.

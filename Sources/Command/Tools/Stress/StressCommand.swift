@@ -115,7 +115,7 @@ struct StressCommand: AsyncParsableCommand {
         }
         guard ttlCheckBuffer >= .zero else { throw ValidationError("--ttl-check-buffer must not be negative") }
         if let valueBytes, valueBytes.bytes > Self.maxValueBytes {
-            throw ValidationError("--value-bytes must be at most 1GiB, which is the most that a server takes")
+            throw ValidationError("--value-bytes must be at most 1GiB, the largest value that a server can accept")
         }
         try replicate.check(options)
         guard duration > .zero else { throw ValidationError("--duration must be above 0") }

@@ -63,11 +63,13 @@ extension RecordArchive {
                     }
                 }
                 for key in try trees.join(add) {
-                    let fault = "the collection \(Quoting.excerpt(record: key)) lacks pages, and was left out"
+                    let fault =
+                        "the collection \(Quoting.excerpt(record: key)) is incomplete (pages are missing), and was "
+                        + "left out"
                     if let onDamage {
                         onDamage(fault)
                     } else {
-                        batch.faults.append("\(fault); add --allow-damage to accept that")
+                        batch.faults.append("\(fault); add --allow-damage to continue anyway")
                     }
                 }
                 if !batch.records.isEmpty || !batch.faults.isEmpty { handOver() }

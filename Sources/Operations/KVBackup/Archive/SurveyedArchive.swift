@@ -35,7 +35,9 @@ package struct SurveyedArchive: Sendable {
         var alternative = ""
         if let series = directories.first(where: { !BackupSeries.entries(in: $0).isEmpty }) {
             guard directories.count == 1 else {
-                throw CommandFailure("\(series) holds a series of backups: name it alone")
+                throw CommandFailure(
+                    "\(series) holds a series of backups, and cannot be combined with other directories"
+                )
             }
             let point = try RestorePoint(in: series, at: time, repairing: clusterWithLoss)
             archive = try RecordArchive([point.entry.path], selecting: selection)
@@ -46,7 +48,9 @@ package struct SurveyedArchive: Sendable {
             point.warnings.forEach(warn)
         } else {
             guard time == nil else {
-                throw CommandFailure("--at needs the folder of shardkv backup --follow, with a full backup")
+                throw CommandFailure(
+                    "--at needs the folder of shardkv backup --follow, and that folder must contain a full backup"
+                )
             }
             archive = try RecordArchive(directories, selecting: selection)
         }

@@ -102,7 +102,8 @@ package struct BackupChain: Sendable {
     package var faults: [String] {
         guard let time = broken.map({ shards[$0 - 1].reach }).min() else { return fileFaults }
         return fileFaults + [
-            "the rounds have a gap after \(CalendarTime(milliseconds: time).text), in \(broken.sorted().listedShards)"
+            "the incremental backups have a gap after \(CalendarTime(milliseconds: time).text), in "
+                + "\(broken.sorted().listedShards)"
         ]
     }
 
@@ -112,8 +113,8 @@ package struct BackupChain: Sendable {
     /// - Parameter fullBytes: the size of this chain's full backup.
     package func reasonForFullBackup(fullBytes: Int) -> String? {
         if let fault = faults.first, !ablations.contains(.backupAfterGap) { return fault }
-        if shards.isEmpty { return "the last one was taken by release 0.3.0" }
-        return bytes > max(fullBytes, 1 << 20) ? "the rounds have outgrown the last one" : nil
+        if shards.isEmpty { return "the last full backup was taken by release 0.3.0" }
+        return bytes > max(fullBytes, 1 << 20) ? "the incremental backups are larger than the last full backup" : nil
     }
 
     /// Passes the records of the rounds to `body`. After those of the full backup, the last one of each key counts.

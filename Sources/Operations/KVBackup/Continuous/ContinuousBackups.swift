@@ -128,7 +128,7 @@ package final class ContinuousBackups: Sendable {
     /// - Throws: if the folder or the cluster is replaced, or the cluster refuses the credentials.
     package func run() async throws(CommandFailure) {
         try await requireOwnSeries()
-        log("following cluster \(cluster) into \(series.path)")
+        log("continuously backing up cluster \(cluster) to \(series.path)")
         for other in Set(BackupSeries.entries(in: series.path).compactMap(\.cluster)).subtracting([cluster]) {
             log(
                 "warning: \(series.path) also has backups of another cluster, \(other), which are never deleted: "
@@ -312,9 +312,11 @@ package final class ContinuousBackups: Sendable {
         wake(.incrementalCopy)
         if retention.needsNewChain { requestFullBackup() }
         let gapCount = zip(previous?.pieces ?? [], incremental.pieces).count { $1.since > $0.position }
-        if gapCount > 0 { log("warning: \(gapCount) shards have a gap, which the next full backup ends") }
+        if gapCount > 0 {
+            log("warning: \(gapCount) shards have a gap in their incremental backups until the next full backup")
+        }
         if let first = failures.first {
-            throw CommandFailure("\(failures.count) shards wait for the next round: \(first)")
+            throw CommandFailure("\(failures.count) shards will be retried in the next incremental backup: \(first)")
         }
     }
 
@@ -361,11 +363,13 @@ package final class ContinuousBackups: Sendable {
             now / period <= scheduled.time / period
         else { return (.scheduled, "on schedule") }
         if state.withLock({ $0.incrementals == .blocked }) || retention.needsNewChain {
-            return (.extra, "space is short")
+            return (.extra, "disk space is low")
         }
         guard Duration.milliseconds(now - min(now, last.time)) >= Self.fullSpacing else { return nil }
-        if last.kind == .doubtful, !state.withLock({ $0.reportsLoss }) { return (.extra, "the last one is doubtful") }
-        guard let label = verifier.label(of: last) else { return (.extra, "the last one is damaged") }
+        if last.kind == .doubtful, !state.withLock({ $0.reportsLoss }) {
+            return (.extra, "the last full backup may lack acknowledged writes")
+        }
+        guard let label = verifier.label(of: last) else { return (.extra, "the last full backup is damaged") }
         return verifier.chain(of: label).reasonForFullBackup(fullBytes: last.bytes).map { (.extra, $0) }
     }
 
@@ -414,6 +418,6 @@ package final class ContinuousBackups: Sendable {
                 return
             } catch { failure = CommandFailure(error).message }
         }
-        throw CommandFailure("shardkv status does not know of the newest backups: \(failure)")
+        throw CommandFailure("the newest backups could not be recorded for shardkv status: \(failure)")
     }
 }

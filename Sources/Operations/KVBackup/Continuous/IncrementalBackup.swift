@@ -76,7 +76,10 @@ package struct IncrementalBackupFolder: Sendable {
         let file = try open(time)
         if verifies { try file.read { _ in } }
         guard let incremental = IncrementalBackup(file), incremental.ended == time else {
-            throw DiskError("read \(IncrementalBackup.fileName(endedAt: time))", "it is not the round of that time")
+            throw DiskError(
+                "read \(IncrementalBackup.fileName(endedAt: time))",
+                "the time in the file does not match the file name"
+            )
         }
         return incremental
     }

@@ -82,7 +82,7 @@ final class OffSiteCopier: Sendable {
 
     private func copy(_ name: String, timeoutSeconds: Int) throws(CommandFailure) {
         guard let outcome = command.run(on: "\(series.path)/\(name)", timeoutSeconds: timeoutSeconds) else { return }
-        throw CommandFailure("\(name) was not copied: the command of --copy \(outcome)")
+        throw CommandFailure("\(name) was not copied: the --copy command \(outcome)")
     }
 
     /// A note that is lost only makes the next process copy some files again. The rest of a longer one stays true.

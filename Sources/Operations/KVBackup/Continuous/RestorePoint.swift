@@ -45,7 +45,10 @@ struct RestorePoint {
                 continue
             }
             if time == nil, label.isDoubtful {
-                skipped = skipped ?? "\(entry.name) was not used, because it is doubtful; name it to select it"
+                skipped =
+                    skipped
+                    ?? "\(entry.name) was not used, because it may lack acknowledged writes; to use it anyway, give "
+                    + "its path"
                 continue
             }
             guard (label.endedAt ?? label.takenAt).milliseconds <= limit else { continue }
@@ -60,12 +63,13 @@ struct RestorePoint {
                 if time > chain.reach {
                     faults.append(message)
                 } else {
-                    warnings.append("\(message); it is not needed")
+                    warnings.append("\(message); this file is not needed for the selected time")
                 }
             }
             if entry.kind == .doubtful || label.isDoubtful {
                 warnings.append(
-                    "\(entry.name) may lack acknowledged writes: after a loss, choose a time before it with --at"
+                    "\(entry.name) may lack acknowledged writes: if the cluster lost data, use --at to choose a time "
+                        + "before the loss"
                 )
             }
             // Full backups alone are hours apart, and a time between two of them selects the earlier one.
@@ -79,7 +83,10 @@ struct RestorePoint {
                 )
             }
             if time != nil, limit > chain.reach + Self.maxOvershootMilliseconds {
-                warnings.append("the state is \((limit - chain.reach) / 1000) s older than the time of --at")
+                warnings.append(
+                    "the selected restore point is \((limit - chain.reach) / 1000) s earlier than the time given "
+                        + "with --at"
+                )
             }
             return
         }

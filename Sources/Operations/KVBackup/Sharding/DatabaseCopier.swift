@@ -100,7 +100,10 @@ final class DatabaseCopier {
             }
         }
         if answer.isGap {
-            throw Spoiled(reason: "the nodes have forgotten deletes, because of a long pause or a lack of memory")
+            throw Spoiled(
+                reason:
+                    "the nodes discarded tombstones that the copy needs, because of a long pause or a lack of memory"
+            )
         }
         position = answer.position
         collectedAt = now

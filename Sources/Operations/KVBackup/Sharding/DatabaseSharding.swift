@@ -24,7 +24,7 @@ package struct DatabaseSharding: Sendable {
     private static let maxAttempts = 4
     private static let maxRounds = 30
     private static let sharded = Array(DatabaseLayout.sharded.rawValue.utf8)
-    private static let busyAdvice = "choose a quiet hour, or a longer pause, such as --pause 10s"
+    private static let busyAdvice = "try again when traffic is low, or allow a longer pause, such as --pause 10s"
 
     /// The longest time for which the database's commands wait.
     package var pause = defaultPause
@@ -135,7 +135,7 @@ package struct DatabaseSharding: Sendable {
                 let marker = try await transfer.retry { try await value(of: markerKey) }
                 guard marker == guards.id else { throw ShardGuards.TakenOver() }
                 guard attemptCount < Self.maxAttempts else { throw CommandFailure(spoiled.reason) }
-                onProgress("beginning again: \(spoiled.reason)")
+                onProgress("restarting the copy: \(spoiled.reason)")
             }
         }
         return nil
@@ -210,7 +210,7 @@ package struct DatabaseSharding: Sendable {
                     return began.duration(to: session.clock.now)
                 }
             }
-            throw DatabaseCopier.Spoiled(reason: "the switch took longer than its pause: \(Self.busyAdvice)")
+            throw DatabaseCopier.Spoiled(reason: "the cutover took longer than --pause allows: \(Self.busyAdvice)")
         } catch {
             let release = TransactRequest(checks: isBlocked, then: [.delete(layoutKey)])
             _ = try? await session.write(release, timeout: session.timeouts.plain)

@@ -38,10 +38,10 @@ struct ShardingCapacity {
         let unmet = needs.filter { $0.bytes > $0.memory.limit }
         guard let (memory, bytes) = unmet.max(by: { $0.bytes < $1.bytes }) else { return nil }
         let text =
-            "with both layouts, \(memory.node) needs \(bytes >> 20 + 1) MiB, and its records may use "
-            + "\(memory.limit >> 20) MiB; "
-            + "restart the nodes with --max-memory \(memory.maxMemoryMebibytes(for: bytes))MiB"
-        guard let count = sufficientNodeCount else { return "\(text); no number of nodes of this size is enough" }
+            "to hold both the unsharded and the sharded copy, \(memory.node) needs \(bytes >> 20 + 1) MiB, but its "
+            + "limit for records is \(memory.limit >> 20) MiB; restart the nodes with --max-memory "
+            + "\(memory.maxMemoryMebibytes(for: bytes))MiB"
+        guard let count = sufficientNodeCount else { return "\(text); more nodes of this size would not help" }
         if count == map.nodes.count {
             return "\(text), or wait until the \(count) nodes have equal shares of the shards: see shardkv plan"
         }

@@ -50,7 +50,7 @@ package struct ShardingOutlook: Sendable {
         let bytes = present + keyGrowth * keyCount + 100 * min(map.numShards, RedisPartition.slotCount)
         // The applications need some room to go on writing.
         if let limit = status.settings?.limit(ofDatabase: database), bytes + bytes / 20 > limit {
-            return "database \(database) needs \((bytes + bytes / 20) >> 10) KiB while it is sharded, and its limit is "
+            return "database \(database) needs \((bytes + bytes / 20) >> 10) KiB during sharding, but its limit is "
                 + "\(limit >> 10) KiB; \(ClusterCapacity.advice(toFit: bytes, inDatabase: database))"
         }
         return ShardingCapacity(copyBytes: bytes, map, status.statuses).shortage

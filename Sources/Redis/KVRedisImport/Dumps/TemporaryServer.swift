@@ -28,8 +28,8 @@ final class TemporaryServer {
             })
         else {
             throw CommandFailure(
-                "cannot find \(candidates.joined(separator: " or ")), which reads a dump: install it on this host, "
-                    + "or name it with --server-program"
+                "cannot find \(candidates.joined(separator: " or ")), which is needed to read a dump: install it on "
+                    + "this host, or give its path with --server-program"
             )
         }
         self.program = found

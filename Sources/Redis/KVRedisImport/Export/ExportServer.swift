@@ -108,7 +108,9 @@ final class ExportServer {
 
     private func requirePrimary() throws -> ServerInfo {
         let info = try info()
-        guard info.isPrimary else { throw CommandFailure("\(address) is not the primary: name the present one") }
+        guard info.isPrimary else {
+            throw CommandFailure("\(address) is not the primary: give the address of the current primary")
+        }
         return info
     }
 

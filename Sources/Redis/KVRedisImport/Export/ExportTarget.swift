@@ -16,10 +16,12 @@ struct ExportTarget {
         address.role = "the target"
         let seed = try SourceServer(address).info
         guard seed.number("sentinel_masters") <= 1 else {
-            throw CommandFailure("the sentinel \(address) watches several groups: name the primary of one")
+            throw CommandFailure(
+                "the sentinel \(address) monitors several primaries: give the address of the primary to export to"
+            )
         }
         let mustBePrimary = !seed.isClusterNode && !seed.isSentinel
-        let refusal = CommandFailure("\(address) is not the primary: name the present one")
+        let refusal = CommandFailure("\(address) is not the primary: give the address of the current primary")
         if mustBePrimary, !seed.isPrimary { throw refusal }
         discovery = try Discovery(address, sentinelMaster: nil)
         let primaries = try discovery.primaries()

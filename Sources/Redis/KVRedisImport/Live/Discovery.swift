@@ -107,8 +107,8 @@ final class Discovery {
         try checkForRival(of: primary, among: known)
         if sentinels != nil, primary.server.info.replicas.isEmpty {
             throw Interruption(
-                "\(primary.server.name) may have been deposed: it has no replica, and too few of its sentinels answer; "
-                    + "give a sentinel's address, with its password in the URL",
+                "\(primary.server.name) may no longer be the primary: it has no replica, and too few of its "
+                    + "sentinels answer; give a sentinel's address, with its password in the URL",
                 refusesSwitch: true
             )
         }

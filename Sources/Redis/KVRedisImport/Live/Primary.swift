@@ -32,7 +32,9 @@ final class Primary {
     func track(prefixes: [[UInt8]]) throws {
         try requireMemoryForTracking()
         let listener = try SourceServer(address)
-        guard listener.info.runID == seen.runID else { throw Interruption("\(address) leads to several servers") }
+        guard listener.info.runID == seen.runID else {
+            throw Interruption("connections to \(address) reach different servers")
+        }
         tracker = try ChangeTracker(listener, prefixes: prefixes)
         writtenOffset = try server.refresh().offset
     }

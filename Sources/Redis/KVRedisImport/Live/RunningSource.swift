@@ -97,7 +97,7 @@ final class RunningSource: KeySource {
     func confirmPrimaries() throws {
         let present = try interrupting { try discovery.primaries() }
         guard present.map(\.server.info.runID) == servers.map(\.info.runID) else {
-            throw Interruption("the source has another primary")
+            throw Interruption("the source's primary has changed")
         }
     }
 
@@ -141,7 +141,7 @@ final class RunningSource: KeySource {
 
     private static func failure(after loss: String) -> CommandFailure {
         CommandFailure(
-            "\(loss), so check that it has lost no keys; the cluster keeps its copy, which may be the only one"
+            "\(loss), so check that the source has not lost keys; the cluster keeps its copy, which may be the only one"
         )
     }
 

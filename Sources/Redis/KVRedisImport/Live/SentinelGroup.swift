@@ -12,7 +12,9 @@ struct SentinelGroup {
     init(of sentinel: SourceServer, at address: SourceAddress, chosen: String?) throws {
         let names = try sentinel.require(command("SENTINEL", "MASTERS")).elements.compactMap { $0.pairs["name"] }
         guard let name = chosen ?? (names.count == 1 ? names[0] : nil), names.contains(name) else {
-            throw CommandFailure("the sentinel \(address) watches \(names.sorted()): choose one with --sentinel-master")
+            throw CommandFailure(
+                "the sentinel \(address) monitors \(names.sorted()): choose one with --sentinel-master"
+            )
         }
         self.name = name
         self.address = address

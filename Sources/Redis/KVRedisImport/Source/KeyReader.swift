@@ -63,13 +63,14 @@ struct KeyReader {
         return try names.indices.map { index in
             guard let type = types[index] else {
                 let kind = kinds[index].text
-                return kind == "none" ? .absent : .unsupported(reason: "the Redis port has no type \(kind)")
+                return kind == "none"
+                    ? .absent : .unsupported(reason: "the Redis port does not support the type \(kind)")
             }
             let content = try complete(replies.removeFirst(), by: plans.removeFirst())
             let expiry = replies.removeFirst()
             guard let value = Value(type, content: content, expiry: expiry) else { return .absent }
             if type == .hash, hasFieldTTLs, try anyFieldExpires(of: value, at: names[index]) {
-                return .unsupported(reason: "the Redis port has no TTLs for the fields of a hash")
+                return .unsupported(reason: "the Redis port does not support TTLs on hash fields")
             }
             return .value(value)
         }

@@ -119,7 +119,7 @@ final class Socket {
         let verdict = SSL_get_verify_result(tls)
         guard verdict != X509_V_OK else { throw CommandFailure("the TLS handshake failed: \(failure().message)") }
         let reason = String(cString: X509_verify_cert_error_string(verdict))
-        throw CommandFailure("its certificate is refused (\(reason)): check the host's name, and --source-ca")
+        throw CommandFailure("its certificate was rejected (\(reason)): check the host name and --source-ca")
     }
 
     private func failure() -> CommandFailure {

@@ -1,14 +1,14 @@
 {{- /* An upgrade with --reuse-values lacks the values that an earlier chart did not have. */}}
 {{- $backups := .Values.backups | default dict }}
 {{- if and $backups.schedule (not $backups.every) }}
-{{- fail "backups are continuous now: replace backups.schedule by the interval of the full ones, as in backups.every=6h" }}
+{{- fail "backups are continuous now: replace backups.schedule with the full backup interval, as in backups.every=6h" }}
 {{- end }}
 {{- if $backups.every }}
 {{- if not (regexMatch "^[1-9][0-9]*[mhd]$" (toString $backups.every)) }}
 {{- fail "backups.every must be a time such as 30m or 6h" }}
 {{- end }}
 {{- if and $backups.copy (not $backups.image) }}
-{{- fail "backups.copy needs backups.image: one with shardkv, a shell and your program (docs/guides/kubernetes.md)" }}
+{{- fail "backups.copy needs a backups.image with shardkv, a shell and your copy tool (docs/guides/kubernetes.md)" }}
 {{- end }}
 {{- $keep := dig "keep" 7 $backups | int }}
 {{- if lt $keep 1 }}
