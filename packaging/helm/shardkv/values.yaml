@@ -11,7 +11,8 @@ shards: 256
 
 # The chart generates the next two Secrets unless you name your own. Tools that only run helm template, such as Argo CD,
 # must name both: they would generate new ones each time.
-# A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. docs/guides/kubernetes.md lists the names that it needs.
+# A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. docs/guides/kubernetes.md lists the names that
+# it needs.
 tlsSecret: ""
 # A Secret with tokens, the file that shardkv token writes. For backups it also needs backup.token.
 tokensSecret: ""
@@ -46,7 +47,8 @@ options: []
 backups:
   # Turns on continuous backups, with a full one at this interval, such as 6h. If it is empty, none is taken.
   every: ""
-  # How many of those stay on the claim RELEASE-backups. docs/guides/backup-and-restore.md says how much room that needs.
+  # How many of those stay on the claim RELEASE-backups. docs/guides/backup-and-restore.md says how much room that
+  # needs.
   keep: 7
   # At least two full backups must fit. If the history does not, the oldest backups are deleted early.
   storage: 16Gi

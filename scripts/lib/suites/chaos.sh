@@ -4,11 +4,11 @@
 #                         [--result PAGE] [--output DIRECTORY]
 #
 # Each run starts the reference cluster and about 30 callers, and draws its faults from one list: of processes, links,
-# disks, clocks, the shard map, etcd and callers (docs/internals/testing.md). In a siege one node or link is faulty, and no call
-# may fail. In a storm of --seconds, faults of all nodes overlap. In the last siege a machine is permanently lost. The
-# whole history has to be linearizable. An incident, such as a lost registry or days that pass, may replace a siege. The
-# seed decides what is done, and when. With --varied it also draws the cluster. Without root, the faults that need it
-# are left out, and a notice names them.
+# disks, clocks, the shard map, etcd and callers (docs/internals/testing.md). In a siege one node or link is faulty, and
+# no call may fail. In a storm of --seconds, faults of all nodes overlap. In the last siege a machine is permanently
+# lost. The whole history has to be linearizable. An incident, such as a lost registry or days that pass, may replace a
+# siege. The seed decides what is done, and when. With --varied it also draws the cluster. Without root, the faults that
+# need it are left out, and a notice names them.
 #
 # The last line has the counts of operations, faults and violations. Exits 1 if there are any violations; then schedule,
 # history and logs are in DIRECTORY (chaos-failures), and a line says how to run it again. --result adds a row to a

@@ -1,5 +1,6 @@
-# Runs the commands of docs/guides/kubernetes.md on a real Kubernetes with one kubelet, under load. Needs root, and about 20
-# minutes. Kubernetes runs in its rootless mode, in namespaces of its own, and can change no setting of this machine.
+# Runs the commands of docs/guides/kubernetes.md on a real Kubernetes with one kubelet, under load. Needs root, and
+# about 20 minutes. Kubernetes runs in its rootless mode, in namespaces of its own, and can change no setting of this
+# machine.
 #
 #   scripts/test.sh containers [IMAGE.tar] [--only PART,…] [--save]
 #

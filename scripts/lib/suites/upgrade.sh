@@ -1,7 +1,8 @@
 # Rolls the reference cluster from the last release to the present program, back, and forward again. The drill's load
 # uses the Python clients of both, at half of the capacity that the run measures first. Nodes are killed and lose their
 # power while their versions are mixed. It fails if a write is lost, a read is stale, or a call of those clients fails
-# outside the faults (docs/internals/testing.md). With the last release, it first runs the Redis tests that are marked `upgrade`.
+# outside the faults (docs/internals/testing.md). With the last release, it first runs the Redis tests that are marked
+# `upgrade`.
 #
 #   scripts/test.sh upgrade [REVISION] [--programs OLD NEW] [OPTION…]
 #

@@ -38,7 +38,8 @@ struct ArchivedLayouts: Sendable {
     /// record, but then it also lacks all ordinary keys.
     func isSharded(_ database: Int) -> Bool { declared.contains(database) || !withOrdinaryShard.contains(database) }
 
-    /// Whether a record is a key's copy in the layout that was not in force (rule M5 of docs/internals/change-capture.md).
+    /// Whether a record is a key's copy in the layout that was not in force (rule M5 of
+    /// docs/internals/change-capture.md).
     func isSpareCopy(_ key: Bytes) -> Bool {
         guard !beingSharded.isEmpty, let group = RecordGroup(ofRecord: key), beingSharded.contains(group.database)
         else { return false }

@@ -3,7 +3,8 @@ import KVDiskLog
 import KVOperations
 
 /// Finds the newest record of each key in an archive, in one pass over its files and with bounded memory (rule B5 of
-/// docs/internals/change-capture.md). Within a directory, a key's last record wins. Between directories, the greatest version wins.
+/// docs/internals/change-capture.md). Within a directory, a key's last record wins. Between directories, the greatest
+/// version wins.
 ///
 /// A record's *ordinal* is its position among the records of all directories, counted from 0.
 struct NewestRecords {

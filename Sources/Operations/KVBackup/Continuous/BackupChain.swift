@@ -5,7 +5,8 @@ import KVMetadata
 import KVOperations
 package import KVShardMap
 
-/// A full backup, and for each shard the unbroken series of rounds that continue it (rule A3 of docs/internals/change-capture.md).
+/// A full backup, and for each shard the unbroken series of rounds that continue it (rule A3 of
+/// docs/internals/change-capture.md).
 /// Times are in milliseconds since 1970.
 package struct BackupChain: Sendable {
     package struct Shard: Sendable {

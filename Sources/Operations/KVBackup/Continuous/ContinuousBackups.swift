@@ -10,8 +10,8 @@ import KVWire
 import ShardKV
 import Synchronization
 
-/// `shardkv backup --follow` (rules A1 to A5 of docs/internals/change-capture.md). Its jobs run side by side, so that none delays a
-/// round. Each logs its failures, and tries again.
+/// `shardkv backup --follow` (rules A1 to A5 of docs/internals/change-capture.md). Its jobs run side by side, so that
+/// none delays a round. Each logs its failures, and tries again.
 package final class ContinuousBackups: Sendable {
     package struct Options: Sendable {
         fileprivate let every: Duration

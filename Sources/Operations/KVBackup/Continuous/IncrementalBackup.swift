@@ -3,8 +3,8 @@ package import KVDiskLog
 import KVOperations
 import KVReplica
 
-/// The summary of a file with the changes of all shards since the previous one (rule A1 of docs/internals/change-capture.md). Times
-/// are the cluster's, in milliseconds since 1970.
+/// The summary of a file with the changes of all shards since the previous one (rule A1 of
+/// docs/internals/change-capture.md). Times are the cluster's, in milliseconds since 1970.
 package struct IncrementalBackup: Sendable {
     /// The part of one shard. It leads to `position` from any state between `since` and that.
     package struct Piece: Sendable {

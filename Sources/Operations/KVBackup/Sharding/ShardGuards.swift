@@ -6,7 +6,8 @@ import KVWire
 import ShardKV
 import Synchronization
 
-/// Writes the sharded layout of a database for one attempt at sharding it (rule M1 of docs/internals/change-capture.md).
+/// Writes the sharded layout of a database for one attempt at sharding it (rule M1 of
+/// docs/internals/change-capture.md).
 ///
 /// Each shard has a guard record with the attempt's id and a count of its writes. Each write is a transaction that
 /// checks and advances the guard. So neither a stalled command nor a delayed request can overwrite anything later.
