@@ -1,7 +1,7 @@
 import KVOperations
 import ShardKV
 
-/// The `--json` output for one key. docs/guides/swift-client.md lists the fields.
+/// The `--json` output for one key. docs/reference/command-line.md lists the fields.
 ///
 /// Versions and counters are strings, because many JSON parsers round numbers above 2^53.
 struct KeyDocument: Encodable {
