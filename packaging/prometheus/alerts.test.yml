@@ -34,23 +34,23 @@ tests:
         alertname: ShardKVNodeDown
         exp_alerts:
           - exp_labels: { severity: critical, job: shardkv, instance: a }
-            exp_annotations: { summary: a does not answer }
+            exp_annotations: { summary: "Node a is not responding" }
       - eval_time: 10m
         alertname: ShardKVMemoryNearlyFull
         exp_alerts:
           - exp_labels: { severity: critical, instance: b }
             exp_annotations:
-              summary: "b has used 95% of --max-memory; at the limit it refuses writes"
+              summary: "Node b is using 95% of its memory for records. At 100% it rejects writes"
       - eval_time: 10m
         alertname: ShardKVDatabaseNearlyFull
         exp_alerts:
           - exp_labels: { severity: warning, database: "1" }
-            exp_annotations: { summary: Redis database 1 has used 95% of its memory limit }
+            exp_annotations: { summary: "Redis database 1 is using 95% of its memory limit" }
       - eval_time: 15m
         alertname: ShardKVSlow
         exp_alerts:
           - exp_labels: { severity: warning, instance: a, port: grpc, method: Get }
-            exp_annotations: { summary: the p99 of Get on a is 248.5ms }
+            exp_annotations: { summary: "The p99 latency of Get on a is 248.5ms" }
   - interval: 1m
     input_series:
       # Two nodes report one problem.
@@ -71,22 +71,22 @@ tests:
         alertname: ShardKVNetwork
         exp_alerts:
           - exp_labels: { severity: warning, kind: link_down, nodes: n1 }
-            exp_annotations: { summary: the network of n1 fails (link_down) }
+            exp_annotations: { summary: "Network failure affecting n1 (link_down)" }
       - eval_time: 2m
         alertname: ShardKVCriticalProblem
         exp_alerts:
           - exp_labels: { severity: critical, kind: registry_fails, nodes: "n1,n2" }
-            exp_annotations: { summary: shardkv status names the problem registry_fails }
+            exp_annotations: { summary: "The cluster reports the problem registry_fails. Run shardkv status" }
       - eval_time: 20m
         alertname: ShardKVProblem
         exp_alerts:
           - exp_labels: { severity: warning, kind: link_down, nodes: n1 }
-            exp_annotations: { summary: shardkv status names the problem link_down }
+            exp_annotations: { summary: "The cluster reports the problem link_down. Run shardkv status" }
       - eval_time: 2m
         alertname: ShardKVCertificateExpires
         exp_alerts:
           - exp_labels: { severity: warning, instance: a, source: ca.pem }
-            exp_annotations: { summary: a certificate of ca.pem on a expires within two weeks }
+            exp_annotations: { summary: "A certificate from ca.pem on a expires within 14 days" }
   - interval: 1m
     input_series:
       # A member is up while any node reaches it.
@@ -103,12 +103,12 @@ tests:
         alertname: ShardKVEtcdMemberDown
         exp_alerts:
           - exp_labels: { severity: warning, member: e1, address: "h1:2379" }
-            exp_annotations: { summary: "etcd's member e1 at h1:2379 is down" }
+            exp_annotations: { summary: "etcd member e1 at h1:2379 is down" }
       - eval_time: 20m
         alertname: ShardKVSinglePointOfFailure
         exp_alerts:
           - exp_labels: { severity: warning }
-            exp_annotations: { summary: "one more failure can stop writes: see shardkv status" }
+            exp_annotations: { summary: "One more failure can stop writes. Run shardkv status" }
   - interval: 5m
     input_series:
       - series: 'shardkv_last_backup_timestamp_seconds{job="stopped", instance="a"}'
@@ -131,9 +131,9 @@ tests:
         alertname: ShardKVBackupOverdue
         exp_alerts:
           - exp_labels: { severity: warning, job: stopped }
-            exp_annotations: { summary: there has been no good backup for 1d 2h 59m 0s }
+            exp_annotations: { summary: "No successful backup for 1d 2h 59m 0s" }
           - exp_labels: { severity: warning, job: never }
-            exp_annotations: { summary: there has been no good backup for 1d 3h 0m 0s }
+            exp_annotations: { summary: "No successful backup for 1d 3h 0m 0s" }
   - interval: 1m
     input_series:
       # A Redis backlog, beside a command that waits on purpose.
@@ -167,23 +167,23 @@ tests:
         alertname: ShardKVSlow
         exp_alerts:
           - exp_labels: { severity: warning, instance: a, port: redis, method: SET }
-            exp_annotations: { summary: the p99 of SET on a is 1s }
+            exp_annotations: { summary: "The p99 latency of SET on a is 1s" }
       - eval_time: 15m
         alertname: ShardKVErrors
         exp_alerts:
           - exp_labels: { severity: warning, instance: a, port: redis, code: TRYAGAIN }
-            exp_annotations: { summary: a answers 2 calls a second with TRYAGAIN }
+            exp_annotations: { summary: "2 requests per second on a are failing with TRYAGAIN" }
           - exp_labels: { severity: warning, instance: a, port: redis, code: INDETERMINATE }
-            exp_annotations: { summary: a answers 2 calls a second with INDETERMINATE }
+            exp_annotations: { summary: "2 requests per second on a are failing with INDETERMINATE" }
           - exp_labels: { severity: warning, instance: a, port: redis, code: OOM }
-            exp_annotations: { summary: a answers 2 calls a second with OOM }
+            exp_annotations: { summary: "2 requests per second on a are failing with OOM" }
           - exp_labels: { severity: warning, instance: a, port: grpc, code: UNAVAILABLE }
-            exp_annotations: { summary: a answers 2 calls a second with UNAVAILABLE }
+            exp_annotations: { summary: "2 requests per second on a are failing with UNAVAILABLE" }
       - eval_time: 15m
         alertname: ShardKVLoopBusy
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
-            exp_annotations: { summary: an event loop of a is busy for 90% of the time }
+            exp_annotations: { summary: "An event loop on a is busy 90% of the time" }
   - interval: 1m
     input_series:
       - series: 'shardkv_problem{job="kv", instance="a", kind="tokens_differ", severity="warning", nodes="n3"}'
@@ -195,7 +195,7 @@ tests:
         alertname: ShardKVTokensDiffer
         exp_alerts:
           - exp_labels: { severity: warning, job: kv, nodes: n3 }
-            exp_annotations: { summary: the tokens of n3 differ from those of the other nodes }
+            exp_annotations: { summary: "The tokens on n3 differ from those on the other nodes" }
   - interval: 1m
     input_series:
       - series: 'shardkv_problem{job="kv", instance="a", kind="backups_behind", severity="warning"}'
@@ -207,7 +207,7 @@ tests:
         alertname: ShardKVBackupsBehind
         exp_alerts:
           - exp_labels: { severity: warning, job: kv }
-            exp_annotations: { summary: the continuous backups are over five minutes behind }
+            exp_annotations: { summary: "Continuous backups are more than 5 minutes behind" }
   # A cluster dies whose job has another name. Other programs are none of its business.
   - interval: 1m
     input_series:
@@ -225,13 +225,13 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: kv }
             exp_annotations:
-              summary: "no node of kv answers"
+              summary: "No node in cluster kv is responding"
       - eval_time: 3h
         alertname: ShardKVNodeDown
         exp_alerts:
           - exp_labels: { severity: critical, job: kv, instance: a }
             exp_annotations:
-              summary: "a does not answer"
+              summary: "Node a is not responding"
   # One node crashes every two minutes, and answers every scrape. Another is restarted once.
   - interval: 1m
     input_series:
@@ -251,7 +251,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: kv }
             exp_annotations:
-              summary: "shards have failed over: the events of shardkv status name the node and the cause"
+              summary: "Shards have failed over. Run shardkv status to see the node and the cause"
       - eval_time: 30m
         alertname: ShardKVFailover
       - eval_time: 5m
@@ -261,7 +261,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: kv, instance: a }
             exp_annotations:
-              summary: "a has restarted 3 times in 20 minutes"
+              summary: "Node a restarted 3 times in 20 minutes"
   # The connections are used up for a while. Later a burst between two scrapes is turned away.
   - interval: 1m
     input_series:
@@ -279,7 +279,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: kv, instance: a }
             exp_annotations:
-              summary: "a turns clients away at --max-connections"
+              summary: "Node a has reached --max-connections and is rejecting clients"
       - eval_time: 15m
         alertname: ShardKVConnectionLimit
       - eval_time: 22m
@@ -287,7 +287,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: kv, instance: a }
             exp_annotations:
-              summary: "a turns clients away at --max-connections"
+              summary: "Node a has reached --max-connections and is rejecting clients"
   # A slow and nearly full disk, beside a node without one; and slow scripts.
   - interval: 1m
     input_series:
@@ -311,13 +311,13 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: kv, instance: a }
             exp_annotations:
-              summary: "only 5% of the disk of a are free"
+              summary: "The disk on a has only 5% free space"
       - eval_time: 9m
         alertname: ShardKVDiskSlow
         exp_alerts:
           - exp_labels: { severity: warning, job: kv, instance: a }
             exp_annotations:
-              summary: "a flush of the disk of a takes 80ms"
+              summary: "Average fsync latency on a is 80ms"
       - eval_time: 2m
         alertname: ShardKVExpensiveCalls
       - eval_time: 9m
@@ -325,4 +325,4 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: kv, instance: a }
             exp_annotations:
-              summary: "single calls keep holding up an event loop of a: see shardkv top"
+              summary: "Expensive requests keep blocking an event loop on a. Run shardkv top"
