@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
 # Writes the files that are made from other files.
 #
-#   scripts/generate.sh                            all that git tracks, except Go: after a change of proto/
-#   scripts/generate.sh --check                    changes nothing; fails if one of those is out of date
-#   scripts/generate.sh go [--check]               the same for the Go stubs, whose generators nothing else needs
-#   scripts/generate.sh manual PROGRAM DIRECTORY   the manual pages, from the program's --help
-#   scripts/generate.sh reference [DIRECTORY]      the Swift client's API reference (.build/reference)
+#   scripts/generate.sh                              the tracked files that need neither Go nor a build
+#   scripts/generate.sh --check                      changes nothing; fails if one of those is out of date
+#   scripts/generate.sh go [--check]                 the Go stubs, whose generators nothing else needs
+#   scripts/generate.sh commands PROGRAM [--check]   the references of commands and server options, from --help
+#   scripts/generate.sh manual PROGRAM DIRECTORY     the man pages, from --help
+#   scripts/generate.sh reference [DIRECTORY]        the Swift client's API reference (.build/reference)
 #
-# Git tracks the C, Swift and Python sources of the messages, their description for gRPC's reflection, and the
-# conformance vectors.
+# Without arguments, it writes the C, Swift and Python sources of the messages, their description for gRPC's
+# reflection, the conformance vectors, and the references of metrics and alerts.
 set -euo pipefail
 # shellcheck source=scripts/lib/requirements.sh
 source "$(dirname "$(realpath "$0")")/lib/requirements.sh"
@@ -24,7 +25,9 @@ case "$*" in
     run proto "$@"
     run python "$@"
     python3 proto/conformance/generator "$@"
+    python3 scripts/lib/manual/generate.py "$@"
     ;;
+"commands "*) python3 "$repository/scripts/lib/manual/generate.py" --program "${@:2}" ;;
 go | "go "* | manual | "manual "* | reference | "reference "*) run "$@" ;;
 *) fail "unknown arguments: $*; see --help" ;;
 esac

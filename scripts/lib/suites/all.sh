@@ -100,6 +100,7 @@ require_jobs "simulation build"
 
 start_background_job "random histories" random_histories
 start_background_job "simulation tests" simulation_tests
+start_job "command reference" scripts/generate.sh commands "$SHARDKV_BINARY" --check
 start_job "C client" make -C clients/c --silent all check-sanitizers
 start_job "formats of the releases" scripts/test.sh releases
 start_job "Go client" scripts/test.sh go -m "not long"
