@@ -13,7 +13,7 @@
 # A TARGET skips its slow tests unless you set SHARDKV_TEST_TIER=all.
 #
 # SUITE         WHAT IT TESTS                                               MINUTES   NEEDS
-# lint          format, types, shell scripts and generated sources          1
+# lint          format, types, shell scripts, links and generated sources   1
 # python        the Python client                                           3
 # grpc          the gRPC port, with third-party clients                     2         release build
 # go            the Go client and the gRPC recipes, also under faults       8         release build

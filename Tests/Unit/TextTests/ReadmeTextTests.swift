@@ -16,15 +16,6 @@ struct ReadmeTextTests {
         #expect(isRun, "copy the README's Swift program to Tests/Process/SpecificationTests/ReadmeTests.swift")
     }
 
-    @Test(arguments: ["", "Sources/"])
-    func eachLinkLeadsToAFile(folder: String) throws {
-        let paths = try Repository.matches(of: #"\]\((?!https:)([^)#]+)"#, in: text(of: folder + "README.md"))
-        try #require(!paths.isEmpty)
-        for path in paths {
-            #expect(FileManager.default.fileExists(atPath: Repository.root.appending(path: folder + path).path))
-        }
-    }
-
     private func text(of path: String) throws -> String {
         try String(contentsOf: Repository.root.appending(path: path), encoding: .utf8)
     }

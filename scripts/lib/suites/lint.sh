@@ -1,5 +1,5 @@
 # Checks the format of the Swift and Python code, the Python types, the shell scripts and the .proto files, and that the
-# generated sources are current.
+# generated sources are current. Also checks all links in the documents, and all mentions of their pages.
 #
 #   scripts/test.sh lint
 #
@@ -22,13 +22,17 @@ step "proto files and generated sources"
 check "$tools/buf" lint proto
 check scripts/generate.sh --check
 
+step "links"
+check "$tools/python" -m pytest --quiet -p no:asyncio -p no:cacheprovider scripts/lib/manual
+check "$tools/python" scripts/lib/manual/links.py
+
 step "Python format and types"
 ruff() {
     check "$tools/ruff" check --config pyproject.toml --quiet "$@"
     check "$tools/ruff" format --config pyproject.toml --quiet --check "$@"
 }
 cd clients/python
-ruff . ../../{examples,proto/conformance/generator} ../../Tests/Tools/{CostFuzz,Drill} \
+ruff . ../../{examples,proto/conformance/generator,scripts/lib/manual} ../../Tests/Tools/{CostFuzz,Drill} \
     ../../Tests/Process/{GRPC,Go,Recovery,Redis,Releases,Sanitizers}
 ruff --target-version py39 ../../Benchmarks/measure ../../Tests/Support/harness
 check "$tools/mypy"
