@@ -84,7 +84,7 @@ install -D -m 644 -t "$root/usr/lib/systemd/system" packaging/*.service
 install -D -m 755 -t "$root/usr/sbin" packaging/shardkv-install
 install -D -m 644 -t "$root/usr/share/doc/shardkv/examples" packaging/node.env packaging/prometheus/*.yml
 install -D -m 644 packaging/grafana/dashboard.json "$root/usr/share/doc/shardkv/examples/grafana-dashboard.json"
-install -D -m 644 -t "$root/usr/share/doc/shardkv" CHANGELOG.md docs/*.md
+python3 scripts/lib/manual/install.py "$root/usr/share/doc/shardkv"
 install -m 755 scripts/rolling-restart.sh "$root/usr/share/doc/shardkv/examples/"
 install -D -m 644 LICENSE "$root/usr/share/doc/shardkv/copyright"
 install -d -m 755 "$root/etc/shardkv"
@@ -118,7 +118,7 @@ for library in "${!packaged[@]}"; do
     install -D -m 644 "/usr/share/doc/${packaged[$library]}/copyright" \
         "$root/usr/share/doc/shardkv/libraries/${packaged[$library]}.copyright"
 done
-echo "Run bin/shardkv. It needs Linux with glibc $(glibc "$home"/*) or later. The documents are in share/doc/shardkv." \
+echo "Run bin/shardkv. It needs Linux with glibc $(glibc "$home"/*) or later. The manual is in share/doc/shardkv/docs." \
     >"$root/usr/README"
 mv "$root/usr" "$folder/shardkv-$version"
 tar --owner=0 --group=0 -C "$folder" -czf "$output/$name.tar.gz" "shardkv-$version"

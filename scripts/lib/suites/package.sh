@@ -88,9 +88,10 @@ fresh_root debian "$(part .deb)"
 dpkg -x "$(part .deb)" "$root"
 try /usr/bin/shardkv
 for file in man/man1/shardkv.1.gz man/man1/shardkv-server.1.gz bash-completion/completions/shardkv \
-    zsh/vendor-completions/_shardkv fish/vendor_completions.d/shardkv.fish; do
+    zsh/vendor-completions/_shardkv fish/vendor_completions.d/shardkv.fish doc/shardkv/docs/README.md; do
     [ -s "$root/usr/share/$file" ] || fail "the package lacks /usr/share/$file"
 done
+python3 scripts/lib/manual/links.py "$root/usr/share/doc/shardkv" || fail "the packaged manual has broken links"
 if command -v systemd-analyze >/dev/null; then
     # The unit names the program where the package puts it, which is not there on this machine.
     unit=$folder/shardkv@n1.service
