@@ -37,6 +37,11 @@ import Testing
                     server.now += 20_000
                     frames = server.exchange([])
                 }
+                if frames.isEmpty, method == .delete {
+                    // A Delete that withdraws a Lock is answered two milliseconds later (L4).
+                    server.now += 2
+                    frames = server.exchange([])
+                }
                 if frames.isEmpty {
                     // It names another node, which is not there.
                     let asked = method == .rebuildRegistry ? .getRegistryCopy : method
