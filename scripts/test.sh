@@ -31,7 +31,7 @@
 # page          the dashboard in headless Chromium, and the alerts          4         release build
 # setup         the manual's commands, on hosts with systemd and SSH        5         release build, root
 # package       each part of a release, in a fresh root                     3         scripts/package.sh, root
-# containers    docs/guides/kubernetes.md, on a real kubelet and under load        20        scripts/package.sh, root
+# containers    the Kubernetes guide, on a real kubelet and under load      20        scripts/package.sh, root
 #
 # The suites' minutes are rough, and exclude the build. SHARDKV_BINARY=PROGRAM tests that program instead of a
 # release build, except in the tiers, simulate and sanitizers. docs/internals/testing.md explains the suites.

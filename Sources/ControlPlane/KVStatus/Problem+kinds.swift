@@ -4,7 +4,7 @@ import KVShardMap
 
 extension Problem {
     /// The kinds in the order in which `shardkv status` prints them: causes come before their consequences.
-    /// docs/guides/monitor.md lists them.
+    /// docs/reference/problems.md lists them.
     package enum Kind: String, Sendable, CaseIterable {
         // Nodes and the network.
         case minority

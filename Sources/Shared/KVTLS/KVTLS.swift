@@ -1,2 +1,2 @@
 // KVTLS encrypts connections, without any sockets. `TLSSession` runs OpenSSL on the caller's buffers, and
-// `TLSCredentials` reloads certificates when their files change. docs/guides/security.md describes the model.
+// `TLSCredentials` reloads certificates when their files change. docs/concepts/security.md describes the model.

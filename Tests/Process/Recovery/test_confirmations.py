@@ -1,4 +1,4 @@
-"""Commands that erase data or reduce redundancy say what will be lost, and ask first. See docs/reference/confirmations.md."""
+"""Destructive commands say what will be lost, and ask first. See docs/reference/confirmations.md."""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ def test_the_scrubber_repairs_all_disks_from_memory() -> None:
 
 
 def test_periodic_flushes_do_not_wait_by_the_wall_clock() -> None:
-    """In an idle log only a periodic flush moves the mark in the file's header, which docs/internals/write-ahead-log.md describes."""
+    """In an idle log only a periodic flush moves the mark in the file's header."""
     with one_shard(start=False) as cluster:
         node = cluster.nodes["n1"]
         # The kernel's clock is then behind that of the process, as if it had been set back during each wait.

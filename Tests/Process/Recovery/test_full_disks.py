@@ -1,4 +1,4 @@
-"""The ways out of full disks that docs/guides/troubleshooting.md describes. Each node has a small file system of its own."""
+"""Recovery from full disks, as in docs/guides/troubleshooting.md. Each node has a small file system of its own."""
 
 from __future__ import annotations
 

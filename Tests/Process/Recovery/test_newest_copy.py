@@ -155,6 +155,7 @@ def erase_last_quarter(directory: Path) -> None:
         assert len(places) == DEPOSITS
         file.seek(end := places[DEPOSITS * 3 // 4] // 512 * 512)
         file.write(bytes(len(data) - end))
-        # The flush mark in the header (docs/internals/write-ahead-log.md) would show that the rest had been flushed, and is damaged.
+        # The flush mark in the header (docs/internals/write-ahead-log.md) would show that the rest had been flushed,
+        # and is damaged.
         file.seek(3584)
         file.write(bytes(64))

@@ -42,7 +42,8 @@ extension SimulatedCluster {
         if !uneven.isEmpty { faults.append("\(uneven.listedShards): not \(policy.replicas) replicas") }
         for names in Dictionary(grouping: map.nodeNames, by: { map.zones[$0] }).values {
             let counts = names.map { map.shards(of: $0).count }
-            // A large cluster's nodes may have from 75 to 120 % of their share, give or take one (docs/reference/shard-map.md).
+            // A large cluster's nodes may have from 75 to 120 % of their share, give or take one
+            // (docs/reference/shard-map.md).
             let tolerance = map.nodes.count > 7 ? 2 + counts.max()! * 45 / 120 : 1
             if counts.max()! - counts.min()! > tolerance { faults.append("\(names) have \(counts) shards") }
         }

@@ -1,4 +1,5 @@
-// TestTiers decides which Swift tests run, and how large their inputs are. docs/internals/testing.md describes the tiers.
+// TestTiers decides which Swift tests run, and how large their inputs are. docs/internals/testing.md describes the
+// tiers.
 
 import Foundation
 import TestCluster

@@ -40,7 +40,7 @@ def page(drill: Drill, failure: Exception | None) -> str:
     departures += ["`--no-flush`"] * options.no_flush
     departures += [f"`--max-memory {options.size >> 20}MiB`"] * options.turnover
     events = ", ".join(f"{count:,} {name}" for name, count in sorted(drill.ledger.counts.items()))
-    about = f"""[The drill](../internals/testing.md#the-drill) ran on the reference cluster{" with " * bool(departures)}\
+    about = f"""[The drill](../internals/testing.md#disaster-recovery-test) ran on the reference cluster{" with " * bool(departures)}\
 {", ".join(departures)}. It loaded {drill.bulk.count:,} sessions of {drill.data_bytes / 2**20:,.0f} MiB in all, and a \
 sorted set of {options.window_size:,} members that keeps changing. Then \
 {options.clients} clients worked through the steps below, and the ledger recorded {events or "nothing"}. Servers, etcd \
@@ -79,7 +79,7 @@ def _table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
 
 def _outages(drill: Drill) -> str:
     counts = Counter((failure.cause_among(drill.outages), failure.kind) for failure in drill.ledger.failures)
-    header = ["[injected fault](../internals/testing.md#the-upgrade)", "seconds", "our clients' failed calls", "Redis clients'"]
+    header = ["[injected fault](../internals/testing.md#upgrade-test)", "seconds", "our clients' failed calls", "Redis clients'"]
     rows = (
         [
             outage.title,

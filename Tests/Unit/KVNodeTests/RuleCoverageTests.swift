@@ -3,7 +3,8 @@ import KVMembership
 import KVNode
 import Testing
 
-/// Checks the claim of README.md and docs/internals/testing.md that mutation tests cover the rules of docs/internals/replication.md.
+/// Checks the claim of README.md and docs/internals/testing.md that mutation tests cover the rules of
+/// docs/internals/replication.md.
 @Suite struct RuleCoverageTests {
     /// The rules that cannot be disabled, each with the test that covers it instead. Both documents count them.
     private let exceptions = [

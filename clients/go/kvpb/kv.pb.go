@@ -1,5 +1,6 @@
-// ShardKV's interface for applications. Generate stubs from this file alone, and see docs/guides/grpc.md. Operators' calls are
-// in admin.proto, and those between servers in peer.proto. PROTOCOL.md describes the frames of the native port.
+// ShardKV's interface for applications. Generate stubs from this file alone, and see docs/guides/grpc.md. Operators'
+// calls are in admin.proto, and those between servers in peer.proto. PROTOCOL.md describes the frames of the native
+// port.
 //
 // Compatibility: fields and methods are only ever added, and a number is never used twice. The comment after a method
 // begins with its number in a native frame. The other words at the ends of lines are annotations, from which the server

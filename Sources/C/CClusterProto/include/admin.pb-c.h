@@ -271,7 +271,7 @@ struct  Kv__GetStatusResponse
 
 
 /*
- * Something that has happened. It never has a key or a value. docs/guides/monitor.md lists the kinds.
+ * Something that has happened. It never has a key or a value. docs/reference/status.md lists the kinds.
  */
 struct  Kv__EventReport
 {
@@ -400,7 +400,7 @@ struct  Kv__EtcdMember
 
 
 /*
- * Something that an operator should know of. docs/guides/monitor.md lists the kinds.
+ * Something that an operator should know of. docs/reference/problems.md lists the kinds.
  */
 struct  Kv__ProblemReport
 {

@@ -248,8 +248,8 @@ struct  Kv__HeartbeatResponse
 
 
 /*
- * AppendEntries: a primary sends new entries of its shards to another replica. docs/internals/replication.md has the format of
- * the bytes.
+ * AppendEntries: a primary sends new entries of its shards to another replica. docs/internals/replication.md has the
+ * format of the bytes.
  */
 struct  Kv__StoreRequest
 {

@@ -288,7 +288,7 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     }
 }
 
-/// Something that has happened. It never has a key or a value. docs/guides/monitor.md lists the kinds.
+/// Something that has happened. It never has a key or a value. docs/reference/status.md lists the kinds.
 package struct EventReport: GeneratedMessage, Hashable {
     package var kind: String
     /// The node to which it happened.
@@ -588,7 +588,7 @@ package struct EtcdMember: GeneratedMessage, Hashable {
     }
 }
 
-/// Something that an operator should know of. docs/guides/monitor.md lists the kinds.
+/// Something that an operator should know of. docs/reference/problems.md lists the kinds.
 package struct ProblemReport: GeneratedMessage, Hashable {
     package var kind: String
     /// "critical", "warning" or "notice".
@@ -3153,8 +3153,8 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     }
 }
 
-/// AppendEntries: a primary sends new entries of its shards to another replica. docs/internals/replication.md has the format of
-/// the bytes.
+/// AppendEntries: a primary sends new entries of its shards to another replica. docs/internals/replication.md has the
+/// format of the bytes.
 package struct AppendEntriesRequest: GeneratedMessage, Hashable {
     /// For each shard: its view, how far it is replicated and committed, and its next entries.
     package var batches: [UInt8]

@@ -8,7 +8,7 @@ import KVRedisCommands
 /// have no key among those that the export stands for, also in a database of which the export has nothing.
 package struct RedisUpload {
     /// Explains how to clear a target without deleting keys that exist nowhere else.
-    private static let guide = "docs/guides/migrate-from-redis.md#go-back-to-redis"
+    private static let guide = "docs/guides/migrate-from-redis.md#roll-back-to-redis"
 
     private let address: SourceAddress
     private let databases: [Int]

@@ -3,8 +3,8 @@ internal import KVMembership
 internal import KVMetadata
 internal import KVShardMap
 
-/// Decides how late the values of a cluster with disks may expire ("Clocks" in docs/concepts/consistency.md). It goes by the
-/// clocks that were set and the heartbeats that were delivered, and asks no server.
+/// Decides how late the values of a cluster with disks may expire ("Clocks" in docs/concepts/consistency.md). It goes
+/// by the clocks that were set and the heartbeats that were delivered, and asks no server.
 ///
 /// A process is *blind* until a majority of correct clocks has answered it. A blind process cannot tell a long stop
 /// from a clock that is ahead, so it must count no time for the stop.

@@ -3,8 +3,8 @@ internal import KVMetadata
 internal import KVShardMap
 internal import SimulatedDisk
 
-/// Records the faults that were injected, and derives from them which promises of docs/concepts/consistency.md apply. It asks no
-/// server for its opinion.
+/// Records the faults that were injected, and derives from them which promises of docs/concepts/consistency.md apply.
+/// It asks no server for its opinion.
 final class FaultLedger {
     enum Subject: Hashable {
         case node(String)

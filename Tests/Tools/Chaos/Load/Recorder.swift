@@ -2,7 +2,8 @@ internal import KVHistory
 internal import ShardKV
 internal import Synchronization
 
-/// A promise of docs/concepts/consistency.md. `diagnosis` is that of `status`: it names the faulty node, and blames no other.
+/// A promise of docs/concepts/consistency.md. `diagnosis` is that of `status`: it names the faulty node, and blames no
+/// other.
 /// `retention` says that a script or a session stays while it is in use.
 enum Promise: String, CaseIterable {
     case linearizability, durability, progress, membership, diagnosis, retention, isolation, convergence

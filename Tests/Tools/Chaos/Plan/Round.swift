@@ -1,5 +1,5 @@
-/// Faults under load, from a whole cluster to a whole cluster. They decide which promises of docs/concepts/consistency.md apply,
-/// beside those about safety, which always do.
+/// Faults under load, from a whole cluster to a whole cluster. They decide which promises of
+/// docs/concepts/consistency.md apply, beside those about safety, which always do.
 struct Round: CustomStringConvertible {
     /// In the order of their starts.
     let faults: [Fault]
