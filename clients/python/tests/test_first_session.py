@@ -25,6 +25,13 @@ def without_measurements(output: str) -> str:
     return re.sub(r'(?:(?<=[=/"])|(?<=[=:"] ))(?!100\.0+%)\d[\d.]*', "", output)
 
 
+def with_long_timeouts(block: str) -> str:
+    """Raises the timeouts of a page's commands, which may be too short on a busy machine."""
+    commands = r"shardkv (get|set|incr|explain|contents|stress|shardmap publish)\b"
+    block = re.sub(commands, rf"\g<0> --timeout {WAIT_LIMIT_SECONDS}s", block)
+    return re.sub(r"(--wait-ready |socket_\w*timeout=|retries=)\d+", rf"\g<1>{WAIT_LIMIT_SECONDS}", block)
+
+
 @pytest.mark.skipif(not BINARY, reason="SHARDKV_BINARY does not name the server's program")
 @pytest.mark.core
 def test_the_first_session_the_examples_and_the_python_program(tmp_path: Path) -> None:
@@ -60,7 +67,7 @@ def test_the_first_session_the_examples_and_the_python_program(tmp_path: Path) -
 
         session = here("".join(blocks("console", README))).splitlines()
         script = "\n".join(line[2:] for line in session if line.startswith("$ "))
-        script = script.replace("--wait-ready 30s", f"--wait-ready {WAIT_LIMIT_SECONDS}s")
+        script = with_long_timeouts(script)
         # A shorter load saves time.
         (tmp_path / "session").write_text(script.replace("sleep 3", "sleep 1").replace("duration 6s", "duration 2s"))
         expected = without_measurements("\n".join(line for line in session if not line.startswith("$ ")))
