@@ -11,30 +11,38 @@ from report import markdown
 from tables import number, rows
 from targets import LONG_RUNS, MEASURED, Target
 
-COLUMNS = ["figure", "measured", "target", "verdict", "date", "revision"]
+COLUMNS = ["Measurement", "Result", "Target", "Verdict", "Date", "Revision"]
 PAGE = """# Results
 
-`python3 Benchmarks/measure all` measures these figures on the reference cluster, and writes this page
-([the method](../../Benchmarks/README.md)). Where a figure departs from that cluster, its page says how. All servers and
-their clients share one machine with two cores, so ratios are more reliable than absolute times. If a figure covers
-several cases, it shows the worst. It says nothing about later revisions.
+This page compares each measurement with its target, including the targets that ShardKV misses.
+`python3 Benchmarks/measure all` runs the [benchmarks](../../Benchmarks/README.md) and generates this page.
+
+- Unless a page says otherwise, measurements use the *reference cluster*: three nodes with disks, etcd, TLS and tokens.
+- All servers and clients share one machine with two cores, so ratios are more reliable than absolute times.
+- If a measurement covers several cases, the table shows the worst case.
+- Each result applies only to the revision in its row.
+
+## Benchmarks
 
 {measured}
 
-## Long runs
-These have [commands of their own](../internals/testing.md).
+## Long-running tests
+
+[Testing](../internals/testing.md) explains how to run these tests.
 
 {long_runs}
 
-## Other pages
-- [Redis compatibility](redis.md): the tested libraries, random commands and third-party suites.
-- [Continuous backups, sharding in place, and moving from a Redis Cluster and back](moves.md).
-- [A node returns to a nearly full cluster](turnover.md), after its sessions have been replaced.
-- [The bytes that a host writes to its disk](capacity.md#disk-writes), at three rates of calls.
-- [Instructions per request](instructions.md), which CI checks.
-- [Containers and the dashboard](tests.md).
-- [Ten failures, predicted from the documents](tests.md#predictions), and then run.
-- [Older figures](2026-12.md), with their misses. They are no longer measured.
+## Other results
+
+- [Redis compatibility](redis.md): tested libraries, random commands and third-party test suites.
+- [Migration, backups and sharding](moves.md): duration and effect on clients.
+- [Rejoining a nearly full cluster](turnover.md): a node returns after all sessions have been replaced.
+- [Disk write volume](capacity.md#disk-writes) at three request rates.
+- [Instructions per request](instructions.md), which CI checks for regressions.
+- [Container and dashboard tests](tests.md).
+- [Design studies](design-studies.md): one-time measurements that support design decisions.
+
+For earlier runs and retired measurements, including their missed targets, see `docs/results` in commit 413b309a.
 """
 
 

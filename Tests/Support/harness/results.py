@@ -28,10 +28,7 @@ PAGES = {
         "Chaos, fuzzing and sanitizers",
         ["chaos", "fuzz", "fuzz-address-sanitizer", "address-sanitizer", "thread-sanitizer"],
     ),
-    "tests": (
-        "Containers, the dashboard and the documents",
-        ["containers", "dashboard", "predictions"],
-    ),
+    "tests": ("Container and dashboard tests", ["containers", "dashboard"]),
     "instructions": ("Instructions per request", ["instructions"]),
 }
 """The title and the sections of each page. A page with a single section is just that section's text."""

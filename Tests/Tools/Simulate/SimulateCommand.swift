@@ -130,7 +130,7 @@ struct SimulateCommand: AsyncParsableCommand {
             let page = ResultPage(
                 path: result,
                 head: """
-                    # Simulated histories
+                    # Deterministic simulation
 
                     Each row is a run of `scripts/test.sh simulate --result` ([how it works](../internals/testing.md#simulation)).
                     """
