@@ -32,6 +32,9 @@ This page compares each measurement with its target, including the targets that 
 
 {long_runs}
 
+The pages on [disaster recovery](drill.md), [repair](repair.md), [backups](moves.md) and
+[planted bugs](simulation.md#planted-bugs) report further targets, including missed ones.
+
 ## Other results
 
 - [Redis compatibility](redis.md): tested libraries, random commands and third-party test suites.

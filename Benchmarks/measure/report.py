@@ -56,7 +56,7 @@ class Report:
             f"`{command}`, {time.strftime('%Y-%m-%d')}, {minutes:.1f} minutes",
             f"{machine()}; load average {load}",
         ]
-        self.text("\n".join(["## Where this comes from", *(f"- {fact}" for fact in [*facts, *VERSIONS.values()])]))
+        self.text("\n".join(["## Test environment", "", *(f"- {fact}" for fact in [*facts, *VERSIONS.values()])]))
 
     def save(self, folder: Path, name: str) -> None:
         """Replaces the section and its pictures."""

@@ -61,13 +61,14 @@ class Stress:
         self.events[event] = time.time() - self.began
 
     def row(self) -> dict[str, object]:
-        """Latencies are ms: p50, p99, longest."""
+        """The cells for the failed calls and the latencies."""
         kinds = {name: self.summary[name.lower()] for name in ("Get", "Set")}
         failed = sum(kind["failed"] for kind in kinds.values())
         cells: dict[str, object] = {"failed": f"{failed:,} of {self.summary['total_requests']:,}"}
         for name, kind in kinds.items():
             latencies = kind["latency_microseconds"] or {}
-            cells[name] = ", ".join(f"{latencies[each] / 1000:.2f}" for each in ("p50", "p99", "max") if latencies)
+            for field in ("p50", "p99", "max"):
+                cells[f"{name} {field}, ms"] = f"{latencies[field] / 1000:.2f}" if latencies else ""
         return cells
 
     def points(self, kind: str, field: str, begin: float = 0, end: float = 1e9) -> chart.Points:

@@ -1,8 +1,10 @@
-"""What an application sees when something fails.
+"""Application behavior during failures.
 
-The reference cluster has four loops on each node, and is two thirds full with one Redis database of 100-byte values.
-It runs at half of its capacity. All clients use that database at once, with TLS and tokens. Each cell has
-**the longest pause in seconds / failed calls / lost or undone writes**.
+This benchmark runs client libraries through five faults, on ShardKV and on Valkey. The reference cluster has four event
+loops per node and runs at 50% of its capacity. One Redis database of 100-byte values fills two thirds of the cluster.
+All clients use that database at the same time, with TLS and tokens.
+
+Each cell shows **the longest pause in seconds / failed calls / lost or undone writes**.
 """
 
 from __future__ import annotations
@@ -36,39 +38,48 @@ OPTIONS = {
     "seconds": (float, 25, 15, "the length of a kill, a hang or a partition"),
     "shards": SHARDS,
 }
-METHOD = """## The method
-- **A rolling restart** stops and starts each server in turn. Valkey's primary first hands over to a replica.
-- **A kill** ends the process of the database's primary. In **a hang** all processes of its host stand still, and in
-  **a partition** that host reaches the clients, but no other host. Each happens once, and lasts {seconds:g} s. The
-  figures include the server's return. Our hosts each have a member of etcd, and the one that fails may be its leader.
-- **A power cut** ends all processes of all hosts, and the servers' file systems lose what was not flushed. The hosts
-  start again at once, so add the time that yours need to boot.
+METHOD = """## Method
 
-**The clients** are started anew for each column, and the failing host is the first of their addresses. Ours have their
-defaults. The Redis libraries have their default retries, and the manual's timeouts: 1 s to connect, and 5 s to read.
-go-redis would choose its sentinel by chance, so it is given the failing one, and learns the others from that.
-node-redis 4 has neither a read timeout nor a Sentinel mode, and [4.5 is unsafe behind a balancer](redis.md#libraries).
-The balancer is HAProxy with the manual's configuration, which adds TLS. It prefers the failing host, so all its
-clients are hit.
+- A **rolling restart** stops and starts each server in turn. Valkey's primary first hands over to a replica.
+- A **kill** ends the process of the database's primary.
+- A **hang** suspends all processes on the primary's host.
+- A **partition** cuts the primary's host off from the other hosts, but not from the clients.
+- A **power cut** ends all processes on all hosts, and the file systems lose all data that was not fsynced. The hosts
+  restart immediately, so add the boot time of your own hosts.
 
-Each client sets a key, reads it back, and waits 50 ms. So one that waits for a timeout has few failed calls. A *pause*
-is the time between two acknowledged writes. Each key gets two of them, with growing values. A write is *lost or undone*
-if its key has an older value or none, when the client reads it or after the fault. A client *works* if its last 4 s had
-no failed call, and at least three writes that were kept. It *recovers only on Valkey* if it has a worse mark on ShardKV
-than there, or any mark if it has no cell there. Two more clients compete for redis-py's lock with a TTL of 1 s.
+The kill, the hang and the partition each happen once and last {seconds:g} seconds. The results include the server's
+return. Each ShardKV host also runs an etcd member, so the failing host may be the etcd leader.
 
-**The load** comes on top of these clients: half GETs and half SETs of random keys, by go-redis. ShardKV's *capacity* is
-what 64 callers get that each wait for their answer. All stores are *offered* half of that, and *served* is the median
-second of a whole run. A node has {memory} MiB, and *full* is the part of the records' share that they use. Hosts are
-network namespaces, with ext4 on loop devices. All servers and clients share the machine's cores, and the stores run one
-after the other. In the end the *older keys*, with which they were filled, are counted.
+**Clients.** The clients restart for each fault, with the failing host as their first address. ShardKV's clients use
+their defaults. The Redis libraries use their default retries and the manual's timeouts: 1 second to connect and 5
+seconds to read. go-redis would choose a sentinel at random, so it is given only the failing sentinel and discovers the
+others. node-redis 4 has neither a read timeout nor a Sentinel mode, and
+[4.5 is unsafe behind a load balancer](redis.md#libraries). The load balancer is HAProxy with the manual's
+configuration, which adds TLS. HAProxy prefers the failing host, so the fault affects all clients behind HAProxy.
 
-**Valkey** has the same keys, TLS, a password, and its default asynchronous replication. Its AOF is flushed each second.
-It suspects a server after 2 s; the defaults are 30 s for Sentinel and 15 s in a Cluster. With Sentinel it has a primary
-and two replicas. Where a power cut leaves zeros at the end of an AOF, we cut them off, because Valkey would not start.
-The Cluster has three primaries with a replica each. It shows which Cluster clients can do without a failed server."""
-LEGEND = """† The client did not work again while the server was away, but only after its return.
-‡ It did not work {patience} s after that either."""
+Each client sets a key, reads it back, and waits 50 ms. A client that waits for a timeout therefore has few failed
+calls. Each key receives two acknowledged writes with increasing values. Two more clients compete for a redis-py lock
+with a TTL of 1 second.
+
+- A *pause* is the time between two acknowledged writes.
+- A write is *lost or undone* if the key is missing or has an older value, when the client reads it or after the fault.
+- A client has *recovered* if the last 4 seconds had no failed call and at least three writes that were kept.
+- A client *recovers only on Valkey* if its mark († or ‡) is worse on ShardKV than on Valkey. If the case did not run on
+  Valkey, any mark counts.
+
+**Background load.** In addition, go-redis sends 50% GETs and 50% SETs of random keys. ShardKV's *capacity* is the
+throughput of 64 callers that each wait for their response. Every store is *offered* half of that rate, and *served* is
+the median rate per second over the whole run. Each node has {memory} MiB, and *full* is the used fraction of the memory
+available for records. Hosts are network namespaces with ext4 on loop devices. All servers and clients share the
+machine's cores, and the stores run one after another. The preloaded keys (*older keys*) are counted at the end.
+
+**Valkey.** Valkey has the same keys, TLS, a password, and the default asynchronous replication. It fsyncs the AOF every
+second. The failure detection timeout is 2 seconds, instead of the default 30 seconds for Sentinel and 15 seconds for
+Cluster. The Sentinel deployment has a primary and two replicas. If a power cut leaves zeros at the end of an AOF, the
+benchmark truncates them, because Valkey would not start otherwise. The Cluster deployment has three primaries with one
+replica each, and shows which Cluster clients keep working while a server is down."""
+LEGEND = """† The client recovered only after the server returned.
+‡ The client had still not recovered {patience} seconds after the server returned."""
 OURS = "ShardKV"
 STORES = {
     OURS: lambda network, disks, options: ShardKVHosts(
@@ -323,7 +334,7 @@ def write(report: Report, outcomes: Mapping[str, Outcome], options: Namespace) -
     report.text(LEGEND.format(patience=PATIENCE_SECONDS))
     if exits := [f"- On {name}, {text}" for name, outcome in outcomes.items() for text in outcome.exits]:
         report.text("\n".join(exits))
-    report.text("## In all")
+    report.text("## Totals")
     theirs = {place: cell for name in outcomes if name != OURS for place, cell in outcomes[name].cells.items()}
     for name, outcome in outcomes.items():
         totals = {

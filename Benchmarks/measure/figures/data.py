@@ -1,13 +1,15 @@
-"""Ten million keys: their memory, a restart, a catch-up and a copy.
+"""Ten million keys: memory, restart, catch-up and copy.
 
-The reference cluster has keys of 16 B with values of 32 B, and each node holds all of them. Servers, etcd and load
-share this machine's cores.
-- *Memory* is the resident memory of the largest node, without what it took when it was empty, 15 s after the last
-  write. Our records always hold a version and a deadline. Valkey's have neither here, and it has no replica and no log.
-- A *restart* is SIGTERM and a start. Its time and CPU count from the start until `shardkv status` says `ready`.
-- A *pause* stops one node for 2 s under 1,000 Sets a second. The time counts from its end until the node is a member of
-  all shards again. The copied bytes are keys and values.
-- For the *copy*, a fourth node joins under 1,000 Gets and 500 Sets a second. Latencies are ms: p50, p99, longest.
+Each node of the reference cluster holds all keys. Keys are 16 bytes, and values are 32 bytes. The servers, etcd and the
+load generator share the machine's cores.
+
+- *Memory* is the resident memory of the largest node 15 seconds after the last write, minus that of the empty node.
+  ShardKV always stores a version and an expiry time. Valkey stores neither here, and has no replica and no log.
+- A *restart* stops a node with SIGTERM. Time and CPU are measured from the next start until `shardkv status` reports
+  `ready`.
+- A *pause* suspends one node for 2 seconds under 1,000 Sets per second. Time is measured from the end of the pause
+  until the node is an in-sync replica of all shards again. Copied bytes count keys and values.
+- For the *copy*, a fourth node joins under 1,000 Gets and 500 Sets per second.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""The bytes that a host writes to its disk.
+"""Disk write volume.
 
-This is the reference cluster under [the application's load](comparison.md#workloads), with 40,000 sessions. Its nodes
-and its etcd share an ext4 file system on a loop device, whose counters include that file system's journal. A host's
-figures are a third of them. The device is in memory, so few writes share a flush; a slower disk gets fewer bytes.
+The reference cluster runs the [application workload](comparison.md#workloads) with 40,000 sessions. The nodes and etcd
+share an ext4 file system on a loop device. The results per host are a third of the device's counters, which include the
+file system's journal. The device is in memory, so few writes share an fsync. A slower disk receives fewer bytes.
 
-"Sessions" are the values that the clients set, of which each host stores all. Only the closed loop lasts for several
-checkpoints. At the other rates they would add about one to the ratio.
+"Sessions" is the volume of the values that clients write, all of which every host stores. Only the closed-loop run
+spans several checkpoints. At the other rates, checkpoints would add about 1 to the ratio.
 """
 
 from __future__ import annotations

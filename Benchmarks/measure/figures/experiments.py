@@ -1,10 +1,13 @@
-"""Stress experiments: TTLs, a move of all shards, two mixes of reads and writes, and a replica that hangs.
+"""Stress experiments.
 
-`shardkv stress` checks every answer, at the rates of the experiment (1×) and at 100 times the rates and keys, with up
-to 1,000 requests in flight: where a rate is not reached, latencies are those of the queue; in ms: p50, p99, longest.
-The nodes have the reference cluster's disks, etcd, TLS and tokens, but follow the map files of `shardmaps/`: five nodes
-with three replicas of ten shards, and for the move and the hang, four nodes with two replicas of eight shards. Servers,
-etcd and load share this machine's cores.
+These experiments cover short TTLs, a move of all shards, read-heavy and write-heavy workloads, and a hung replica. Each
+runs at its base rate (1×), and with 100 times the rate and keys (100×). `shardkv stress` checks every response and
+keeps up to 1,000 requests in flight. If the requested rate is not reached, the latencies reflect queueing. All
+latencies are in milliseconds.
+
+The nodes use disks, etcd, TLS and tokens like the reference cluster, but follow the map files in `shardmaps/`. The move
+and the hang use four nodes with two replicas of eight shards. The other experiments use five nodes with three replicas
+of ten shards. The servers, etcd and the load generator share the machine's cores.
 """
 
 from __future__ import annotations

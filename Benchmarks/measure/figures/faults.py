@@ -1,12 +1,14 @@
 """Faults under load.
 
-Each node of the reference cluster suffers each fault in turn. Every node and every member of etcd has a host of its
-own, which is a network namespace. A fault lasts 3 s, and the next one begins when the cluster has settled. A restart is
-SIGTERM and a start at once. To replace a node, a new one joins, and `shardkv node remove` takes the old one out.
+Each fault is injected into each node of the reference cluster in turn. Every node and etcd member runs in a separate
+network namespace. A fault lasts 3 seconds, and the next fault starts when the cluster has settled. A restart sends
+SIGTERM and starts the node again immediately. A replacement adds a new node and runs `shardkv node remove` for the old
+node.
 
-The load is 1,000 Gets and 1,000 Sets a second on 100 keys, so many Sets of one key wait together for a failover.
-`shardkv stress` has the client's default timeout, and checks every answer. A call in doubt counts as failed. Servers,
-etcd and load share this machine's cores. [Another page](applications.md) shows how long calls wait.
+`shardkv stress` sends 1,000 Gets and 1,000 Sets per second to 100 keys, so many Sets of the same key wait for each
+failover. It uses the client's default timeout and checks every response. A call with an unknown outcome counts as
+failed. The servers, etcd and the load generator share the machine's cores. For the duration of the pauses, see the
+[application results](applications.md).
 """
 
 from __future__ import annotations

@@ -1,14 +1,16 @@
 """Instructions per request, which CI checks for regressions.
 
-User-space instructions, counted by callgrind: they do not depend on the machine's speed. 16-byte keys and 32-byte
-values over one connection; P: requests in flight. Fails if a request needs 5 % more than docs/results/instructions.json
-says. With three replicas the limit is 15 %, because timing decides how many messages a batch takes between them. After
-a change that is meant to cost more, --save records the new ones, and its commit says why.
+Callgrind counts user-space instructions, so the results do not depend on the machine's speed. Requests use 16-byte keys
+and 32-byte values over one connection. P is the number of requests in flight.
 
-The rows "as clients send it" have call ids and times to live, 64 calls in flight, and sessions of 200 bytes. A lock and
-its release are counted together, as the mean of the two.
+The check fails if a request needs 5% more instructions than the baseline in `docs/results/instructions.json`. With
+three replicas the limit is 15%, because the number of replication messages per batch depends on timing. After an
+intended increase, record a new baseline with `--save` and explain the increase in the commit message.
 
-With three replicas a Set goes to the primary; the row of the replica has that node's share of the same Set.
+The rows marked "as clients send it" use request ids, TTLs, 64 calls in flight and 200-byte sessions. The row for locks
+is the mean of acquiring and releasing a lock.
+
+With three replicas, a Set goes to the primary. The replica's row shows that node's share of the same Set.
 """
 
 from __future__ import annotations

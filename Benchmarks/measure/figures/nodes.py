@@ -1,9 +1,11 @@
-"""What more nodes and a failover cost.
+"""Cost of additional nodes and of a failover.
 
-This is the reference cluster, with three nodes and with nine. The servers share one core, and the load has another. A
-partner is a node with which another shares a shard. The CPU of a Set is that of all nodes, with 64 callers that set
-sessions of 200 B. While a host dies and returns, the cluster takes 500 Sets a second, and etcd's transactions include
-the trial write with which each node checks it every 3 s.
+The reference cluster runs with three nodes and with nine. The servers share one core, and the load generator uses
+another. Two nodes are *partners* if they share a shard. CPU per Set is summed over all nodes, with 64 callers that
+write 200-byte sessions.
+
+While a host fails and returns, the cluster receives 500 Sets per second. The count of etcd transactions includes the
+health check that each node writes every 3 seconds.
 """
 
 from __future__ import annotations

@@ -1,23 +1,27 @@
-"""Reads, followers and chores: the longest calls.
+"""Pauses during failures and maintenance.
 
-This page adds to [what an application sees](applications.md). It has little data, a light load, and callers that turn
-to a new primary at once. So it shows the pauses of the servers themselves.
+This benchmark isolates the pauses that the servers cause. It uses little data, a light load, and clients that switch to
+a new primary immediately. For pauses with common client libraries, see the [application results](applications.md).
 
-Each host of the reference cluster has a node and a member of etcd, which does not lead unless the event says so. A host
-that *vanishes* loses its power for 4 s, and nobody is told; then *the server returns*. One that *stalls* does so three
-times, 2 s apart. Three clients run at the same time:
-- *native* is the Python client with its defaults. Its keys cover all shards, so the faulty node leads a third of them.
-- Two use the *Redis port*: the faulty node is the primary of one's database, and a follower of the other's. They ask a
-  healthy node for the master every 50 ms. A client that relies on its timeout would wait for that instead. They also
-  read at the master, so the index leaves out the Gets that were sent to the faulty node itself.
+Each host of the reference cluster runs a node and an etcd member. The failing host is not the etcd leader unless the
+event says so. A host that *vanishes* silently loses power for 4 seconds, after which *the server returns*. A host that
+*stalls* does so three times, 2 seconds apart. Three clients run at the same time:
 
-Each begins 150 calls a second on a fixed schedule, and a call's time counts from when it was due. A third are Sets of
-200 B, a third Gets of *resting* keys, which nobody writes, and a third Gets of the *hot* key whose Set has just begun.
-Times are ms: the median of each round's longest call, and the range. *Slow* calls took over 50 ms. The *lag* is the
-longest delay of the client's own schedule; a pause of about that size is the machine's.
+- The *native* client is the Python client with its defaults. The keys cover all shards, so the failing node is the
+  primary for a third of the keys.
+- Two clients use the *Redis port*. The failing node is the primary of one client's database ("leader") and a follower
+  of the other's. Both clients ask a healthy node for the primary every 50 ms. A client that relies on a timeout would
+  wait for that timeout instead. Both also read from the primary, so the index omits the Gets sent to the failing node.
 
-A checkpoint, a backup and a new node are measured once, on one host, with 500,000 values of 32 B. Large Sets fill the
-log at 6 MB a second until the checkpoint begins. There, "leader" only means that n1 is the database's primary.
+Each client starts 150 calls per second on a fixed schedule, and latency is measured from the time at which a call is
+due. The calls are split equally among 200-byte Sets, Gets of *resting* keys that no client writes, and Gets of the
+*hot* key whose Set has just started. Times are in milliseconds, and show the median and range of each round's longest
+call. *Slow* calls took over 50 ms. *Lag* is the longest delay in the client's own schedule. A pause of about that
+length is caused by the test machine.
+
+The checkpoint, the backup and the added node are each measured once, on one host, with 500,000 values of 32 bytes.
+Large Sets fill the log at 6 MB per second until the checkpoint starts. In these rows, "leader" only means that n1 is
+the database's primary.
 """
 
 from __future__ import annotations

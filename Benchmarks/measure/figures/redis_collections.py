@@ -1,13 +1,15 @@
-"""The cost of large Redis collections, and of pipelined transactions.
+"""Large Redis collections and pipelined transactions.
 
-Collections are in the reference cluster, and their members are UUIDs. A request to a sliding window drops the oldest
-entry, counts the rest, adds one, and renews the expiry. Its CPU time is that of all three servers and their child
-processes, which share the machine's cores with the load. The logged bytes are all that one replica passes to the
-system's write calls, including checkpoints. Runs alternate, and a ratio is the median of all pairs, followed by their
-range. Memory is what one node allocates for records, beside Valkey's `used_memory`.
+The collections hold UUIDs in the reference cluster. Each request to a sliding window removes the oldest entry, counts
+the rest, adds an entry, and renews the TTL. Runs alternate, and each ratio is the median of all pairs of runs, with the
+range in brackets.
 
-One connection pipelines 1,000 pairs of writes at a time, with MULTI around each pair and without. Valkey flushes
-before it replies, but has neither replicas nor TLS.
+- *Memory* compares one node's allocation for records with Valkey's `used_memory`.
+- *CPU* covers all three servers and their child processes, which share the machine's cores with the load generator.
+- *Logged* counts all bytes that one replica passes to write system calls, including checkpoints.
+
+In the last table, one connection pipelines 1,000 pairs of writes at a time, with and without MULTI around each pair.
+Valkey fsyncs before it replies, but has neither replicas nor TLS.
 """
 
 from __future__ import annotations

@@ -1,10 +1,12 @@
-"""The CPU cost of the Redis port.
+"""CPU cost of the Redis port.
 
-This is the reference cluster without disks, TLS and tokens, beside a Valkey primary with two replicas that has none
-either. ShardKV replies when all replicas have a write, and Valkey before that. The CPU time is that of all three
-servers and their child processes, which share one core; etcd is not counted. `valkey-benchmark` runs on another core,
-with values of 32 B, and talks to the primary. "16 × 1" means 16 clients with one request in flight each. Runs
-alternate, and a ratio is the median of all pairs, followed by their range.
+The reference cluster is compared with a Valkey primary with two replicas. Both run without disks, TLS or tokens.
+ShardKV replies after all replicas have a write, whereas Valkey does not wait. CPU time covers all three servers and
+their child processes, which share one core, and excludes etcd.
+
+`valkey-benchmark` runs on another core, connects to the primary, and uses 32-byte values. "16 × 1" means 16 clients
+with one request in flight each. Runs alternate, and each ratio is the median of all pairs of runs, with the range in
+brackets.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""The CPU cost of long Lua scripts.
+"""CPU cost of long Lua scripts.
 
-This is one node without a disk, TLS and tokens, beside one Valkey. The CPU time is that of the server and its child
-processes. The limiter adds up the entries of a sorted set, as Redisson's does after a burst. Runs alternate, and a
-ratio is the median of all pairs, followed by their range. A run that meets the time limit of 100 ms counts as
-infinitely expensive.
+One node without a disk, TLS or tokens is compared with one Valkey server. CPU time covers the server and its child
+processes. The rate limiter script sums the entries of a sorted set, as Redisson's limiter does after a burst. A run
+that reaches the time limit of 100 ms counts as infinitely expensive. Runs alternate, and each ratio is the median of
+all pairs of runs, with the range in brackets.
 """
 
 from __future__ import annotations

@@ -1,12 +1,13 @@
-"""Nodes with a third of a core, beside busy loops.
+"""CPU starvation.
 
-The three nodes of the reference cluster run in turn, for 33 ms each: SIGSTOP holds each for the other two thirds of the
-time, like a CPU quota that it always uses up. Meanwhile each core has a busy loop, with the priority of the nodes, etcd
-and the load. `shardkv stress` sends 200 Gets and 200 Sets a second with its default timeout, and checks every answer.
+Each of the reference cluster's three nodes gets a third of a core. A node runs for 33 ms, and SIGSTOP suspends it for
+the other two thirds of the time, like an exhausted CPU quota. Each core also runs a busy loop at the same priority as
+the nodes, etcd and the load generator. `shardkv stress` sends 200 Gets and 200 Sets per second with the default
+timeout, and checks every response.
 
-Nothing fails, so each drop is a mistake. The drops are read from etcd's history: a node counts each time that it leaves
-a shard after it was a member of all. Latencies are ms: p50, p99, longest. If SHARDKV_BASELINE names another program,
-such as the last release, its cluster runs at the same time.
+No node fails, so every dropped node is a false positive of failure detection. Drops are read from etcd's history: a
+node counts each time that it leaves a shard after being an in-sync replica of all shards. If `SHARDKV_BASELINE` names
+another binary, such as the last release, a cluster of that binary runs at the same time.
 """
 
 from __future__ import annotations

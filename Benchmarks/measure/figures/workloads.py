@@ -1,22 +1,28 @@
-"""Latency and CPU of the reference cluster, beside Valkey and etcd.
+"""Latency and CPU.
 
-The reference cluster is `shardkv init` with its defaults: 256 shards with 3 replicas, on three
-nodes with disks, etcd, TLS and tokens. Clients use its native protocol. Valkey has TLS, an AOF that is never rewritten,
-and a primary with two replicas. Its equal guarantee is `appendfsync always` with `WAIT 2`, because such a replica
-flushes before it answers; `WAITAOF` would report the previous flush. By default it waits for no replica, and flushes
-once a second. etcd has three members. Calls go to its leader, without TLS, a token or a lease, which favours it. All
-files are on one disk. The servers share one core, and the load has another.
+All files are on one disk. The servers share one core, and the load generator uses another.
 
-The *application* has 200 clients. 60 % of its calls are a get-and-touch of one of 10,000 sessions of 200 B to 4 KiB,
-20 % set a session, 10 % increment a counter, and 10 % take a free lock, which the client's next call releases. All keys
-have a TTL, and ShardKV's sessions a slack of a tenth, which Valkey does not offer. At a fixed rate, latency counts from
-the moment a call is due. CPU is compared only in closed loops: at 2,000 calls a second on one core, no store can show
-more than 500 µs. *Callers* set sessions of 200 B in a closed loop.
+- **ShardKV** is the reference cluster with the defaults of `shardkv init`: 256 shards with 3 replicas, on three nodes
+  with disks, etcd, TLS and tokens. Clients use the native protocol.
+- **Valkey** has a primary, two replicas, TLS, and an AOF that is never rewritten. By default, Valkey waits for no
+  replica and fsyncs once per second. `appendfsync always` with `WAIT 2` gives a guarantee equal to ShardKV's, because
+  each replica then fsyncs before it responds. `WAITAOF` would report the previous fsync.
+- **etcd** has three members. Calls go to the leader without TLS, a token or a lease, which favors etcd.
 
-A slow disk adds 20 ms to each flush of one node of ShardKV, of one replica of Valkey, or of one follower of etcd.
-`WAIT 1` would hide that replica too, but a failover might then promote it. ShardKV's slow node may hand over its
-primary roles. The load does not follow them, so that node then forwards its writes. The CPU of ShardKV's registry is
-listed separately, and is in no ratio. Runs alternate, and a ratio is the median of all pairs, followed by their range.
+The workloads are:
+
+- **The application** has 200 clients and 10,000 sessions of 200 bytes to 4 KiB. 60% of the calls read a session and
+  renew its TTL, 20% write a session, 10% increment a counter, and 10% acquire a free lock, which the client's next call
+  releases. All keys have a TTL. ShardKV's sessions use a TTL `slack` of 10%, an option that Valkey does not have.
+- **Callers** write 200-byte sessions in a closed loop: each caller waits for its response.
+- **One slow disk** adds 20 ms to each fsync of one ShardKV node, one Valkey replica or one etcd follower. `WAIT 1`
+  would also hide Valkey's slow replica, but a failover might then promote that replica. ShardKV's slow node may hand
+  over its primary roles. The load generator does not follow the handover, so the slow node then forwards the writes.
+
+At a fixed rate, latency is measured from the time at which a call is due. Compare CPU only in closed loops: at 2,000
+calls per second on one core, no store can exceed 500 µs per call. The CPU of ShardKV's registry is listed separately
+and excluded from the ratios. Runs alternate, and each ratio is the median of all pairs of runs, with the range in
+brackets.
 """
 
 from __future__ import annotations

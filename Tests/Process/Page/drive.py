@@ -173,7 +173,7 @@ def save(browser_version: str) -> None:
     lines += [f"Headless Chromium keeps the dashboard of n1 open. {len(NAMES)} servers hold {SHARD_COUNT} shards.", ""]
     lines += ["| what happens | what the dashboard shows |", "| --- | --- |"]
     lines += [f"| {step} | {seen} |" for step, seen in results]
-    lines += ["", "## Where this comes from", f"- `scripts/test.sh page --save`, {time.strftime('%Y-%m-%d')}"]
+    lines += ["", "## Test environment", "", f"- `scripts/test.sh page --save`, {time.strftime('%Y-%m-%d')}"]
     lines += [f"- {version}, {revision()}; {browser_version}", ""]
     save_section("dashboard", "\n".join(lines))
     for name, source in (("page", "4-growing"), ("events", "incidents-going-on")):

@@ -9,19 +9,19 @@ from .programs import ROOT, call
 
 RESULTS = ROOT / "docs/results"
 PAGES = {
-    "applications": ("What an application sees when something fails", ["applications"]),
+    "applications": ("Application behavior during failures", ["applications"]),
     "comparison": (
         "ShardKV compared with Valkey and etcd",
         ["workloads", "redis-cpu", "redis-scripts", "redis-collections"],
     ),
-    "pauses": ("Reads, followers and chores: the longest calls", ["pauses"]),
+    "pauses": ("Pauses during failures and maintenance", ["pauses"]),
     "faults": ("Faults under load", ["faults"]),
-    "strain": ("Nodes with a third of a core, beside busy loops", ["strain"]),
+    "strain": ("CPU starvation", ["strain"]),
     "overload": ("Overload, and what the metrics show", ["overload"]),
     "repair": ("Repair of a wiped node under overload", ["repair"]),
     "capacity": ("Memory, restarts and growth", ["data", "nodes", "disk-writes"]),
     "experiments": ("Stress experiments", ["experiments"]),
-    "drill": ("The disaster drill", ["drill"]),
+    "drill": ("Disaster recovery test", ["drill"]),
     "upgrade": ("Upgrade and rollback", ["upgrade"]),
     "simulation": ("Deterministic simulation", ["simulation"]),
     "chaos": (
@@ -68,7 +68,7 @@ def save_section(section: str, markdown: str, folder: Path = RESULTS) -> None:
         bodies = {name: read_section(name, folder) for name in sections} | {section: markdown.strip() + "\n"}
         parts = [_anchor(name) + re.sub(r"(?m)^#", "##", body) for name, body in bodies.items() if body]
         markdown = "\n".join(
-            [f"# {title}\n\n[The index](README.md) compares all figures with their targets.\n", *parts]
+            [f"# {title}\n\nThe [index](README.md) compares the results with their targets.\n", *parts]
         )
     (folder / f"{PAGE_OF[section]}.md").write_text(markdown)
 

@@ -40,14 +40,16 @@ def page(drill: Drill, failure: Exception | None) -> str:
     departures += ["`--no-flush`"] * options.no_flush
     departures += [f"`--max-memory {options.size >> 20}MiB`"] * options.turnover
     events = ", ".join(f"{count:,} {name}" for name, count in sorted(drill.ledger.counts.items()))
-    about = f"""[The drill](../internals/testing.md#disaster-recovery-test) ran on the reference cluster{" with " * bool(departures)}\
-{", ".join(departures)}. It loaded {drill.bulk.count:,} sessions of {drill.data_bytes / 2**20:,.0f} MiB in all, and a \
+    about = f"""The [disaster recovery test](../internals/testing.md#disaster-recovery-test) ran on the reference \
+cluster{" with " * bool(departures)}{", ".join(departures)}. \
+It loaded {drill.bulk.count:,} sessions of {drill.data_bytes / 2**20:,.0f} MiB in total, and a \
 sorted set of {options.window_size:,} members that keeps changing. Then \
-{options.clients} clients worked through the steps below, and the ledger recorded {events or "nothing"}. Servers, etcd \
+{options.clients} clients ran during the steps below, and the ledger recorded {events or "nothing"}. Servers, etcd \
 and clients shared one machine. Violations are counted once for each key."""
-    verdict = "**It passed.**" if has_passed(drill, failure) else "**It failed.**"
+    verdict = "**Passed.**" if has_passed(drill, failure) else "**Failed.**"
+    heading = "# Rejoining a nearly full cluster" if options.turnover else "# Disaster recovery test"
     parts = [
-        "# Upgrade and rollback" if options.upgrade_to else "# Turnover" if options.turnover else "# The drill",
+        "# Upgrade and rollback" if options.upgrade_to else heading,
         textwrap.fill(f"{verdict} {about}", 120),
         *([f"A step did not end:\n```\n{failure}\n```"] if failure else []),
         _table(["", "result", "target", ""], ([*each[:3], "met" if each.is_met else "**missed**"] for each in figures)),
@@ -56,7 +58,7 @@ and clients shared one machine. Violations are counted once for each key."""
             ([title, f"{seconds:.0f}", violations] for title, seconds, violations in drill.steps),
         ),
         *([_outages(drill)] if drill.outages else []),
-        "\n".join(["## Where this comes from", *(f"- {fact}" for fact in _origin(drill))]),
+        "\n".join(["## Test environment", "", *(f"- {fact}" for fact in _origin(drill))]),
     ]
     return "\n\n".join(parts) + "\n"
 
@@ -79,7 +81,12 @@ def _table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
 
 def _outages(drill: Drill) -> str:
     counts = Counter((failure.cause_among(drill.outages), failure.kind) for failure in drill.ledger.failures)
-    header = ["[injected fault](../internals/testing.md#upgrade-test)", "seconds", "our clients' failed calls", "Redis clients'"]
+    header = [
+        "[injected fault](../internals/testing.md#upgrade-test)",
+        "seconds",
+        "our clients' failed calls",
+        "Redis clients'",
+    ]
     rows = (
         [
             outage.title,

@@ -46,13 +46,13 @@ struct FuzzReport {
     /// Markdown.
     var text: String {
         """
-        # Requests that no client would send
+        # Fuzzing\(isSanitized ? " with AddressSanitizer" : "")
 
         `\(command)`, \(Date().formatted(.iso8601)).
-        Three clusters of three servers run side by side. One gets requests to the methods of clients. One gets requests
-        to all methods, and begins anew each minute. One has TLS, tokens, disks and tight limits, and gets visitors at
-        all its ports who stall, garble and vanish. Memory is the least that a cluster held in the second tenth of the
-        time, and in the last.
+        The fuzzer sends malformed requests to three clusters of three servers. The first cluster receives calls to the
+        client methods. The second receives calls to all methods, and is recreated every minute. The third has TLS,
+        tokens, disks and tight limits, and all of its ports receive connections ("visitors") that stall, send garbage
+        and disconnect. Memory is a cluster's minimum during the second tenth and the last tenth of the run.
 
         | | methods of clients | all methods | visitors |
         |---|---|---|---|

@@ -132,7 +132,8 @@ struct SimulateCommand: AsyncParsableCommand {
                 head: """
                     # Deterministic simulation
 
-                    Each row is a run of `scripts/test.sh simulate --result` ([how it works](../internals/testing.md#simulation)).
+                    Each row is a run of `scripts/test.sh simulate --result`
+                    ([how it works](../internals/testing.md#simulation)).
                     """
             )
             try page.add([("revision", revision), ("seeds", seeds)] + totals.columns)
