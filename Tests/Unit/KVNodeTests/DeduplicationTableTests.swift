@@ -230,6 +230,38 @@ extension DeduplicationPage {
         #expect(copiedCount == 220 && moveCount == 0 && differing.isEmpty)
     }
 
+    @Test(arguments: [false, true])
+    func largeTableGrowsInSmallStepsAndAgreesWithTheModel(isInterruptedByCutoff: Bool) {
+        let growthStart = UInt64(DeduplicationTable.minSlotsForGrowthSteps / 2)
+        var random = SeededRandom(seed: 1)
+        var table = DeduplicationTable(seed: 1)
+        var model = Model()
+        var calls: [CallID] = []
+        var largestStepBytes = 0
+        // Add more clients than the slots can hold without growing.
+        let lastTime = 2 * growthStart + 1
+        for time in 1...lastTime {
+            let call = CallID(client: random.next(), number: 1, firstOpen: 0, began: time)
+            let outcome: Outcome = (Version(rawValue: time), [])
+            let bytesBefore = table.bytes
+            table.note(call, outcome)
+            model.note(call, outcome)
+            calls.append(call)
+            if time > growthStart { largestStepBytes = max(largestStepBytes, table.bytes - bytesBefore) }
+            if isInterruptedByCutoff, time == growthStart + 100 {
+                table.raiseCutoff(to: growthStart / 2)
+                model.raiseCutoff(to: growthStart / 2)
+            }
+        }
+        table.checkInvariants()
+        let differing = calls.filter { table.knowledge(of: $0) != model.find($0) }
+        #expect(differing.isEmpty)
+        #expect(largestStepBytes < 8192)
+        table.raiseCutoff(to: lastTime)
+        let bytes = table.bytes
+        #expect(bytes == 0)
+    }
+
     @Test func aCopyHasTheRefusedSteps() {
         let call = CallID(client: 1, number: 1, firstOpen: 1, began: 5)
         let step = RefusedStep(isInOtherwise: true, index: 127, counter: .min, ttlMillisecondsRemaining: .max)

@@ -65,6 +65,10 @@ package struct DeduplicationTable: ~Copyable {
     /// Limits the cost of keeping outcomes sorted: inserting a call out of order shifts its client's later outcomes.
     /// After this many shifts since the last housekeeping, a call that would shift over 1,024 more is refused.
     private static let maxMoves = 1 << 19
+    /// A table with at least this many slots grows in steps.
+    static let minSlotsForGrowthSteps = 1 << 16
+    /// One step initializes 4 KiB. Each step adds at most one client, so at most 17/32 of the slots are ever in use.
+    private static let slotsPerGrowthStep = 64
 
     /// The number of outcomes that out-of-order calls have moved since the last round of housekeeping.
     var moveCount = 0
@@ -79,6 +83,9 @@ package struct DeduplicationTable: ~Copyable {
     private var slots = UnsafeMutableBufferPointer<Client>(start: nil, count: 0)
     private var clientCount = 0
     private let seed: UInt64
+    /// While the table grows in steps: memory for twice as many slots, and how many of them are initialized.
+    private var nextSlots: UnsafeMutablePointer<Client>?
+    private var nextSlotCount = 0
 
     /// - Parameter seed: random, so that clients cannot choose numbers that collide. It must differ between nodes,
     ///   because a copy arrives in the order of its source's hashes.
@@ -90,6 +97,7 @@ package struct DeduplicationTable: ~Copyable {
             free(client.outcomes)
         }
         slots.deallocate()
+        nextSlots?.deallocate()
     }
 
     /// The table's total memory, in bytes.
@@ -418,7 +426,7 @@ package struct DeduplicationTable: ~Copyable {
     /// Returns the slot of the call's client, and adds the client if it is new. Other slots may move.
     @inline(__always)
     private mutating func claimSlot(for call: CallID) -> UnsafeMutablePointer<Client> {
-        if 2 * clientCount >= slots.count { rehash(adding: 1) }
+        if 2 * clientCount >= slots.count { grow() }
         let client = slot(of: call.client, call.owner).unsafelyUnwrapped
         if client.pointee.id == 0 {
             client.pointee.id = call.client
@@ -471,14 +479,46 @@ package struct DeduplicationTable: ~Copyable {
         return high ^ low
     }
 
+    /// Doubles the slots, or takes one step towards that.
+    ///
+    /// Page faults in the new memory are most of the cost, so a large table spreads them over many calls. Otherwise a
+    /// slow joining replica could stall and be dropped at the same table size in every attempt to copy the table.
+    @inline(never)
+    private mutating func grow() {
+        guard slots.count >= Self.minSlotsForGrowthSteps else { return rehash(adding: 1) }
+        let next = nextSlots ?? UnsafeMutablePointer<Client>.allocate(capacity: 2 * slots.count)
+        nextSlots = next
+        (next + nextSlotCount).initialize(repeating: Client(), count: Self.slotsPerGrowthStep)
+        nextSlotCount += Self.slotsPerGrowthStep
+        tableBytes += Self.slotsPerGrowthStep * MemoryLayout<Client>.stride
+        guard nextSlotCount == 2 * slots.count else { return }
+        let grown = takeNextSlots()
+        moveClients(to: grown)
+    }
+
+    /// Ends any growth in steps. The caller owns the returned memory.
+    private mutating func takeNextSlots() -> UnsafeMutableBufferPointer<Client> {
+        let taken = UnsafeMutableBufferPointer<Client>(start: nextSlots, count: nextSlotCount)
+        tableBytes -= nextSlotCount * MemoryLayout<Client>.stride
+        nextSlots = nil
+        nextSlotCount = 0
+        return taken
+    }
+
     private mutating func rehash(adding added: Int = 0) {
-        let old = slots
+        takeNextSlots().deallocate()
         var count = clientCount + added == 0 ? 0 : 4
         while count < 3 * (clientCount + added) { count *= 2 }
-        slots = count == 0 ? UnsafeMutableBufferPointer(start: nil, count: 0) : .allocate(capacity: count)
-        slots.initialize(repeating: Client())
+        let empty = count == 0 ? UnsafeMutableBufferPointer<Client>(start: nil, count: 0) : .allocate(capacity: count)
+        empty.initialize(repeating: Client())
+        moveClients(to: empty)
+    }
+
+    private mutating func moveClients(to empty: UnsafeMutableBufferPointer<Client>) {
+        let old = slots
+        slots = empty
         for client in old where client.id != 0 { slot(of: client.id, client.owner)?.pointee = client }
-        tableBytes += (count - old.count) * MemoryLayout<Client>.stride
+        tableBytes += (slots.count - old.count) * MemoryLayout<Client>.stride
         old.deallocate()
     }
 
