@@ -262,6 +262,18 @@ extension DeduplicationPage {
         #expect(bytes == 0)
     }
 
+    @Test func mergingKnownCallsTakesNoMemory() {
+        var table = DeduplicationTable(seed: 1)
+        for client in 1...100 as ClosedRange<UInt64> {
+            table.note(CallID(client: client, number: 1, firstOpen: 0, began: 5), (Version(rawValue: client), []))
+        }
+        let bytesBefore = table.bytes
+        let page = table.page(at: nil, maxBytes: .max)
+        let isMerged = page.bytes.withUnsafeBytes { table.merge($0) }
+        let bytesAfter = table.bytes
+        #expect(isMerged && bytesAfter == bytesBefore)
+    }
+
     @Test func aCopyHasTheRefusedSteps() {
         let call = CallID(client: 1, number: 1, firstOpen: 1, began: 5)
         let step = RefusedStep(isInOtherwise: true, index: 127, counter: .min, ttlMillisecondsRemaining: .max)

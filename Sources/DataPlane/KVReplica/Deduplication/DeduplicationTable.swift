@@ -410,6 +410,11 @@ package struct DeduplicationTable: ~Copyable {
             while let outcome = later.first, outcome.number <= item.call.number {
                 append(later.removeFirst(), to: client)
             }
+            // The replication log may have delivered the call already. `note` would make room for it a second time.
+            if let known = client.pointee.open.last, known.number == item.call.number, !known.response.isForgotten {
+                close(item.call, of: client, below: min(item.call.firstOpen, item.call.number))
+                continue
+            }
             note(item.call, of: client, digest: item.digest, version: item.version, item.result, in: store, mayAllocate)
         }
         for outcome in later { append(outcome, to: client) }
