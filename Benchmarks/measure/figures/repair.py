@@ -8,8 +8,19 @@ the callers' keys and request ids. The capacity is the throughput of 3,000 calle
 Each thread gets a share of a core, so that a small machine can emulate large hosts. A few large shards are the harder
 case, because the pages of one shard are copied one after another.
 
-The table omits a cluster with a single shard, which **misses the target**. That shard collects hundreds of thousands of
-request ids, the slowed nodes stall for long enough to be dropped, and the copy of the ids then restarts.
+Each node has two timer threads per event loop, as on a host that gets this number of loops by default.
+
+**A single shard with four loops misses the target.** The shard collects hundreds of thousands of
+request ids, so the repair copies about three times as many bytes as on an idle cluster. Each replica also removes old
+ids in one step, which took up to 0.3 seconds of CPU. A slowed node then stalls for seconds, and can be dropped and
+have to copy the ids again. Separate runs with a single shard, one for each case, gave these results:
+
+- With the settings of the table, the repair took 36 seconds, or 4.3 times the idle time.
+- With only two timer threads per node, the cluster was not fully replicated after 110 seconds. For the last 20 seconds
+  the shard had one in-sync replica and accepted no writes, while retries of forwarded writes kept those threads busy.
+- With one loop, the repair took 20 seconds, or 2.5 times the idle time. The capacity was a quarter of that with four
+  loops, so the shard collected far fewer ids.
+- Without a CPU limit, on two shared cores, the repair took 16 seconds instead of 1.6, and no replica was dropped.
 """
 
 from __future__ import annotations
@@ -33,6 +44,15 @@ OPTIONS = {
 DOWN_SECONDS = 3
 
 
+class LargeHostCluster(SlowCluster):
+    """A node starts one timer thread per core, and by default one event loop per two cores."""
+
+    def prepare(self) -> None:
+        super().prepare()
+        for node in self.nodes.values():
+            node.environment["NIO_SINGLETON_GROUP_LOOP_COUNT"] = str(2 * int(str(node.options["threads"])))
+
+
 def repair_seconds(cluster: SlowCluster) -> float:
     cluster.kill("n3")
     shutil.rmtree(cluster.nodes["n3"].data)
@@ -44,7 +64,7 @@ def repair_seconds(cluster: SlowCluster) -> float:
 
 
 def compare(shards: int, report: Report, options: Namespace) -> None:
-    with SlowCluster(shards, options.loops) as cluster:
+    with LargeHostCluster(shards, options.loops) as cluster:
         cluster.routed().fill(keys=options.keys, connections=4, depth=32)
         cluster.cores.hold_to(options.percent / 100)
         idle = repair_seconds(cluster)
@@ -74,4 +94,4 @@ def compare(shards: int, report: Report, options: Namespace) -> None:
     )
 
 
-PARTS = {f"{shards} shards": partial(compare, shards) for shards in (256, 8)}
+PARTS = {f"{shards} shards": partial(compare, shards) for shards in (256, 8, 1)}
