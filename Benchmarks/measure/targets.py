@@ -87,7 +87,8 @@ MEASURED = {
         Target("Ratio between p99 latency in the metrics and at the client", "", "factor", 2),
     ],
     "repair": [
-        Target("Repair time at 1.5 times the capacity, relative to an idle cluster", "", "overloaded / idle", 4),
+        Target("Repair time at 1.5 times the capacity, relative to an idle cluster", "^1", "overloaded / idle", 4),
+        Target("The same repair time with four event loops", "^4", "overloaded / idle", 4),
     ],
     "data": [
         Target("Memory per 16-byte key with a 32-byte value, bytes", "", "ShardKV, bytes for a key", 95),

@@ -8,18 +8,17 @@ the callers' keys and request ids. The capacity is the throughput of 3,000 calle
 Each thread gets a share of a core, so that a small machine can emulate large hosts. A few large shards are the harder
 case, because the pages of one shard are copied one after another.
 
-Each node has two timer threads per event loop, as on a host that gets this number of loops by default.
+Each node has two timer threads per event loop, as on a host with the recommended two cores per loop.
 
-**A single shard with four loops misses the target.** The shard collects hundreds of thousands of
-request ids, so the repair copies about three times as many bytes as on an idle cluster. Each replica also removes old
-ids in one step, which took up to 0.3 seconds of CPU. A slowed node then stalls for seconds, and can be dropped and
-have to copy the ids again. Separate runs with a single shard, one for each case, gave these results:
+**One loop is the default, because four loops do not reliably meet the target with a single shard.** Four loops accept
+four times as many writes, so the shard collects hundreds of thousands of request ids, which the repair must also copy.
+Each replica removes old ids in one step, which takes up to 0.3 seconds of CPU time. A slowed node then stalls for
+seconds, and can be dropped and have to copy the ids again. Separate runs with four loops and a single shard, on a busy
+machine, gave these results:
 
-- With the settings of the table, the repair took 36 seconds, or 4.3 times the idle time.
+- With the settings of the table, two repairs each took 4.3 times the idle time.
 - With only two timer threads per node, the cluster was not fully replicated after 110 seconds. For the last 20 seconds
   the shard had one in-sync replica and accepted no writes, while retries of forwarded writes kept those threads busy.
-- With one loop, the repair took 20 seconds, or 2.5 times the idle time. The capacity was a quarter of that with four
-  loops, so the shard collected far fewer ids.
 - Without a CPU limit, on two shared cores, the repair took 16 seconds instead of 1.6, and no replica was dropped.
 """
 
@@ -38,14 +37,13 @@ from report import Report
 
 OPTIONS = {
     "keys": (int, 260_000, 10_000, "of 16 B, with values of 32 B"),
-    "loops": (int, 4, 2, "of each node; 4 is the default on a large host"),
     "percent": (int, 7, 10, "of a core for each thread"),
 }
 DOWN_SECONDS = 3
 
 
 class LargeHostCluster(SlowCluster):
-    """A node starts one timer thread per core, and by default one event loop per two cores."""
+    """A node starts one timer thread per core, and the sizing guide recommends two cores per event loop."""
 
     def prepare(self) -> None:
         super().prepare()
@@ -63,8 +61,8 @@ def repair_seconds(cluster: SlowCluster) -> float:
     return time.monotonic() - began
 
 
-def compare(shards: int, report: Report, options: Namespace) -> None:
-    with LargeHostCluster(shards, options.loops) as cluster:
+def compare(loops: int, shards: int, report: Report, options: Namespace) -> None:
+    with LargeHostCluster(shards, loops) as cluster:
         cluster.routed().fill(keys=options.keys, connections=4, depth=32)
         cluster.cores.hold_to(options.percent / 100)
         idle = repair_seconds(cluster)
@@ -81,9 +79,9 @@ def compare(shards: int, report: Report, options: Namespace) -> None:
             during = load.offer(1.5 * capacity, DOWN_SECONDS + math.ceil(overloaded))[DOWN_SECONDS:]
     report.row(
         {
+            "loops": "1 (default)" if loops == 1 else loops,
             "shards": shards,
             "keys": f"{options.keys:,}",
-            "loops": options.loops,
             "% of a core": options.percent,
             "capacity": f"{capacity:,.0f}",
             "goodput, %": f"{100 * mean(during, 'good') / capacity:.0f}",
@@ -94,4 +92,6 @@ def compare(shards: int, report: Report, options: Namespace) -> None:
     )
 
 
-PARTS = {f"{shards} shards": partial(compare, shards) for shards in (256, 8, 1)}
+PARTS = {
+    f"{loops} loops, {shards} shards": partial(compare, loops, shards) for loops in (1, 4) for shards in (256, 8, 1)
+}

@@ -36,26 +36,8 @@ struct HostPartsTests {
         #expect(ControlGroup.memoryLimitBytes { files[$0] } == 1024)
     }
 
-    @Test func theAffinityAndTheLeastQuotaLimitTheCores() {
-        var files = [
-            "/proc/self/status": "Name:\tshardkv\nCpus_allowed:\t03,000000ff\nCpus_allowed_list:\t0-7,32-33\n",
-            "/proc/self/cgroup": "0::/pods/one\n", "/sys/fs/cgroup/pods/one/cpu.max": "max 100000\n",
-        ]
-        #expect(ControlGroup.coreLimit { files[$0] } == 10)
-        files["/sys/fs/cgroup/pods/cpu.max"] = "650000 100000\n"
-        #expect(ControlGroup.coreLimit { files[$0] } == 6)
-        files["/proc/self/cgroup"] = "5:cpuset:/pods\n4:cpu,cpuacct:/docker/one\n"
-        files["/sys/fs/cgroup/cpu/cpu.cfs_period_us"] = "50000\n"
-        files["/sys/fs/cgroup/cpu/cpu.cfs_quota_us"] = "-1\n"
-        #expect(ControlGroup.coreLimit { files[$0] } == 10)
-        files["/sys/fs/cgroup/cpu/cpu.cfs_quota_us"] = "200000\n"
-        #expect(ControlGroup.coreLimit { files[$0] } == 4)
-    }
-
-    @Test(arguments: zip([0, 3, 4, 7, 8, 64], [1, 1, 2, 3, 4, 4]))
-    func halfOfTheCoresGetALoopAndScriptsKeepTheirMemory(cores: Int, loops: Int) {
+    @Test(arguments: 1...4) func scriptsKeepTheirMemoryWithUpToFourLoops(loops: Int) {
         let scriptBytes: Int = 32 << 20
-        #expect(ServerCommand.defaultThreads(cores: cores) == loops)
         #expect(MemoryLimits(totalBytes: 1 << 30).scriptBytes(loopCount: loops) == scriptBytes)
     }
 

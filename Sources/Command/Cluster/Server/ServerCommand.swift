@@ -46,8 +46,6 @@ struct ServerCommand: AsyncParsableCommand {
     static var defaultNode: String { NodeServer.Configuration.hostName }
 
     private static let maxThreads = 256
-    /// More event loops than this gain little throughput, because each loop then processes smaller batches.
-    private static let maxDefaultThreads = 4
 
     @Option(
         help: "The shard map file, which is reloaded when it changes. Not needed in a planned cluster.",
@@ -103,14 +101,8 @@ struct ServerCommand: AsyncParsableCommand {
     @Flag(help: .private)
     var redisTinyPages = false
 
-    @Option(
-        parsing: .unconditional,
-        help: "The number of event loop threads. The default is half of the usable cores, from 1 to 4."
-    )
-    var threads = ServerCommand.defaultThreads(cores: ControlGroup.availableCores)
-
-    /// Uses half of the cores, and leaves the rest for other work, such as fsync, scripts and etcd.
-    static func defaultThreads(cores: Int) -> Int { min(maxDefaultThreads, max(1, cores / 2)) }
+    @Option(parsing: .unconditional, help: "The number of event loop threads. See docs/concepts/sizing.md#cpu.")
+    var threads = 1
 
     @Option(
         parsing: .unconditional,

@@ -1,6 +1,6 @@
 import Glibc
 
-/// The limits that a container or a systemd unit sets for this process, by cgroups of version 1 or 2.
+/// The memory limit that a container or a systemd unit sets for this process, by cgroups of version 1 or 2.
 package enum ControlGroup {
     /// The memory that this process may use: the host's, or the lowest limit of its cgroup and that one's ancestors.
     package static var availableMemoryBytes: Int {
@@ -8,12 +8,6 @@ package enum ControlGroup {
             memoryLimitBytes(reading: KernelFile.read) ?? .max,
             sysconf(Int32(_SC_PHYS_PAGES)) * sysconf(Int32(_SC_PAGESIZE))
         )
-    }
-
-    /// The whole cores that this process may use, by its affinity and the quotas of its cgroup and its ancestors.
-    package static var availableCores: Int {
-        // The affinity may include cores that are not plugged in.
-        min(coreLimit(reading: KernelFile.read) ?? .max, sysconf(Int32(_SC_NPROCESSORS_ONLN)))
     }
 
     /// Version 1 writes "no limit" as a number near 2^63.
@@ -26,25 +20,6 @@ package enum ControlGroup {
             limits += numbers(in: read("\(folder)/memory.max") ?? read("\(folder)/memory.limit_in_bytes"))
         }
         return limits.filter { $0 < unlimitedBytes }.min()
-    }
-
-    /// - Parameter read: returns a file's text, or nil.
-    static func coreLimit(reading read: (_ path: String) -> String?) -> Int? {
-        var limits: [Int] = []
-        let label = "Cpus_allowed:"
-        for line in (read("/proc/self/status") ?? "").split(separator: "\n") where line.hasPrefix(label) {
-            let mask: [Int] = line.dropFirst(label.count).compactMap(\.hexDigitValue)
-            limits.append(mask.reduce(0) { $0 + $1.nonzeroBitCount })
-        }
-        for folder in folders(of: "cpu", groups: read("/proc/self/cgroup") ?? "") {
-            // A quota and its period. Version 2 has them in one file. "No quota" is "max" there, and -1 in version 1.
-            var times: [Int] = []
-            for file in ["cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"] {
-                times += numbers(in: read("\(folder)/\(file)"))
-            }
-            if times.count == 2, times[0] > 0, times[1] > 0 { limits.append(times[0] / times[1]) }
-        }
-        return limits.min()
     }
 
     /// The folders of this process's cgroup and its ancestors. In a container, the process's own cgroup may be mounted
