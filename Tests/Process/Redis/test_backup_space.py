@@ -272,9 +272,9 @@ def test_backups_leave_the_space_that_a_node_needs() -> None:
         back_up(site, volume / "series")
         with (volume / "other").open("wb") as file:
             os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(volume).free - 300 * MIB)
-        assert "stay free for the node" in back_up(site, volume / "series", code=2)
-        assert "stay free for the node" in back_up(site, volume, code=2)
-        with pytest.raises(HarnessError, match="stay free for the node"):
+        assert "reserved for the node" in back_up(site, volume / "series", code=2)
+        assert "reserved for the node" in back_up(site, volume, code=2)
+        with pytest.raises(HarnessError, match="reserved for the node"):
             site.run("backup", volume / "single")
 
 

@@ -131,7 +131,7 @@ def test_the_count_of_keys_reveals_a_change_that_nothing_has_reported(target: Cl
     running.wait_for("ready")
     old.pipeline().swapdb(0, 2).config_resetstat().execute()
     running.ask_to_switch()
-    assert "counts 1 keys without a TTL" in running.wait_for("switch_refused")
+    assert "reports 1 keys without a TTL" in running.wait_for("switch_refused")
     running.switch()
     assert contents(connect(target)) == contents(old)
 
