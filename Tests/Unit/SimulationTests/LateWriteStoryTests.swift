@@ -79,11 +79,20 @@ import Testing
             return zip(kinds, values).filter { story.cluster.get($0.key, on: story.members[0]) == $1 }.map(\.0)
         }
 
+        /// After the longest hang, the primary also refuses a forwarded write as possibly old, and n3 does not retry
+        /// for a client that has left. Those writes land only if the age rule is disabled too.
         @Test(arguments: [nil, Ablation.closedConnections], [1000, 1800, 3000] as [UInt64])
         func aWakingNodeRefusesWritesOfClosedConnections(without rule: Ablation?, timeout: UInt64) throws {
-            let story = try Story(all, without: rule)
+            let story = try Story(all, without: rule) { cluster in
+                if rule != nil, timeout == 3000 { cluster.ablations = [.closedConnections, .writeAge] }
+            }
             let late = executedKinds(at: "n3", in: story, hang: timeout + 50, timeout: timeout)
             #expect(rule == nil ? late.isEmpty : late.contains(.routed) && late.contains(.redis), story.log)
+        }
+
+        @Test func writesOfClosedConnectionsAreRefusedWithoutTheAgeRule() throws {
+            let story = try Story(all, without: .writeAge)
+            #expect(executedKinds(at: "n3", in: story, hang: 3050, timeout: 3000).isEmpty, story.log)
         }
 
         @Test(arguments: [(500, 100), (1500, 3000)] as [(UInt64, UInt64)])
