@@ -209,12 +209,19 @@ final class Database {
         let cache = client.port.scripts
         var resolved = commands
         var misses = [(index: Int, key: ScriptCache.Key)]()
+        // The requests for the misses run in any order, so a lookup could overtake the store of an earlier EVAL. Later
+        // commands with the same script therefore share that EVAL's answer.
+        var storingIndex: [String: Int] = [:]
+        var dependents: [Int: [Int]] = [:]
         for (index, command) in commands.enumerated() {
             guard let sha = command.scriptSHA else { continue }
             let key = ScriptCache.Key(database: number, sha: sha)
             if let source = cache.source(of: key, now: client.port.host.now) {
                 resolved[index] = command.evaluating(source)
+            } else if let storing = storingIndex[String(decoding: sha, as: UTF8.self).lowercased()] {
+                dependents[storing, default: []].append(index)
             } else {
+                if command.info.session != .evalsha { storingIndex[String(decoding: sha, as: UTF8.self)] = index }
                 cache.beginUpdate(of: key)
                 misses.append((index, key))
             }
@@ -233,6 +240,7 @@ final class Database {
                 cache.update(miss.key, to: found, now: self.client.port.host.now)
                 self.client.collectedBytes += found?.count ?? 0
                 resolved[miss.index] = command.evaluating(found)
+                for index in dependents[miss.index] ?? [] { resolved[index] = commands[index].evaluating(found) }
                 done()
             }
         } then: { [self] in

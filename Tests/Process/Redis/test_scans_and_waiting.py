@@ -142,6 +142,14 @@ def test_a_script_is_known_in_all_slots_and_at_all_nodes(cluster: Cluster, shard
     assert second.evalsha(script.sha, 1, "c") == [b"c"]
 
 
+@pytest.mark.parametrize("node", ["n1", "n2", "n3"])
+def test_evalsha_finds_the_script_of_an_eval_in_its_transaction(cluster: Cluster, database: int, node: str) -> None:
+    with connect(cluster, node, db=database) as client:
+        script = client.register_script(f"return 7 -- first sent to {node}")
+        transaction = client.pipeline().eval(script.script, 1, "a")
+        assert transaction.evalsha(script.sha, 1, "a").evalsha(script.sha.upper(), 1, "a").execute() == [7, 7, 7]
+
+
 def test_eval_stores_a_script_that_eval_ro_has_just_run(cluster: Cluster, sharded: int) -> None:
     with connect(cluster, "n1", db=sharded) as client:
         script = client.register_script("return 'read first'")
