@@ -103,6 +103,46 @@ import Testing
         #expect(recordCount == 5 && !n3.node.advanceCheckpoint(), "it writes only what has changed")
     }
 
+    /// The node never has more than 200 values, but a plain replay of the log over the checkpoint reaches 380.
+    @Test func aTurnoverDuringACheckpointIsLoadedWithinTheLimit() throws {
+        let disk = SimulatedDisk(seed: 1)
+        var configuration = WriteAheadLog.Configuration()
+        configuration.segmentBytes = 1 << 20
+        let identity = LogIdentity(cluster: "test", node: "n1")
+        let empty = try LogReplay(disk: disk, identity: identity, configuration: configuration)
+        while empty.loadNext({ _ in }) {}
+        let log = try empty.start(now: 0)
+        func append(_ keys: Range<Int>, _ kind: RecordKind, at version: Version, to appender: LogAppender) {
+            [UInt8](repeating: 1, count: kind == .live ? 4000 : 0).withUnsafeBytes { value in
+                for key in keys {
+                    withUnsafeBytes(of: key) {
+                        appender.append(LogRecord(key: $0, value: value, version: version, deadline: 0, kind: kind))
+                    }
+                }
+            }
+        }
+        let files = try log.beginCheckpoint(bytes: 1 << 20)
+        let (writes, scan) = (log.makeAppender(), files.makeAppender())
+        append(0..<20, .live, at: Version(view: 1, count: 1), to: scan)
+        append(20..<200, .live, at: Version(view: 1, count: 2), to: writes)
+        append(20..<200, .deleted, at: Version(view: 1, count: 3), to: writes)
+        for appender in [writes, scan] { append(200..<380, .live, at: Version(view: 1, count: 4), to: appender) }
+        try files.finish()
+        try log.close()
+
+        func start(limitBytes: Int) throws -> ReplayedShards {
+            try ReplayedShards(
+                LogReplay(disk: disk, identity: nil),
+                pool: MemoryPool(limitBytes: limitBytes, hashSeed: 1),
+                routing: KeyRouting(shardCount: 1)
+            )
+        }
+        let (limited, unlimited) = (try start(limitBytes: 1 << 20), try start(limitBytes: 0))
+        #expect(limited.liveCounts == [1: 200] && limited.positions == unlimited.positions)
+        #expect(Set(limited.observedValues(of: 1).map(\.key)) == Set(unlimited.observedValues(of: 1).map(\.key)))
+        #expect(throws: LogError.overLimit(bytes: 1 << 19)) { try start(limitBytes: 1 << 19) }
+    }
+
     @Test func onlyADamagedCopyLosesItsPosition() throws {
         let replicas = Replicas(hasDisks: true)
         write(1, 1, to: replicas)

@@ -75,8 +75,16 @@ final class DiskCopyLoader: Sendable {
         let indices = Dictionary(uniqueKeysWithValues: zip(shards, 0...))
         let deadline = log.clock.makeReader()
         var loader = BulkLoader(stores: shards.map { _ in replicas.makeStore() }, pool: node.pool)
+        let surveyed = reader
+        var count = 0
+        var hasMadeRoom = false
         while try reader.readNext({ entry, shard in
             loader.replay(entry, at: indices[shard]!, deadline: deadline)
+            count += 1
+            if loader.isOverLimit, !exchange(&hasMadeRoom, with: true) {
+                loader.makeRoom { visit in surveyed.readAgain(skipping: count) { visit($0, indices[$1]!) } }
+                loader.replay(entry, at: indices[shard]!, deadline: deadline)
+            }
             replicas.withReplica(shard) { $0.logReloaded(entry) }
             if log.records.isBusy { log.records.flush(now: node.environment.now.milliseconds) }
         }) {}

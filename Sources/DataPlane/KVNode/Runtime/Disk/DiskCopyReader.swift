@@ -70,4 +70,14 @@ struct DiskCopyReader: Sendable {
         }
         return hasRead
     }
+
+    /// Passes `body` the entries of the second pass after the first `count`, without advancing this reader. It stops at
+    /// a damaged file.
+    func readAgain(skipping count: Int, _ body: (LogEntry, _ shard: Int) -> Void) {
+        var reader = self
+        reader.replay = replay.restarted()
+        reader.counts = [:]
+        var left = count
+        while (try? reader.readNext({ if left > 0 { left -= 1 } else { body($0, $1) } })) == true {}
+    }
 }

@@ -44,12 +44,17 @@ package struct ReplayedShards: Sendable {
         }
         var traces = [ShardReplayTracker](repeating: ShardReplayTracker(), count: shardCount)
         var loader = BulkLoader(stores: (0..<shardCount).map(makeStore), pool: pool)
+        var hasMadeRoom = false
         while loader.isComplete, !loader.isOverLimit,
             logReplay.loadNext({ entry in
                 let index = routing.shard(of: entry) - 1
                 guard traces.indices.contains(index) else { return }
                 traces[index].note(entry)
                 loader.replay(entry, at: index)
+                if loader.isOverLimit, !exchange(&hasMadeRoom, with: true) {
+                    loader.makeRoom { logReplay.readAgain(skipping: traces.map(\.count), routing: routing, $0) }
+                    loader.replay(entry, at: index)
+                }
                 if case .shard(_, .isErased) = entry { loader.replaceStore(at: index, with: makeStore(at: index)) }
             })
         {}
@@ -92,5 +97,20 @@ extension ReplayedShards {
     /// The live records of a shard's copy. Their deadlines are still those of the write-ahead log.
     package func observedValues(of shard: Int) -> [ObservedRecord] {
         copies[shard]?.records.observedValues(now: .zero) ?? []
+    }
+}
+
+extension LogReplay {
+    /// Passes `body` the entries and the indices of their shards, without advancing this replay.
+    /// - Parameter counts: how many entries of each shard to leave out. Counting by shard keeps damage to one shard
+    ///   from affecting the others.
+    fileprivate func readAgain(skipping counts: [Int], routing: KeyRouting, _ body: (LogEntry, Int) -> Void) {
+        let replay = restarted()
+        var counts = counts
+        while replay.loadNext({ entry in
+            let index = routing.shard(of: entry) - 1
+            guard counts.indices.contains(index) else { return }
+            if counts[index] > 0 { counts[index] -= 1 } else { body(entry, index) }
+        }) {}
     }
 }

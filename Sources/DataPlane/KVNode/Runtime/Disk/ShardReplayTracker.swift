@@ -21,7 +21,8 @@ struct ShardReplayTracker: Sendable {
     /// The greatest version of the copy's records and positions.
     private(set) var newest = Version.none
     private(set) var hasDeadlines = false
-    private var count = 0
+    /// The number of entries so far.
+    private(set) var count = 0
     /// The number of the first entry after the last erasure, and the size of the entries since.
     private var first = 0
     private var bytes = 0
@@ -106,6 +107,27 @@ extension BulkLoader {
         case .shard(_, .purgeVersion(let version)): stores[index].raisePurgeVersion(to: version)
         case .shard: break
         }
+    }
+
+    /// Frees the values that later entries replace or delete, so that a loader that is over its limit can continue. The
+    /// caller must then replay the refused entry again, and all later ones.
+    ///
+    /// A checkpoint has values that are newer than the start of the log that follows it. So a replay can accumulate
+    /// values that were never in memory together. The log has those newer values too, and they are loaded from there.
+    /// - Parameter readAhead: passes each later entry, and the index of its store, to its argument.
+    mutating func makeRoom(readAhead: ((LogEntry, Int) -> Void) -> Void) {
+        finish()
+        let stores = stores
+        guard isComplete, let pool = stores.first?.pool else { return }
+        readAhead { entry, index in
+            guard case .record(let record) = entry else { return }
+            let hash = pool.hash(record.key)
+            let stripe = stores[index].stripe(hash)
+            stripe.lock()
+            defer { stripe.unlock() }
+            stripe.remove(record.key, hash: hash)
+        }
+        self = BulkLoader(stores: stores, pool: pool)
     }
 }
 
