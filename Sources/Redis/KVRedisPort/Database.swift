@@ -131,7 +131,11 @@ final class Database {
         if slots == .several, let split { return split() }
         guard slots != .several else { return fail(.crossSlot) }
         request.partition = partition(slot: slots.only).number
-        slots == .none ? submit(commands) : resolveScripts(in: commands, then: submit)
+        guard slots != .none else { return submit(commands) }
+        // In the partition of the transaction's keys, a loaded script would be invisible to EVALSHA.
+        let loads = commands.filter { $0.info.session == .script && $0.words[1].withUnsafeBytes { $0.spells("load") } }
+        guard !loads.isEmpty else { return resolveScripts(in: commands, then: submit) }
+        run(loads) { _ in self.resolveScripts(in: commands, then: submit) }
     }
 
     /// Runs one command, and passes its reply to `next`. An error reply fails the client's command instead.

@@ -150,6 +150,13 @@ def test_evalsha_finds_the_script_of_an_eval_in_its_transaction(cluster: Cluster
         assert transaction.evalsha(script.sha, 1, "a").evalsha(script.sha.upper(), 1, "a").execute() == [7, 7, 7]
 
 
+def test_script_load_takes_effect_in_a_transaction_with_keys(client: redis.Redis) -> None:
+    script = client.register_script("return 8 -- loaded in a transaction")
+    transaction = client.pipeline().script_load(script.script).evalsha(script.sha, 1, "a")
+    assert transaction.execute() == [script.sha, 8]
+    assert client.script_exists(script.sha) == [True]
+
+
 def test_eval_stores_a_script_that_eval_ro_has_just_run(cluster: Cluster, sharded: int) -> None:
     with connect(cluster, "n1", db=sharded) as client:
         script = client.register_script("return 'read first'")
