@@ -12,7 +12,7 @@ struct WordingTests {
             let comment = path.hasSuffix(".py") || path.hasSuffix(".sh") ? "#" : "//"
             var isCode = false
             for (index, line) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated() {
-                if isDocument, line.hasPrefix("```") { isCode.toggle() }
+                if isDocument, line.drop(while: \.isWhitespace).hasPrefix("```") { isCode.toggle() }
                 guard line.utf8.count > Self.longestLine, line.count > Self.longestLine else { continue }
                 let isProse =
                     isDocument ? !isCode && !line.hasPrefix("|") : line.drop(while: \.isWhitespace).hasPrefix(comment)
