@@ -102,7 +102,7 @@ extension ProcessTests {
             let token = try await secure.makeToken("web", "--allow", "read")
             try secure.certificates.make(["n2@10.0.0.2"])
             try await secure.cluster.start()
-            try await eventually("n2 logs it") { secure.cluster.logs.contains("it is not for 127.0.0.1: make one") }
+            try await eventually("n2 logs it") { secure.cluster.logs.contains("it is not for 127.0.0.1: issue a") }
             try await eventually("the status blames n2") {
                 try await secure.run("status", token: token).errors.contains("refused by n2: check their --tls")
             }

@@ -44,7 +44,7 @@ struct SettingsOptions: ParsableArguments {
     func validate() throws {
         if durability == .logged {
             throw ValidationError(
-                "The durability level 'logged' was removed: leave out --durability. A cluster with disks is durable"
+                "The durability level 'logged' was removed: omit --durability. A cluster with disks is durable"
             )
         }
         let least = ClusterSettings(durability: .memory, limits: Limits(maxKeyBytes: 1, maxValueBytes: 1))
