@@ -25,6 +25,9 @@ struct CopyEvidence {
     private let vouchers: [Voucher]
     private let countsHolders: Bool
     private let lastCommitted: UInt64
+    /// Whether no view of this durable shard has accepted writes, and no reported copy has an entry. An interrupted
+    /// catch-up has then left an empty copy, which is as good as a consistent one.
+    private let isUnwritten: Bool
 
     init(_ view: ShardView, reports: [String: CopyReport], _ known: ClusterState) {
         func position(of replica: ShardView.Replica) -> Version? {
@@ -41,6 +44,8 @@ struct CopyEvidence {
         countsHolders = known.keeps(.missingHolders)
         let lastWritable = known.keeps(.lastWritable) ? view.lastWritable : 0
         lastCommitted = known.keeps(.lastWritable) ? view.lastCommitted : 0
+        let areCopiesEmpty = reports.values.allSatisfy { $0.copy.newest.isNone }
+        isUnwritten = view.durableCopies > 0 && view.lastWritable == 0 && areCopiesEmpty
         lastMembers = view.members + view.former.filter { $0.leftIn > lastWritable }.map(\.replica)
         holders = view.holders.map { ($0, position(of: $0.replica)) }
         vouchers = lastMembers.compactMap { replica in
@@ -60,7 +65,7 @@ struct CopyEvidence {
     /// Returns the kind of data loss that continuing with this copy may cause, or nil if nothing is lost.
     func loss(with copy: CopyState) -> ShardView.Loss.Kind? {
         let version = copy.position.version
-        if copy.position.isInconsistent { return copy.newest.isNone ? .everything : .inconsistentCopy }
+        if copy.position.isInconsistent, !isUnwritten { return copy.newest.isNone ? .everything : .inconsistentCopy }
         // All disks may have been restored from snapshots, and then agree with each other.
         let isRolledBack = view.durableCopies > 0 && version.view < lastCommitted
         if !view.hasAbandoned(copy.newest), !isRolledBack {

@@ -78,6 +78,20 @@ import Testing
         #expect(outcome(plan(view, ["n1": at(4, 9)], without: ["n2", "n3"])) == "n1 olderCopy")
     }
 
+    /// n3 has created the shard alone, and is lost before n1 and n2 have finished their first catch-up.
+    @Test mutating func aShardThatNeverAcceptedWritesResumesFromAnEmptyCopy() {
+        known.restart("n1", "n2")
+        let empty = at(0, 0, inconsistent: true)
+        let reports = ["n1": empty, "n2": empty]
+        var view = ShardView.make(6, ["n3"])
+        #expect(outcome(plan(view, reports)) == "waits n3", "an earlier view has accepted writes")
+        view.lastWritable = 0
+        #expect(outcome(plan(view, reports)) == "briefly waits n3")
+        #expect(outcome(plan(view, reports, without: ["n3"])) == "n1")
+        let ahead = ["n1": empty, "n2": at(9, 4, inconsistent: true)]
+        #expect(outcome(plan(view, ahead)) == "waits n3", "the registry may have lost views")
+    }
+
     @Test mutating func aFormerReplicaIsAwaitedWhileItMayHaveMore() {
         known.restart("n1", "n2")
         let view = ShardView.make(5, ["n1", "n2"], former: ["n3": 5], durable: false)
