@@ -5,6 +5,9 @@ is an in-sync replica of all shards. It is timed on an idle cluster, and then wh
 capacity of the healthy cluster, with the calls and retries of `measure overload`. In that case the node must also copy
 the callers' keys and request ids. The capacity is the throughput of 3,000 callers that each wait for their response.
 
+The callers have their own token. If they shared the operator's token, the status requests that detect the end of the
+repair would wait behind their calls, and could time out.
+
 Each thread gets a share of a core, so that a small machine can emulate large hosts. A few large shards are the harder
 case, because the pages of one shard are copied one after another.
 
@@ -63,12 +66,14 @@ def repair_seconds(cluster: SlowCluster) -> float:
 
 def compare(loops: int, shards: int, report: Report, options: Namespace) -> None:
     with LargeHostCluster(shards, loops) as cluster:
+        assert cluster.credentials
+        application = {"SHARDKV_TOKEN": cluster.credentials.add_token("application", "read,write")}
         cluster.routed().fill(keys=options.keys, connections=4, depth=32)
         cluster.cores.hold_to(options.percent / 100)
         idle = repair_seconds(cluster)
         cluster.cores.hold_to(1)
         cluster.settle()
-        with OpenLoad(cluster, "native", connections=36) as load:
+        with OpenLoad(cluster, "native", connections=36, environment=application) as load:
             prefer(load.id)
             load.offer(50, 2)
             cluster.cores.hold_to(options.percent / 100)
