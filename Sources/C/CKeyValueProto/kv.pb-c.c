@@ -3129,7 +3129,7 @@ const ProtobufCMessageDescriptor kv__refused_step__descriptor =
   (ProtobufCMessageInit) kv__refused_step__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__lock_request__field_descriptors[8] =
+static const ProtobufCFieldDescriptor kv__lock_request__field_descriptors[9] =
 {
   {
     "key",
@@ -3227,8 +3227,21 @@ static const ProtobufCFieldDescriptor kv__lock_request__field_descriptors[8] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "age_ms",
+    10,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LockRequest, age_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__lock_request__field_indices_by_name[] = {
+  8,   /* field[8] = age_ms */
   4,   /* field[4] = call */
   0,   /* field[0] = key */
   1,   /* field[1] = owner */
@@ -3242,7 +3255,7 @@ static const ProtobufCIntRange kv__lock_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 7, 5 },
-  { 0, 8 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor kv__lock_request__descriptor =
 {
@@ -3252,7 +3265,7 @@ const ProtobufCMessageDescriptor kv__lock_request__descriptor =
   "Kv__LockRequest",
   "kv",
   sizeof(Kv__LockRequest),
-  8,
+  9,
   kv__lock_request__field_descriptors,
   kv__lock_request__field_indices_by_name,
   2,  kv__lock_request__number_ranges,

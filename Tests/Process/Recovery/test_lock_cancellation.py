@@ -8,11 +8,13 @@ from __future__ import annotations
 import contextlib
 import itertools
 import secrets
+import signal
 import time
 from collections.abc import Iterator
 
 import pytest
 from direct import settled_members, three_ports
+from harness import eventually
 from harness.callers import CALLERS, Caller, new_request_id
 
 from shardkv import kv_pb2 as kv
@@ -100,3 +102,45 @@ def test_an_owner_can_lock_again_right_after_any_delete(routes: list[Route], has
         for _ in range(2):
             assert succeeds(first, prepared(lock(key, b"owner", wait_ms=0)))
             assert succeeds(second, prepared(release(key, b"owner")))
+
+
+@pytest.mark.waits
+@pytest.mark.parametrize("fault", ["follower stalls", "primary hangs"])
+def test_a_lock_that_a_node_sends_again_does_not_outlive_its_delete(fault: str) -> None:
+    """The requests lack ids, and the node that holds the Locks is stopped until the Deletes have been answered."""
+    with three_ports() as cluster:
+        primary, follower, third = settled_members(cluster)
+        stopped = follower if fault == "follower stalls" else primary
+        other = cluster.enter_context(CALLERS["native"](cluster, third))
+        cases = list(itertools.product(("native", "grpc"), ("Lock", "Delete", "both")))
+        keys = {case: " ".join(case).encode() for case in cases}
+        waiters = {case: cluster.enter_context(CALLERS[case[0]](cluster, stopped)) for case in cases}
+        patient = cluster.enter_context(CALLERS["native"](cluster, stopped))
+
+        def without_id(request: kv.LockRequest | kv.DeleteRequest, lacks: str) -> kv.LockRequest | kv.DeleteRequest:
+            if lacks in ("both", type(request).__name__.removesuffix("Request")):
+                request.ClearField("request_id")
+            return request
+
+        for key in [*keys.values(), b"patient"]:
+            assert succeeds(other, lock(key, b"holder"))
+        for case, waiter in waiters.items():
+            send(waiter, without_id(lock(keys[case], b"waiter"), case[1]))
+        assert not succeeds(other, without_id(release(b"patient", b"waiter"), "both"))
+        send(patient, without_id(lock(b"patient", b"waiter"), "both"))
+        time.sleep(0.3)
+        cluster.send(signal.SIGSTOP, stopped)
+        time.sleep(1)
+        eventually("the failover is complete", lambda: other.set("probe", "1").code == "OK")
+        for case, key in keys.items():
+            assert not succeeds(other, without_id(release(key, b"waiter"), case[1]))
+        for key in [*keys.values(), b"patient"]:
+            assert succeeds(other, release(key, b"holder"))
+        cluster.send(signal.SIGCONT, stopped)
+
+        for waiter in waiters.values():
+            waiter.answer()
+        assert [key for key in keys.values() if b"waiter" in other.get(key.decode()).content] == []
+        assert has_succeeded(patient)
+        for case, waiter in waiters.items():
+            assert succeeds(waiter, without_id(lock(keys[case], b"waiter"), case[1]))

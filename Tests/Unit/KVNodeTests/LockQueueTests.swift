@@ -153,6 +153,17 @@ import Testing
         #expect(waiter.response?.isConditionFailed == true && other.isWaiting)
     }
 
+    /// The Delete was executed 1 s ago. The ages are those of a clock that runs 5% fast.
+    @Test(arguments: [(0, false), (1050, false), (1100, true)])
+    func aDeleteWithoutAnIDWithdrawsAResentLockOnlyIfThatIsOlder(age: Int, isWithdrawn: Bool) throws {
+        let server = Server(shardCount: 1)
+        _ = try server.call(DeleteRequest(key: [1], condition: .value([1])))
+        server.now += 1000
+        let call = CallID(client: 7, number: 1, firstOpen: 1, began: server.world.wall.milliseconds)
+        let lock = LockRequest(key: [1], owner: [1], ttlMilliseconds: 9000, call: call, ageMilliseconds: age)
+        #expect(try server.call(lock).isConditionFailed == isWithdrawn)
+    }
+
     @Test func aLateRetryOfADeleteDoesNotEndItsOwnersNextWait() {
         _ = send(request(1))
         let call = replicas.call()
@@ -204,9 +215,10 @@ import Testing
         }
         let last = 2 * LockWithdrawals.capacity + 1
         for number in 0...last {
-            withdrawals.record(LockWithdrawal(call: delete, hasReleased: number > 0), of: id(number))
+            withdrawals.record(LockWithdrawal(call: delete, hasReleased: number > 0, executedAt: .zero), of: id(number))
         }
-        let kept = [0, 1, last - LockWithdrawals.capacity].map { withdrawals.covers(lock, of: id($0)) }
+        let numbers = [0, 1, last - LockWithdrawals.capacity]
+        let kept = numbers.map { withdrawals.covers(lock, receivedBy: nil, of: id($0)) }
         #expect(kept == [true, false, true])
     }
 

@@ -19,7 +19,7 @@ struct RequestDigestTests {
     /// Clients and forwarding nodes change these fields between attempts, or they are the id itself. A node of 0.2.0
     /// drops `transaction_sizes`.
     private static let perAttempt: Set = [
-        "view", "call", "request_id", "wait_ms", "ticket", "transaction_sizes", "client_host",
+        "view", "call", "request_id", "wait_ms", "ticket", "transaction_sizes", "client_host", "age_ms",
     ]
 
     private static func changes(of message: UnsafePointer<ProtobufCMessageDescriptor>) -> [Change] {

@@ -701,10 +701,17 @@ struct  Kv__LockRequest
    * per_attempt
    */
   char *request_id;
+  /*
+   * Only between nodes: the time since a node received this call. Version 0.4.0 ignores it.
+   */
+  /*
+   * per_attempt
+   */
+  uint32_t age_ms;
 };
 #define KV__LOCK_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__lock_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, NULL, 0, 0, (char *)protobuf_c_empty_string }
+    , {0,NULL}, {0,NULL}, 0, 0, NULL, 0, 0, (char *)protobuf_c_empty_string, 0 }
 
 
 struct  Kv__RunRequest__WatchedKey

@@ -211,8 +211,9 @@ final class Forwarder: Sendable {
         /// Whether an earlier attempt may have been executed, or may still be.
         var isInDoubt: Bool
         var lastError: RPCError?
-        /// When a Lock stops waiting.
+        /// When a Lock stops waiting, and when it was handed to the forwarder.
         var waitEnd: MonotonicTime?
+        var waitStart = MonotonicTime.zero
     }
 
     /// Forwards a write.
@@ -222,7 +223,8 @@ final class Forwarder: Sendable {
         var write = ForwardedWrite(request: request, hasAssignedID: request.callerID.isNone, isInDoubt: repeated != nil)
         if write.hasAssignedID { write.request.call = repeated ?? beginCall(of: origin.shard) }
         if Request.method == .lock, let lock = request as? LockRequest {
-            write.waitEnd = environment.now + UInt64(clamping: lock.waitMilliseconds)
+            write.waitStart = environment.now
+            write.waitEnd = write.waitStart + UInt64(clamping: lock.waitMilliseconds)
         }
         attempt(write, origin)
     }
@@ -242,6 +244,7 @@ final class Forwarder: Sendable {
         request.view = max(View.Number.unknown, directory.view(of: origin.shard)?.number ?? 0)
         if let waitEnd = write.waitEnd, var lock = request as? LockRequest {
             lock.waitMilliseconds = Int(waitEnd.milliseconds(since: environment.now))
+            lock.ageMilliseconds += Int(environment.now.milliseconds(since: write.waitStart))
             request = lock as? Request ?? request
         }
         send(request, hasNodeCall: write.hasAssignedID, origin) { [self] result, origin in

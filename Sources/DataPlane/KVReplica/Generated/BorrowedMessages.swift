@@ -446,6 +446,7 @@ extension LockRequest {
         @inline(__always) package var waitMilliseconds: Int { Int(clamping: pointer.pointee.wait_ms) }
         @inline(__always) package var ticket: UInt64 { pointer.pointee.ticket }
         @inline(__always) package var requestID: String { String(cString: pointer.pointee.request_id!) }
+        @inline(__always) package var ageMilliseconds: Int { Int(clamping: pointer.pointee.age_ms) }
 
         package func copied() -> LockRequest { LockRequest(pointer.pointee) }
 

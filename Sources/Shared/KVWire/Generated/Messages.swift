@@ -1009,6 +1009,8 @@ package struct LockRequest: GeneratedMessage, Hashable {
     package var ticket: UInt64
     /// As in SetRequest.
     package var requestID: String
+    /// Only between nodes: the time since a node received this call. Version 0.4.0 ignores it.
+    package var ageMilliseconds: Int
 
     package init(
         key: [UInt8] = [],
@@ -1018,7 +1020,8 @@ package struct LockRequest: GeneratedMessage, Hashable {
         call: CallID = .none,
         waitMilliseconds: Int = 0,
         ticket: UInt64 = 0,
-        requestID: String = ""
+        requestID: String = "",
+        ageMilliseconds: Int = 0
     ) {
         self.key = key
         self.owner = owner
@@ -1028,6 +1031,7 @@ package struct LockRequest: GeneratedMessage, Hashable {
         self.waitMilliseconds = waitMilliseconds
         self.ticket = ticket
         self.requestID = requestID
+        self.ageMilliseconds = ageMilliseconds
     }
 
     package init(_ message: Kv__LockRequest) {
@@ -1039,10 +1043,11 @@ package struct LockRequest: GeneratedMessage, Hashable {
         self.waitMilliseconds = Int(clamping: message.wait_ms)
         self.ticket = message.ticket
         self.requestID = String(cString: message.request_id!)
+        self.ageMilliseconds = Int(clamping: message.age_ms)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 67
+        var count = 74
         count += self.key.count
         count += self.owner.count
         count += self.call.maxEncodedBytes
@@ -1070,6 +1075,7 @@ package struct LockRequest: GeneratedMessage, Hashable {
         message.wait_ms = UInt32(clamping: self.waitMilliseconds)
         message.ticket = self.ticket
         message.request_id = arena.text(self.requestID)
+        message.age_ms = UInt32(clamping: self.ageMilliseconds)
         return message
     }
 }

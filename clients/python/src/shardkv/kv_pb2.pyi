@@ -236,7 +236,8 @@ class IncrementRequest(_message.Message):
     def __init__(self, key: _Optional[bytes] = ..., amount: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., limit: _Optional[int] = ..., request_id: _Optional[str] = ..., zero_allowed: bool = ...) -> None: ...
 
 class LockRequest(_message.Message):
-    __slots__ = ["call", "key", "owner", "request_id", "ticket", "ttl_ms", "view", "wait_ms"]
+    __slots__ = ["age_ms", "call", "key", "owner", "request_id", "ticket", "ttl_ms", "view", "wait_ms"]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
     CALL_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
@@ -245,6 +246,7 @@ class LockRequest(_message.Message):
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    age_ms: int
     call: CallId
     key: bytes
     owner: bytes
@@ -253,7 +255,7 @@ class LockRequest(_message.Message):
     ttl_ms: int
     view: int
     wait_ms: int
-    def __init__(self, key: _Optional[bytes] = ..., owner: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., wait_ms: _Optional[int] = ..., ticket: _Optional[int] = ..., request_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., owner: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., wait_ms: _Optional[int] = ..., ticket: _Optional[int] = ..., request_id: _Optional[str] = ..., age_ms: _Optional[int] = ...) -> None: ...
 
 class Member(_message.Message):
     __slots__ = ["address", "incarnation", "node", "port"]

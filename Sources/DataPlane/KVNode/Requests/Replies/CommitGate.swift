@@ -394,7 +394,11 @@ final class CommitGate {
             connection: router.lateLiveness(of: response.call.connection),
             bytes: request.count
         )
-        if let write = try? writeType.init(decoding: request) {
+        if var write = try? writeType.init(decoding: request) {
+            if var lock = write as? LockRequest {
+                lock.ageMilliseconds += Int(now.milliseconds(since: response.heldAt))
+                write = lock
+            }
             node.forwarder.write(write, repeating: response.assignedID, for: origin)
         } else {
             address.send(.inDoubt(cause.message, mayRepeat: false, view: cause.view))

@@ -88,6 +88,7 @@ final class LockService {
         gate.execute(.lock(LockWrite(request: request)), of: shard, active) { replica, write, writer in
             let isWithdrawn = withdrawals.covers(
                 write.call,
+                receivedBy: LockWithdrawal.latestArrival(ageMilliseconds: request.ageMilliseconds, now: active.now),
                 of: LockOwnerID(key: request.key, owner: request.owner, loop.pool)
             )
             let lock = LockWrite(request: request, turn: isWithdrawn ? .withdrawn : turn())
@@ -107,7 +108,7 @@ final class LockService {
             guard case .reply(let dependency) = disposition else { return disposition }
             let payload = writer.payload(ofFrameAt: start)
             let hasReleased = !MutationResponse.isConditionFailed(in: payload)
-            let withdrawal = LockWithdrawal(call: write.call, hasReleased: hasReleased)
+            let withdrawal = LockWithdrawal(call: write.call, hasReleased: hasReleased, executedAt: active.now)
             guard withdrawal.needsRecord || queues.hasWaiters(for: mutation.key) else { return disposition }
             apply(withdrawal, of: delete)
             guard withdrawal.coversSameMillisecond, payload.count < loop.node.budget.roomForWaiters,

@@ -17,6 +17,7 @@ final class LockWaiter: Waiter {
     private let reply: DeferredReply
     private unowned let service: LockService
     private var place: LockQueues.Place
+    private let queuedAt: MonotonicTime
     /// When the caller's timeout expires, or nil if it has none.
     private let deadline: MonotonicTime?
     /// For a forwarded request, the time at which the forwarding node is told to retry, just before its request times
@@ -42,6 +43,7 @@ final class LockWaiter: Waiter {
         self.frame = frame.with(payload: UnsafeRawBufferPointer(start: nil, count: 0))
         self.shard = shard
         self.service = service
+        queuedAt = now
         reply = loop.responder.deferReply(to: frame)
         deadline = frame.timeoutMilliseconds == 0 ? nil : now + UInt64(frame.timeoutMilliseconds)
         repeatAt = isForwarded ? latestEnd : .max
@@ -116,6 +118,7 @@ final class LockWaiter: Waiter {
         let tickets = LockTickets(secret: loop.node.context.secret, caller: self.frame.caller.id, key: lock.key)
         request.ticket = tickets.ticket(for: place.ticket)
         request.waitMilliseconds = interruption == nil ? Int(place.waitEnd.milliseconds(since: now)) : 0
+        request.ageMilliseconds += Int(now.milliseconds(since: queuedAt))
         var frame = self.frame
         if let deadline { frame.setTimeLeft(deadline.milliseconds(since: now)) }
         room.remove(self)

@@ -17,6 +17,14 @@ struct LockWithdrawal: Sendable {
     let call: CallID
     /// Whether the owner held the lock.
     let hasReleased: Bool
+    let executedAt: MonotonicTime
+
+    /// Returns the latest time at which a node can have received a Lock of this age, or nil if the Lock is new. Another
+    /// node has measured the age, so this allows for clock drift and for rounding.
+    static func latestArrival(ageMilliseconds: Int, now: MonotonicTime) -> MonotonicTime? {
+        let age = ageMilliseconds * 94 / 100 - 2
+        return age > 0 ? now.earlier(by: UInt64(age)) : nil
+    }
 
     /// Whether it also covers a Lock whose id has the same time. Its response is then a `DelayedResponse`.
     var coversSameMillisecond: Bool { !hasReleased && call.isStandalone }
@@ -45,13 +53,18 @@ final class LockWithdrawals: Sendable {
         private var newer: [LockOwnerID: LockWithdrawal] = [:]
         private var older: [LockOwnerID: LockWithdrawal] = [:]
 
-        func covers(_ call: CallID, of owner: LockOwnerID) -> Bool {
-            (newer[owner] ?? older[owner])?.covers(call) == true
+        private func latest(of owner: LockOwnerID) -> LockWithdrawal? { newer[owner] ?? older[owner] }
+
+        func covers(_ call: CallID, receivedBy arrival: MonotonicTime?, of owner: LockOwnerID) -> Bool {
+            guard let withdrawal = latest(of: owner) else { return false }
+            // If the ids do not tell which call began first, the order of arrival decides.
+            return withdrawal.covers(call) ?? ((arrival ?? .max) < withdrawal.executedAt)
         }
 
         mutating func record(_ withdrawal: LockWithdrawal, of owner: LockOwnerID) {
-            // A delayed retry of an earlier Delete must not replace a later one.
-            if covers(withdrawal.call, of: owner) { return }
+            // A delayed retry must replace neither a later Delete, nor the time of its own first attempt.
+            let call = withdrawal.call
+            if let known = latest(of: owner), known.covers(call) == true || known.call.isSame(as: call) { return }
             if newer.count >= LockWithdrawals.capacity {
                 swap(&newer, &older)
                 newer.removeAll(keepingCapacity: true)
@@ -61,7 +74,7 @@ final class LockWithdrawals: Sendable {
     }
 
     private let recent = Mutex((cancellations: Generations(), releases: Generations()))
-    /// The latest start time of any recorded Delete. Most Locks began later, and need no lookup.
+    /// The latest start time of any recorded Delete. Most new Locks began later, and need no lookup.
     private let newestBegan = Atomic<UInt64>(0)
 
     /// Records a withdrawal. The caller must hold the shard's lock, as it did to execute the Delete.
@@ -77,15 +90,23 @@ final class LockWithdrawals: Sendable {
     }
 
     /// Whether the owner has withdrawn the Lock with this id.
+    /// - Parameter arrival: see `LockWithdrawal.latestArrival`.
     @inline(__always)
-    func covers(_ call: CallID, of owner: @autoclosure () -> LockOwnerID) -> Bool {
-        guard call.began <= newestBegan.load(ordering: .relaxed) else { return false }
+    func covers(_ call: CallID, receivedBy arrival: MonotonicTime?, of owner: @autoclosure () -> LockOwnerID) -> Bool {
+        guard arrival != nil || call.began <= newestBegan.load(ordering: .relaxed) else { return false }
         let owner = owner()
-        return recent.withLock { $0.cancellations.covers(call, of: owner) || $0.releases.covers(call, of: owner) }
+        return recent.withLock {
+            $0.cancellations.covers(call, receivedBy: arrival, of: owner)
+                || $0.releases.covers(call, receivedBy: arrival, of: owner)
+        }
     }
 }
 
 extension CallID {
     /// Whether the id belongs to no series, like a `request_id`. Only its time orders it among its caller's calls.
     fileprivate var isStandalone: Bool { firstOpen == 0 && !isNone }
+
+    fileprivate func isSame(as other: CallID) -> Bool {
+        client == other.client && number == other.number && began == other.began
+    }
 }
