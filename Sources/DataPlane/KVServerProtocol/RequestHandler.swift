@@ -82,6 +82,9 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// which is no overload.
     var lastViewChange: StopwatchTime { get }
 
+    /// When the last stall ended that was long enough for the node to be dropped, or zero if there was none.
+    var lastStallEnd: MonotonicTime { get }
+
     /// Called when the loop has handled all events of a pass, including responses from other nodes. Afterwards the loop
     /// writes the deferred responses and the requests to other nodes, and waits for new events.
     /// - Returns: the longest time that the loop may sleep before its next pass, in milliseconds.
@@ -175,6 +178,7 @@ extension RequestHandler {
     package func hasBacklog(connection: UInt64) {}
     package func charge(nanoseconds: UInt64, to connection: UInt64) {}
     package var lastViewChange: StopwatchTime { .zero }
+    package var lastStallEnd: MonotonicTime { .zero }
     package func identified(connection: UInt64, names: [String]) {}
     package func isMember(connection: UInt64) -> Bool { false }
     package func isAnonymous(connection: UInt64) -> Bool { false }

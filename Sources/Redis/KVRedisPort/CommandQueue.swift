@@ -36,8 +36,6 @@ final class CommandQueue {
     var removedBytes: Int { receivedBytes - count }
     var heldBytes: Int { buffer.chargedBytes + parser.extraBytes }
     var mayHaveCommand: Bool { count >= neededBytes }
-    /// Whether more of the pipeline may be waiting in the socket or on the client's machine.
-    var mayBePartial: Bool { count >= Self.longBytes || unread.exists }
     /// Whether the first command must be refused, because it was already queued when an earlier one failed on an
     /// unavailable shard.
     var isFirstRefused: Bool { bytesSinceRefusal != nil }

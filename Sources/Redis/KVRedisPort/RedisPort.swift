@@ -9,8 +9,6 @@ package protocol RedisHost: Sendable {
     /// The node's memory, in bytes. `limit` is 0 if there is none.
     var memory: (used: Int, resident: Int, limit: Int) { get }
     var now: MonotonicTime { get }
-    /// When the node's last stall ended, or zero if there was none.
-    var lastStallEnd: MonotonicTime { get }
     var statistics: RedisStatistics { get }
     var subscribers: any SubscriberRegistry { get }
     /// The latest calls that have kept an event loop busy, oldest first.

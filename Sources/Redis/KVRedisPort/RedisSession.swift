@@ -42,7 +42,6 @@ final class RedisSession: PortSession {
     @exclusivity(unchecked) private var fencedAt: MonotonicTime?
     /// Whether a stopping node keeps this connection open only to send `+switch-master`.
     @exclusivity(unchecked) private var awaitsAnnouncement = false
-    @exclusivity(unchecked) private var readAhead = ReadAhead()
 
     init(_ client: Client, _ configuration: ServerConfiguration) {
         self.client = client
@@ -83,9 +82,7 @@ final class RedisSession: PortSession {
         self.hasUnsentOutput = hasUnsentOutput
         if hasInputEnded { return false }
         if hasUnsentOutput { return client.isKnown && client.queue.count < Self.maxPipelineBytes }
-        if client.queue.count < Self.maxBacklogBytes { return true }
-        guard readAhead.isActive else { return !isBusy }
-        return client.queue.count < ReadAhead.maxBytes(memoryBudgetBytes: configuration.memoryBudgetBytes)
+        return client.queue.count < Self.maxBacklogBytes || !isBusy
     }
 
     func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime, turn: Turn) -> Int {
@@ -98,18 +95,10 @@ final class RedisSession: PortSession {
             guard client.calls.hasStep || canBeginCommand, exchange(&isFirst, with: false) || !turn.isOver else {
                 break
             }
-            if client.queue.mayBePartial, mustReadAhead(now: now) { break }
             client.calls.hasStep ? client.calls.runStep() : beginCommand()
             endCommandIfAnswered()
         }
         return 0
-    }
-
-    @inline(never)
-    private func mustReadAhead(now: MonotonicTime) -> Bool {
-        guard client.isKnown, !client.calls.hasStep else { return false }
-        readAhead.beginIfNeeded(stallEnd: client.port.host.lastStallEnd, now: now)
-        return readAhead.isActive
     }
 
     private func beginCommand() {
@@ -210,8 +199,7 @@ final class RedisSession: PortSession {
             client.collectedBytes = 0
             client.listedBytes = 0
         }
-        return canBeginCommand && !readAhead.isActive || pipeline.isReady || client.calls.hasReady
-            || client.calls.hasStep
+        return canBeginCommand || pipeline.isReady || client.calls.hasReady || client.calls.hasStep
     }
 
     /// Whether all commands have been answered, and the connection stays open for more.
@@ -243,12 +231,11 @@ final class RedisSession: PortSession {
 
     var needsTimer: Bool {
         client.calls.hasDelayed || fencedAt != nil || !isPlain && dispatcher.subscriptions.followsPrimaries
-            || client.queue.refusesNewCommands || readAhead.isActive
+            || client.queue.refusesNewCommands
     }
 
     func endStalledCalls(now: MonotonicTime) -> MonotonicTime {
         client.calls.retryDelayed()
-        readAhead.advance(to: now)
         client.queue.advance(to: client.meter.now)
         fencedAt == nil ? dispatcher.subscriptions.announceNewPrimaries() : advanceFence(now: now)
         let period = max(1, configuration.frameTimeoutMilliseconds)

@@ -1,6 +1,7 @@
 internal import CLinux
 internal import Glibc
 internal import KVCore
+internal import KVMetadata
 internal import KVServerProtocol
 internal import KVTLS
 internal import KVWire
@@ -12,7 +13,7 @@ internal import Synchronization
 ///
 /// A connection is registered for reading or for writing, never for both: while it has unsent responses, nothing more
 /// is read from it. So a client that never reads ties up at most `outputLimitBytes`, one more response and the bytes of
-/// one read. Only a `PortSession` may ask to read ahead, within the memory budget.
+/// one read. Only a `PortSession` and a `ReadAhead` after a stall may read more, within the memory budget.
 ///
 /// Any function that sends or charges memory may close and free the connection. Callers must check its result, or not
 /// use the connection afterwards.
@@ -173,6 +174,7 @@ struct ClientSockets: ~Copyable {
     /// Queues the connection if it has work, and otherwise registers it with epoll for the event that it needs next.
     /// Also sets its deadline.
     mutating func rearm(_ connection: Connection.Pointer) {
+        if connection.pointee.readAhead.isActive { return continueReadAhead(connection) }
         if connection.pointee.hasEnded, connection.pointee.phase == .open,
             connection.pointee.protocolState.owedCount == 0
         {
@@ -198,6 +200,7 @@ struct ClientSockets: ~Copyable {
             wanted = wanted & Epoll.writable | (wantsInput ? Epoll.readable : 0)
         }
         if connection.pointee.interest != wanted { changeInterest(of: connection, to: wanted) }
+        if wanted & Epoll.readable != 0 { offerReadAhead(connection) }
         if connection.pointee.phase == .lingering || !connection.pointee.protocolState.isEstablished { return }
         if connection.pointee.trial != .none { return connection.pointee.advanceTrial() }
         if hasUnsent {
@@ -368,20 +371,10 @@ struct ClientSockets: ~Copyable {
         into room: UnsafeMutableRawBufferPointer,
         handler: some RequestHandler
     ) -> Int? {
-        let date = connection.pointee.unread.beginRead(clock)
-        let count =
-            connection.pointee.tls == nil
-            ? linux_receive(connection.pointee.socket, room.baseAddress, room.count)
-            : receiveSecurely(connection, into: room, handler: handler)
+        let (count, date) =
+            connection.pointee.readAhead.hasInput
+            ? takeReadAhead(connection, into: room) : readSocket(connection, into: room, handler: handler)
         if count > 0 {
-            let mayHaveMore = connection.pointee.tls?.mayHaveMore ?? (count >= min(room.count, Self.anonymousBytes))
-            let socket = connection.pointee.socket
-            connection.pointee.hasUnread = connection.pointee.unread.endRead(
-                of: count,
-                dated: date,
-                mayHaveMore: mayHaveMore,
-                socket
-            )
             connection.pointee.protocolState.arrivedAt = date
             if connection.pointee.hasUnread { handler.hasBacklog(connection: connection.pointee.protocolState.number) }
             return count
@@ -401,6 +394,31 @@ struct ClientSockets: ~Copyable {
         return nil
     }
 
+    /// Like `recv`. Also returns the date of the bytes.
+    @inline(__always)
+    private mutating func readSocket(
+        _ connection: Connection.Pointer,
+        into room: UnsafeMutableRawBufferPointer,
+        handler: some RequestHandler
+    ) -> (count: Int, date: StopwatchTime) {
+        let date = connection.pointee.unread.beginRead(clock)
+        let socket = connection.pointee.socket
+        let count =
+            connection.pointee.tls == nil
+            ? linux_receive(socket, room.baseAddress, room.count)
+            : receiveSecurely(connection, into: room, handler: handler)
+        if count > 0 {
+            let mayHaveMore = connection.pointee.tls?.mayHaveMore ?? (count >= min(room.count, Self.anonymousBytes))
+            connection.pointee.hasUnread = connection.pointee.unread.endRead(
+                of: count,
+                dated: date,
+                mayHaveMore: mayHaveMore,
+                socket
+            )
+        }
+        return (count, date)
+    }
+
     /// Adds `bytes`, which must lie at the start of `readBuffer`, to the batch if they are exactly one small request.
     /// Returns whether they were added.
     @inline(__always)
@@ -412,13 +430,84 @@ struct ClientSockets: ~Copyable {
 
     static func isTemporary(_ failure: Int32) -> Bool { failure == EAGAIN || failure == EINTR }
 
+    // MARK: Reading ahead
+
+    /// Uses the connection's turn for its `ReadAhead`, if that is due. Returns whether it has done so.
+    @inline(never)
+    mutating func readAhead(_ connection: Connection.Pointer, stallEnd: MonotonicTime, handler: some RequestHandler)
+        -> Bool
+    {
+        let now = clock.now
+        if stallEnd > connection.pointee.readAhead.end { beginReadAhead(connection, stallEnd: stallEnd, now: now) }
+        guard connection.pointee.readAhead.isActive else { return false }
+        let number = connection.pointee.protocolState.number
+        let room = readBuffer
+        let (count, date) = readSocket(connection, into: room, handler: handler)
+        let isBroken = count < 0 && !Self.isTemporary(errno)
+        // A TLS error has ended the connection already.
+        guard table[number] != nil, connection.pointee.phase == .open else { return true }
+        if isBroken {
+            close(connection)
+            return true
+        }
+        if count >= 0 { connection.pointee.readAhead.append(.init(rebasing: room[..<count]), date: date) }
+        guard chargeMemory(of: connection) else {
+            endForMemory(connection)
+            return true
+        }
+        let expectsMore = now < connection.pointee.readAhead.end || count > 0 && connection.pointee.hasUnread
+        let isFull = connection.pointee.readAhead.bytes.count >= ReadAhead.maxBytes || budget.isHalfUsed
+        if !expectsMore || isFull || connection.pointee.probe.isClosed { connection.pointee.readAhead.stop(now: now) }
+        rearm(connection)
+        return true
+    }
+
+    private mutating func beginReadAhead(_ connection: Connection.Pointer, stallEnd: MonotonicTime, now: MonotonicTime)
+    {
+        let isExempt =
+            connection.pointee.isOfNode || connection.pointee.hasNodeMark == true || connection.pointee.phase != .open
+            || budget.isHalfUsed
+        if !isExempt { checkUnread(of: connection) }
+        let age = connection.pointee.unread.since.map { SteadyClock.stopwatch.nanoseconds(since: $0) / 1_000_000 } ?? 0
+        let count = isExempt ? 0 : Int(linux_unread_bytes(connection.pointee.socket))
+        let arrivedAt = now.earlier(by: age)
+        connection.pointee.readAhead.begin(unreadBytes: count, arrivedAt: arrivedAt, stallEnd: stallEnd, now: now)
+    }
+
+    /// Gives the connection its next turn when more bytes arrive, or when it has waited long enough for them.
+    @inline(never)
+    private mutating func continueReadAhead(_ connection: Connection.Pointer) {
+        if connection.pointee.interest != Epoll.readable { changeInterest(of: connection, to: Epoll.readable) }
+        let left = connection.pointee.readAhead.end.milliseconds(since: clock.now)
+        scheduleDeadlineCheck(at: clock.passStart + left)
+        if left == 0 { scheduler.request(turnFor: connection, now: clock.passStart) }
+    }
+
+    /// Queues a connection that wants to read if it has input which epoll does not report, because it was read ahead.
+    @inline(__always)
+    mutating func offerReadAhead(_ connection: Connection.Pointer) {
+        guard connection.pointee.readAhead.hasInput else { return }
+        connection.pointee.events |= Epoll.readable
+        scheduler.request(turnFor: connection, now: clock.passStart)
+    }
+
+    @inline(never)
+    private func takeReadAhead(_ connection: Connection.Pointer, into room: UnsafeMutableRawBufferPointer)
+        -> (count: Int, date: StopwatchTime)
+    {
+        let count = connection.pointee.readAhead.take(into: room)
+        connection.pointee.hasUnread =
+            !connection.pointee.readAhead.bytes.isEmpty || linux_unread_bytes(connection.pointee.socket) > 0
+        return (count, connection.pointee.readAhead.date)
+    }
+
     // MARK: Writing
 
     /// Records how far the input was parsed, and sends the responses.
     mutating func finish(_ connection: Connection.Pointer, _ progress: ServerConnection.Progress) {
         connection.pointee.bytesNeeded = progress.bytesNeeded
         connection.pointee.awaitsTurn = progress.awaitsTurn
-        if progress.closes { connection.pointee.phase = .closing }
+        if progress.closes { connection.pointee.dropSession() }
         finish(connection)
     }
 

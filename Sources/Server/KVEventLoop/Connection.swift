@@ -53,6 +53,7 @@ struct Connection: ~Copyable {
     var phase = Phase.open
     /// Unhandled input: an incomplete frame, or complete frames that wait for `output` to drain.
     var input = ByteQueue()
+    var readAhead = ReadAhead()
     var unread = InputAgeTracker()
     /// Whether the last read has left bytes in the socket.
     var hasUnread = false
@@ -116,7 +117,8 @@ struct Connection: ~Copyable {
     var heldBytes: Int {
         let inputBytes = input.capacity > ServerConfiguration.freeInputBytes ? input.capacity : 0
         let sessionBytes = session.map { $0.heldBytes + (isAnonymous ? anonymousBytes : 0) } ?? 0
-        return inputBytes + sessionBytes + output.usedBytes + (partialAnswer?.count ?? 0) + (tls?.heldBytes ?? 0)
+        let outputBytes = output.usedBytes + (partialAnswer?.count ?? 0) + (tls?.heldBytes ?? 0)
+        return inputBytes + readAhead.bytes.capacity + sessionBytes + outputBytes
     }
 
     /// Whether an authenticated client is still on trial, as an idle connection of a pool is.
@@ -148,6 +150,7 @@ struct Connection: ~Copyable {
     mutating func dropSession() {
         session = nil
         hasSessionWork = false
+        readAhead.discard()
         phase = .closing
     }
 

@@ -38,6 +38,7 @@ struct ConnectionReaper {
         _ sockets: inout ClientSockets,
         _ handler: some RequestHandler
     ) {
+        if connection.pointee.readAhead.isActive { return sockets.rearm(connection) }
         if connection.pointee.isAnonymous, sockets.staysAnonymous(connection, handler),
             hasOverstayed(connection, &sockets)
         {

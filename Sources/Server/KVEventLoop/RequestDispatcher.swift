@@ -22,6 +22,8 @@ struct RequestDispatcher: ~Copyable {
     private static let stepsNanoseconds: UInt64 = 50_000
     /// The connection whose turn completes another such span of the loop's time is charged with it.
     private static let sampleNanoseconds: UInt64 = 5_000_000
+    /// How often a busy loop asks the handler for the last stall.
+    private static let stallCheckNanoseconds: UInt64 = 1_000_000
 
     var sockets: ClientSockets
 
@@ -31,6 +33,8 @@ struct RequestDispatcher: ~Copyable {
     /// The turn of the connection that is being served.
     private var turn = Turn.endless
     private var unchargedNanoseconds: UInt64 = 0
+    private var stallEnd = MonotonicTime.zero
+    private var nextStallCheck = StopwatchTime.zero
     /// Takes the requests of a session.
     private let requests = UnsafeMutableBufferPointer<RequestFrame>.allocate(capacity: ServerConnection.batchLimit)
 
@@ -71,6 +75,10 @@ struct RequestDispatcher: ~Copyable {
                 let refusals = Overload.count.load(ordering: .relaxed)
                 connection.pointee.protocolState.shedding = shedding
                 let number = connection.pointee.protocolState.number
+                if now >= nextStallCheck {
+                    stallEnd = handler.lastStallEnd
+                    nextStallCheck = now.later(byNanoseconds: Self.stallCheckNanoseconds)
+                }
                 serve(connection, handler: handler)
                 // The turn's last request need not wait for others.
                 if !sockets.scheduler.mayGoOn { answerBatch(handler: handler) }
@@ -104,7 +112,13 @@ struct RequestDispatcher: ~Copyable {
         turn = sockets.scheduler.turn
         let batchCount = sockets.batch.count
         let wasAnonymous = connection.pointee.isAnonymous
-        handle(connection, events: sockets.takeEvents(of: connection), handler: handler)
+        let events = sockets.takeEvents(of: connection)
+        if connection.pointee.readAhead.isActive || stallEnd > connection.pointee.readAhead.end,
+            sockets.readAhead(connection, stallEnd: stallEnd, handler: handler)
+        {
+            return
+        }
+        handle(connection, events: events, handler: handler)
         // A batch has no request that changes who the caller is.
         guard sockets.scheduler.current != nil, wasAnonymous || sockets.batch.count <= batchCount else { return }
         sockets.updateAccount(of: connection, handler)
@@ -186,6 +200,7 @@ struct RequestDispatcher: ~Copyable {
         if needed > Self.largeFrameBytes { connection.pointee.largeFrameReadAt = sockets.clock.passStart }
         if connection.pointee.input.count < needed {
             sockets.extendDeadline(of: connection, for: arrived, stallTimeout: frameTimeoutMilliseconds)
+            sockets.offerReadAhead(connection)
         } else {
             handleWaiting(connection, handler: handler)
         }

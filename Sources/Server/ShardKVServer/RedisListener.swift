@@ -79,7 +79,6 @@ private struct NodeAsRedisHost: RedisHost {
     }
 
     var now: MonotonicTime { SteadyClock().now }
-    var lastStallEnd: MonotonicTime { node.lastStallEnd }
     var statistics: RedisStatistics { node.redisStatistics }
     var subscribers: any SubscriberRegistry { node.redis.subscribers }
     var expensiveCalls: [SlowCall] { node.expensiveCalls }

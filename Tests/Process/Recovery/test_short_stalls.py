@@ -76,22 +76,43 @@ def test_a_short_hang_undoes_no_write(place: int, threads: int) -> None:
 
 
 @pytest.mark.waits
-def test_a_close_is_noticed_behind_a_pipeline_that_fills_the_socket() -> None:
-    count = 30
-    with Cluster(1, policy={"shards": 1, "replicas": 1}, etcd_members=0, redis=True) as cluster:
+@pytest.mark.parametrize("port", CALLERS)
+@pytest.mark.parametrize(("count", "value_bytes"), [(30, 10_000), (120, 15_000)])
+def test_a_close_is_noticed_behind_a_pipeline_that_fills_the_socket(port: str, count: int, value_bytes: int) -> None:
+    with Cluster(1, policy={"shards": 1, "replicas": 1}, etcd_members=0, redis=True, grpc=True) as cluster:
         endings = ["close", "half-close", "close_notify"]
-        callers = {name: cluster.enter_context(CALLERS["redis"](cluster, "n1")) for name in [*endings, "patient"]}
+        callers = {name: cluster.enter_context(CALLERS[port](cluster, "n1")) for name in [*endings, "patient"]}
+        for caller in callers.values():
+            assert caller.get("patient").code == "OK"
         cluster.send(signal.SIGSTOP, "n1")
         time.sleep(0.1)
         for name, caller in callers.items():
-            caller.socket.sendall(command("SET", name, "x" * 10_000) * count)
+            for _ in range(count):
+                caller.send_set(name, "x" * value_bytes)
             if name in endings:
                 leave(caller, name)
         time.sleep(STALL_SECONDS)
         cluster.send(signal.SIGCONT, "n1")
-        assert {callers["half-close"].answer().code for _ in range(count)} == {"TRYAGAIN"}
+        refusal = "TRYAGAIN" if port == "redis" else "UNAVAILABLE"
+        assert {callers["half-close"].answer().code for _ in range(count)} == {refusal}
         assert {callers["patient"].answer().code for _ in range(count)} == {"OK"}
-        assert callers["patient"].ask("KEYS", "*").content == [b"patient"]
+        assert [name for name in callers if b"xxx" in callers["patient"].get(name).content] == ["patient"]
+
+
+@pytest.mark.waits
+def test_a_large_value_that_has_waited_through_a_stall_is_stored_whole() -> None:
+    value = "".join(f"{number:08}" for number in range(200_000))
+    with Cluster(1, policy={"shards": 1, "replicas": 1}, etcd_members=0, redis=True) as cluster:
+        callers = {port: cluster.enter_context(CALLERS[port](cluster, "n1")) for port in ("native", "redis")}
+        cluster.send(signal.SIGSTOP, "n1")
+        time.sleep(0.1)
+        for port, caller in callers.items():
+            caller.send_set(port, value)
+        time.sleep(STALL_SECONDS)
+        cluster.send(signal.SIGCONT, "n1")
+        for port, caller in callers.items():
+            assert caller.answer().code == "OK"
+            assert value.encode() in caller.get(port).content
 
 
 @pytest.mark.waits

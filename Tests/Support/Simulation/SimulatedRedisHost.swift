@@ -17,7 +17,6 @@ struct SimulatedRedisHost: RedisHost {
 
     var memory: (used: Int, resident: Int, limit: Int) { (node.pool.allocatedBytes, 0, 0) }
     var now: MonotonicTime { environment.now }
-    var lastStallEnd: MonotonicTime { node.lastStallEnd }
     var statistics: RedisStatistics { node.redisStatistics }
     var expensiveCalls: [SlowCall] { node.expensiveCalls }
     var subscribers: any SubscriberRegistry { node.redis.subscribers }

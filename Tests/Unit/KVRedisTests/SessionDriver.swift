@@ -23,7 +23,6 @@ final class SessionDriver {
         var masters: RedisMasters { known.withLock { $0 } }
         var memory: (used: Int, resident: Int, limit: Int) { (0, 0, 0) }
         var now: MonotonicTime { .zero }
-        var lastStallEnd: MonotonicTime { .zero }
         var expensiveCalls: [SlowCall] { [] }
         var protectedDatabases: [Int] { [] }
         var statistics: RedisStatistics { fatalError("no test sends INFO") }

@@ -404,7 +404,7 @@ package final class Node: Sendable {
     package var expensiveCalls: [SlowCall] { info.slowLog.culprits }
 
     /// When the last stall ended that was long enough for this node to be dropped, or zero if there was none.
-    package var lastStallEnd: MonotonicTime { stalls.lastStall(now: environment.now).end }
+    var lastStallEnd: MonotonicTime { stalls.lastStall(now: environment.now).end }
 
     /// Whether a stall of this node, or a loss of contact with another node, has ended in the last 3 seconds.
     package var hasOutageJustEnded: Bool {

@@ -283,6 +283,7 @@ package final class NodeHandler: RequestHandler {
     }
 
     package var lastViewChange: StopwatchTime { node.directory.lastViewChange }
+    package var lastStallEnd: MonotonicTime { node.lastStallEnd }
 
     package func endPass(now: MonotonicTime) -> Int {
         flushes?.advance(now: now)
