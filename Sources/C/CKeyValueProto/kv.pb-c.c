@@ -3323,7 +3323,7 @@ const ProtobufCMessageDescriptor kv__run_request__watched_key__descriptor =
   (ProtobufCMessageInit) kv__run_request__watched_key__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[13] =
+static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[14] =
 {
   {
     "database",
@@ -3481,6 +3481,18 @@ static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[13] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "watch_version",
+    21,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest, watch_version),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__run_request__field_indices_by_name[] = {
   7,   /* field[7] = atomic */
@@ -3494,6 +3506,7 @@ static const unsigned kv__run_request__field_indices_by_name[] = {
   6,   /* field[6] = resp3 */
   11,   /* field[11] = transaction_sizes */
   3,   /* field[3] = view */
+  13,   /* field[13] = watch_version */
   10,   /* field[10] = watched */
   9,   /* field[9] = with_version */
 };
@@ -3503,7 +3516,7 @@ static const ProtobufCIntRange kv__run_request__number_ranges[4 + 1] =
   { 7, 5 },
   { 14, 11 },
   { 20, 12 },
-  { 0, 13 }
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor kv__run_request__descriptor =
 {
@@ -3513,7 +3526,7 @@ const ProtobufCMessageDescriptor kv__run_request__descriptor =
   "Kv__RunRequest",
   "kv",
   sizeof(Kv__RunRequest),
-  13,
+  14,
   kv__run_request__field_descriptors,
   kv__run_request__field_indices_by_name,
   4,  kv__run_request__number_ranges,

@@ -73,7 +73,7 @@ final class Database {
     }
 
     /// Records a failure, and sends the error reply if no call of the command is still pending.
-    private func fail(_ error: ErrorReply) {
+    func fail(_ error: ErrorReply) {
         failure = failure ?? error
         if callCount == 0 { client.fail(hasWritten ? error.afterPartialWrite : error) }
     }
@@ -102,7 +102,7 @@ final class Database {
 
     /// Runs the commands atomically, in one Run request.
     /// - Parameters:
-    ///   - options: a request with only `watched`, `withVersion` or `transactionSizes` set.
+    ///   - options: a request with only `watched`, `watchVersion`, `withVersion` or `transactionSizes` set.
     ///   - split: runs instead of `next` if the keys turn out to be in several slots of a sharded database.
     func run(
         _ commands: [Command],

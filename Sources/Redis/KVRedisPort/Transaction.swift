@@ -17,6 +17,8 @@ final class Transaction {
     private struct Watches {
         var database: Int?
         var versions: [[UInt8]: Version] = [:]
+        /// The shard's version at the first WATCH.
+        var since = Version.none
         /// The number of WATCH commands that are pending or have failed. While it is above 0, EXEC aborts, because a
         /// pipelined transaction would otherwise run with some keys unwatched.
         var unconfirmedCount = 0
@@ -81,15 +83,20 @@ final class Transaction {
         guard watches.database ?? client.database == client.database else { throw Self.twoDatabases }
         let command = Command("watch", arguments.dropFirst().map(Array.init))
         try charge(command)
-        try Database(client).run(command) { [self] reader in
-            _ = reader.next()
-            for key in command.words.dropFirst() {
-                guard case .integer(let bits) = reader.next(), watches.versions[key] == nil else { continue }
-                watches.versions[key] = Version(rawValue: UInt64(truncatingIfNeeded: bits))
+        let database = try Database(client)
+        database.run([command], options: RunRequest(withVersion: true)) { [self] response in
+            response.value.withUnsafeBytes { reply in
+                var reader = ReplyReader(reply)
+                if case .error(let text) = reader.next() { return database.fail(ErrorReply(text.text)) }
+                for key in command.words.dropFirst() {
+                    guard case .integer(let bits) = reader.next(), watches.versions[key] == nil else { continue }
+                    watches.versions[key] = Version(rawValue: UInt64(truncatingIfNeeded: bits))
+                }
+                if watches.since.isNone { watches.since = response.version }
+                watches.database = client.database
+                watches.unconfirmedCount -= 1
+                client.reply.ok()
             }
-            watches.database = client.database
-            watches.unconfirmedCount -= 1
-            client.reply.ok()
         }
     }
 
@@ -154,6 +161,7 @@ final class Transaction {
 
         let remote = queue.commands.filter(\.info.isInterpreted)
         var options = RunRequest(watched: watches.versions.map { .init(key: $0, version: $1) })
+        options.watchVersion = watches.since
         // In a fixed order, so that a simulation can replay it.
         options.watched.sort { $0.key.lexicographicallyPrecedes($1.key) }
         database.run(remote.isEmpty ? [Command("ping")] : remote, options: options) { [client] response in

@@ -17,9 +17,10 @@ struct RequestDigestTests {
     }
 
     /// Clients and forwarding nodes change these fields between attempts, or they are the id itself. A node of 0.2.0
-    /// drops `transaction_sizes`.
+    /// drops `transaction_sizes`, and one of 0.4.0 `watch_version`.
     private static let perAttempt: Set = [
         "view", "call", "request_id", "wait_ms", "ticket", "transaction_sizes", "client_host", "age_ms",
+        "watch_version",
     ]
 
     private static func changes(of message: UnsafePointer<ProtobufCMessageDescriptor>) -> [Change] {

@@ -28,6 +28,39 @@ import Testing
         #expect(story.ask(readBoth, "n1").response?.bulkReplies == (rule == nil ? nil : [nil, nil]), story.log)
     }
 
+    /// A key changes after its WATCH, so the client may have read the new value. A recovery then undoes the change.
+    @Test(arguments: [true, false]) func aRecoveryAbortsAWatchedTransaction(hadValue: Bool) throws {
+        let story = try Story(both) {
+            $0.hasDisks = true
+            $0.isLevelLowered = true
+        }
+        let cluster = story.cluster
+        func transactionAfterWatch(at name: String) throws -> RunRequest {
+            var watch = RunRequest([["WATCH", "a"]], readOnly: true)
+            watch.withVersion = true
+            let response = try #require(story.ask(watch, name).response, story.log)
+            let lines = String(decoding: response.value, as: UTF8.self).split(separator: "\r\n")
+            let version = try #require(Int64(lines[1].dropFirst()))
+            var run = RunRequest([["SET", "a", "3"]])
+            run.watched = [.init(key: Array("a".utf8), version: Version(rawValue: UInt64(bitPattern: version)))]
+            run.watchVersion = response.version
+            return run
+        }
+        #expect(cluster.set(hadValue ? "{db0}:a" : "other", "1", on: "n1") == "done")
+        cluster.run(milliseconds: 1000)
+        let transaction = try transactionAfterWatch(at: "n1")
+        cluster.flushesUnasked = false
+        #expect(cluster.set("{db0}:a", "2", on: "n1") == "done")
+        for name in both { cluster.crash(name) }
+        cluster.flushesUnasked = true
+        story.restart(both)
+        let members = story.members
+        #expect(cluster.get("{db0}:a", on: members[0]) == (hadValue ? "1" : "nothing"))
+        let next = try transactionAfterWatch(at: members[1])
+        #expect(cluster.write(transaction, on: members[0]) == "condition failed")
+        #expect(cluster.write(next, on: members[0]) == "done")
+    }
+
     @Test func aForwardedRunTakesEffectOnceThroughAFailover() throws {
         let story = try Story(both, isLocal: true)
         story.cluster.network.holds = { $0.method == .appendEntries && $0.isAnswer }

@@ -801,10 +801,18 @@ struct  Kv__RunRequest
    * per_attempt
    */
   char *client_host;
+  /*
+   * The `version` in the response to the first WATCH, or 0. If the shard has been recovered since, the watched keys
+   * count as changed, because the recovery may have undone a change. Version 0.4.0 ignores this.
+   */
+  /*
+   * per_attempt
+   */
+  uint64_t watch_version;
 };
 #define KV__RUN_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__run_request__descriptor) \
-    , 0, {0,NULL}, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string }
+    , 0, {0,NULL}, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, 0 }
 
 
 /*

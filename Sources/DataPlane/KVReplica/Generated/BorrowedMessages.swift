@@ -495,6 +495,7 @@ extension RunRequest {
         @inline(__always) package var watched: some RandomAccessCollection<RunRequest.WatchedKey.Borrowed> { UnsafeBufferPointer(start: pointer.pointee.watched, count: pointer.pointee.n_watched).lazy.map { RunRequest.WatchedKey.Borrowed($0.unsafelyUnwrapped) } }
         @inline(__always) package var transactionSizes: some RandomAccessCollection<Int> { UnsafeBufferPointer(start: pointer.pointee.transaction_sizes, count: pointer.pointee.n_transaction_sizes).lazy.map { Int(clamping: $0) } }
         @inline(__always) package var clientHost: String { String(cString: pointer.pointee.client_host!) }
+        @inline(__always) package var watchVersion: Version { Version(rawValue: pointer.pointee.watch_version) }
 
         package func copied() -> RunRequest { RunRequest(pointer.pointee) }
 

@@ -51,6 +51,8 @@ package final class RunExecutor {
     @exclusivity(unchecked) private var location: Location
     /// Whether the current Run was refused because its database's layout is `changing`.
     @exclusivity(unchecked) package private(set) var isBlocked = false
+    /// The `start` of the replica that executes the current Run: where its last recovery has begun the log.
+    @exclusivity(unchecked) package var logStart = Version.none
 
     package init(_ support: RedisSupport, _ table: ShardTable) {
         self.support = support
@@ -138,7 +140,8 @@ package final class RunExecutor {
         draft = try keyspace.result()
         draft.hasRunScript = interpreter.hasRunScript
         draft.returnBytes(replies.bytes, in: response)
-        if request.withVersion { response.version = draft.version }
+        // A follower may not know yet that a new log has committed anything.
+        if request.withVersion { response.version = max(draft.version, logStart) }
         return keyspace.newestVersionRead
     }
 
@@ -196,7 +199,9 @@ package final class RunExecutor {
     }
 
     private var hasChangedWatchedKey: Bool {
-        request.watched.contains { watched in
+        // A recovery may have restored the watched version of a key whose next value the client has read.
+        if !request.watchVersion.isNone, request.watchVersion < logStart { return true }
+        return request.watched.contains { watched in
             interpreter.slots.end()
             guard keyspace.obstacle(to: watched.key, writing: false) == nil else { return true }
             return keyspace.hasChanged(watched.key, since: watched.version.rawValue)

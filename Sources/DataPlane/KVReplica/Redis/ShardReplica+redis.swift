@@ -16,6 +16,7 @@ extension ShardReplica {
     {
         let hasLease = hasLease(at: now)
         guard let store, role.isPrimary || hasLease else { return .needsPrimary() }
+        runs.logStart = start
         return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: 1), alignment: 8) { scratch in
             var draft = Draft(
                 version: readable,

@@ -1111,6 +1111,9 @@ package struct RunRequest: GeneratedMessage, Hashable {
     package var transactionSizes: [Int]
     /// Only between nodes: the address of the client whose Run is forwarded, for the slow log.
     package var clientHost: String
+    /// The `version` in the response to the first WATCH, or 0. If the shard has been recovered since, the watched keys
+    /// count as changed, because the recovery may have undone a change. Version 0.4.0 ignores this.
+    package var watchVersion: Version
 
     package init(
         database: Int = 0,
@@ -1125,7 +1128,8 @@ package struct RunRequest: GeneratedMessage, Hashable {
         withVersion: Bool = false,
         watched: [RunRequest.WatchedKey] = [],
         transactionSizes: [Int] = [],
-        clientHost: String = ""
+        clientHost: String = "",
+        watchVersion: Version = .none
     ) {
         self.database = database
         self.commands = commands
@@ -1140,6 +1144,7 @@ package struct RunRequest: GeneratedMessage, Hashable {
         self.watched = watched
         self.transactionSizes = transactionSizes
         self.clientHost = clientHost
+        self.watchVersion = watchVersion
     }
 
     package init(_ message: Kv__RunRequest) {
@@ -1156,10 +1161,11 @@ package struct RunRequest: GeneratedMessage, Hashable {
         self.watched = UnsafeBufferPointer(start: message.watched, count: message.n_watched).map { RunRequest.WatchedKey($0!.pointee) }
         self.transactionSizes = UnsafeBufferPointer(start: message.transaction_sizes, count: message.n_transaction_sizes).map { Int(clamping: $0) }
         self.clientHost = String(cString: message.client_host!)
+        self.watchVersion = Version(rawValue: message.watch_version)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 78
+        var count = 88
         count += self.commands.count
         count += self.call.maxEncodedBytes
         count += self.requestID.utf8.count
@@ -1198,6 +1204,7 @@ package struct RunRequest: GeneratedMessage, Hashable {
         message.n_transaction_sizes = self.transactionSizes.count
         message.transaction_sizes = arena.list(self.transactionSizes) { element, arena in UInt32(clamping: element) }
         message.client_host = arena.text(self.clientHost)
+        message.watch_version = self.watchVersion.rawValue
         return message
     }
 }

@@ -302,7 +302,7 @@ class ReplicateRequest(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., write_method: _Optional[int] = ..., write: _Optional[bytes] = ...) -> None: ...
 
 class RunRequest(_message.Message):
-    __slots__ = ["atomic", "call", "client_host", "commands", "database", "partition", "read_only", "request_id", "resp3", "transaction_sizes", "view", "watched", "with_version"]
+    __slots__ = ["atomic", "call", "client_host", "commands", "database", "partition", "read_only", "request_id", "resp3", "transaction_sizes", "view", "watch_version", "watched", "with_version"]
     class WatchedKey(_message.Message):
         __slots__ = ["key", "version"]
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -322,6 +322,7 @@ class RunRequest(_message.Message):
     TRANSACTION_SIZES_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     WATCHED_FIELD_NUMBER: _ClassVar[int]
+    WATCH_VERSION_FIELD_NUMBER: _ClassVar[int]
     WITH_VERSION_FIELD_NUMBER: _ClassVar[int]
     atomic: bool
     call: CallId
@@ -334,9 +335,10 @@ class RunRequest(_message.Message):
     resp3: bool
     transaction_sizes: _containers.RepeatedScalarFieldContainer[int]
     view: int
+    watch_version: int
     watched: _containers.RepeatedCompositeFieldContainer[RunRequest.WatchedKey]
     with_version: bool
-    def __init__(self, database: _Optional[int] = ..., commands: _Optional[bytes] = ..., partition: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ..., resp3: bool = ..., atomic: bool = ..., read_only: bool = ..., with_version: bool = ..., watched: _Optional[_Iterable[_Union[RunRequest.WatchedKey, _Mapping]]] = ..., transaction_sizes: _Optional[_Iterable[int]] = ..., client_host: _Optional[str] = ...) -> None: ...
+    def __init__(self, database: _Optional[int] = ..., commands: _Optional[bytes] = ..., partition: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ..., resp3: bool = ..., atomic: bool = ..., read_only: bool = ..., with_version: bool = ..., watched: _Optional[_Iterable[_Union[RunRequest.WatchedKey, _Mapping]]] = ..., transaction_sizes: _Optional[_Iterable[int]] = ..., client_host: _Optional[str] = ..., watch_version: _Optional[int] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
     __slots__ = ["begins_deletion", "keys_only", "max_page_bytes", "page_token", "prefix"]

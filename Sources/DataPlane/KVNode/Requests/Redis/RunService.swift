@@ -34,7 +34,10 @@ final class RunService {
         }
         guard runs.mayWrite else { return read(mutation.options, active) }
         if active.request.pointee.hasExpired { return .expired(shard: runs.shard) }
-        return gate.execute(mutation, at: .unknown, of: runs.shard, active)
+        return gate.execute(mutation, of: runs.shard, active) { replica, write, writer in
+            runs.logStart = replica.start
+            return replica.execute(mutation, at: .unknown, as: write, now: active.now, writer: writer)
+        }
     }
 
     private func read(_ options: WriteOptions, _ active: ActiveRequest) -> Refusal? {
