@@ -58,6 +58,19 @@ import Testing
         #expect(replicasAgree(story, on: "a") == (rule == nil), story.log)
     }
 
+    /// The link loses the new primary's first two Gathers, and then works again.
+    @Test func aLostGatherDoesNotCostTheTimeOfABulkTransfer() throws {
+        let story = try Story(["n1", "n2", "n3"], isLocal: true)
+        let times = story.cluster.times
+        story.hold(.gather, to: "n3")
+        story.cluster.crash("n1")
+        story.cluster.run(milliseconds: times.lease)
+        #expect(story.members == ["n2", "n3"], story.log)
+        story.cluster.network.holds = { _ in false }
+        story.cluster.run(milliseconds: 3 * times.lease)
+        #expect(story.ask(story.request("a", "1"), "n2").response != nil, story.log)
+    }
+
     /// The shard goes on in its view, and both members have the same value.
     private func replicasAgree(_ story: Story, on key: String) -> Bool {
         let (cluster, view) = (story.cluster, story.view)

@@ -30,8 +30,11 @@ struct TailGatherer: Sendable {
 
     /// Requests entries until the source has no more. A response is ignored if the view has changed, or if this replica
     /// has already started to order writes.
-    /// - Parameter isLarge: use the longer timeout for bulk transfers. It is set after an attempt got no response.
-    func fetch(isLarge: Bool = false) {
+    ///
+    /// After an attempt without a response, the source gets the time of a bulk transfer. Two attempts share it, because
+    /// the shard's writes would otherwise wait all that time for one that is lost.
+    /// - Parameter unanswered: the number of attempts in a row that have got no response.
+    func fetch(unanswered: Int = 0) {
         let (after, entry) = handle.replicas.withReplica(handle.shard) { ($0.last, $0.replicaState?.viewEntry) }
         // Send the new view along. The source adopts it before responding, and from then on rejects the old primary's
         // entries.
@@ -41,13 +44,13 @@ struct TailGatherer: Sendable {
             after: after,
             views: entry.map { [$0] } ?? []
         )
-        let timeout = isLarge ? handle.node.times.bulk : handle.node.times.silence
+        let timeout = unanswered == 0 ? handle.node.times.silence : handle.node.times.bulk / 2
         handle.node.environment.send(request, to: source, timeoutMilliseconds: UInt32(timeout)) { result in
             guard case .success(let response) = result else {
                 guard case .failure(let error) = result, error.reason == .indeterminate else {
                     return end(isDone: false)
                 }
-                guard isLarge else { return fetch(isLarge: true) }
+                guard unanswered == 2 else { return fetch(unanswered: unanswered + 1) }
                 // Report a source that keeps timing out, so that it is dropped even if it answers heartbeats (R8).
                 if error.code == .deadlineExceeded, handle.replicas.withReplica(handle.shard, { $0.view == view }) {
                     RareBranch.gatherTimesOut.reach()
