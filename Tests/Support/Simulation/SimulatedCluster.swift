@@ -229,7 +229,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     /// Nothing happens any more; what was planned is forgotten.
     package func stop() {
         for task in exchange(&tasks, with: []) { task.cancel() }
-        for process in allProcesses { process.forgetWaiting() }
+        for process in allProcesses + twins.values.map(\.process) { process.forgetWaiting() }
         agenda = Agenda()
         network = Network()
         (checkers, onMoment, onClientWrite, onAnsweredWrite) = (nil, nil, nil, nil)

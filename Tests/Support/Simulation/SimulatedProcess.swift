@@ -227,6 +227,7 @@ package final class SimulatedProcess {
     func forgetWaiting() {
         (backlog, calls) = ([], [:])
         for loop in loops { loop.forget() }
+        loadedNode?.dropForwardedRequests()
         finishFlush()
     }
 

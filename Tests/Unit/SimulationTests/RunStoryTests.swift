@@ -61,6 +61,19 @@ import Testing
         #expect(cluster.write(next, on: members[0]) == "done")
     }
 
+    @Test func aNodeThatCrashesWithAForwardedRunIsFreed() throws {
+        let story = try Story(both)
+        story.hold(.run, to: "n1")
+        story.ask(RunRequest([["INCR", "a"]]), "n2")
+        weak var pool: AnyObject?
+        pool = story.cluster.processes["n2"]?.node.pool
+        #expect(pool != nil)
+        story.cluster.crash("n2")
+        story.cluster.release()
+        story.cluster.run(milliseconds: 11_000)
+        #expect(pool == nil)
+    }
+
     @Test func aForwardedRunTakesEffectOnceThroughAFailover() throws {
         let story = try Story(both, isLocal: true)
         story.cluster.network.holds = { $0.method == .appendEntries && $0.isAnswer }

@@ -326,6 +326,9 @@ final class Forwarder: Sendable {
         for shard in shards.sorted() { leaveFormerPrimaries(of: shard) }
     }
 
+    /// Drops all requests without answering them. They refer to the forwarder, and would keep it in memory.
+    func dropRequests() { _ = pending.withLock { exchange(&$0, with: [:]) } }
+
     /// Lets the shard's requests go on in its new view, as soon as the caller has released its locks.
     private func viewChanged(of shard: Int) {
         guard pending.withLock({ $0[shard]?.isEmpty == false }) else { return }

@@ -403,6 +403,9 @@ package final class Node: Sendable {
     /// The latest calls that have kept an event loop busy, oldest first.
     package var expensiveCalls: [SlowCall] { info.slowLog.culprits }
 
+    /// Lets a node that will never run again be freed, although it has forwarded requests that are still open.
+    package func dropForwardedRequests() { forwarder.dropRequests() }
+
     /// When the last stall ended that was long enough for this node to be dropped, or zero if there was none.
     var lastStallEnd: MonotonicTime { stalls.lastStall(now: environment.now).end }
 
