@@ -35,6 +35,14 @@ import Testing
         #expect(story.cluster.set("large", String(repeating: "v", count: 280_000), on: "n1") == "done")
     }
 
+    /// The memory becomes short only just before the write arrives, as in a burst.
+    @Test func aWriteThatOutrunsTheSweepRemovesTombstonesItself() {
+        deleteKeys()
+        story.cluster.run(milliseconds: 1000)
+        pool.limitBytes = pool.allocatedBytes + 50_000
+        #expect(story.cluster.set("large", String(repeating: "v", count: 100_000), on: "n1") == "done")
+    }
+
     @Test func tombstonesStayWhileMemoryIsAmple() {
         deleteKeys()
         pool.limitBytes = pool.allocatedBytes * 3 / 2

@@ -212,9 +212,27 @@ package final class NodeHandler: RequestHandler {
             if remainingSteps != nil { responseStart = .max }
             refusal = nil
         }
-        if let refusal { router.refuse(refusal, active) }
+        if let refusal { refuse(refusal, index, active) }
         let decoded = decodedRequests + index
         recordMetrics(active, decoded.pointee, from: responseStart, begunAt: begunAt)
+    }
+
+    /// Refuses a request of the batch. A write that lacks memory first gets another attempt if tombstones give way.
+    @inline(never)
+    private func refuse(_ first: Refusal, _ index: Int, _ active: ActiveRequest) {
+        var refusal: Refusal? = first
+        if case .memoryFull = first, maintenance.reclaimTombstones(now: active.now) {
+            switch decodedRequests[index] {
+            case .write(.lock(let lock), let location): refusal = locks.lock(lock.request, at: location, active)
+            case .write(.delete(let delete), let location) where delete.expectedValue != nil:
+                refusal = locks.release(delete, at: location, active)
+            case .write(let mutation, let location):
+                refusal = gate.execute(mutation, at: location.hashes, of: location.shard, active)
+            case .run: refusal = redisService.run(active)
+            default: break
+            }
+        }
+        if let refusal { router.refuse(refusal, active) }
     }
 
     /// Executes a write that has waited for its primary to take over.

@@ -13,6 +13,10 @@ final class LoopMaintenance {
     private static let releaseBudget = 100_000
     /// How often a half full node looks whether tombstones have begun to crowd its memory, in milliseconds.
     private static let crowdingCheckInterval = 250
+    /// The estimated work of the sweep for a write that lacks memory, in nanoseconds.
+    private static let reclaimBudget = 1_000_000
+    /// For how many milliseconds such a sweep is not repeated if it has freed nothing.
+    private static let reclaimPause: UInt64 = 100
 
     private let loop: LoopContext
     private let node: Node
@@ -21,6 +25,8 @@ final class LoopMaintenance {
     private var sweeper: Sweeper
     private var sweepDueAt = MonotonicTime.zero
     private var trimAt = MonotonicTime.zero
+    private var reclaimAt = MonotonicTime.zero
+    private var reclaimShard = 1
 
     init(_ loop: LoopContext, gate: CommitGate) {
         self.gate = gate
@@ -43,6 +49,25 @@ final class LoopMaintenance {
         // tombstones of expired values.
         if loop.hasDueShards { loop.wake() }
         return isReleased ? pause : min(pause, 1)
+    }
+
+    /// Removes tombstones at once, for a write that lacks memory because its burst has outrun the sweep (R11). Returns
+    /// whether it has freed any. The caller must be inside a batch, and hold no shard's lock.
+    func reclaimTombstones(now: MonotonicTime) -> Bool {
+        // A short sweep finds tombstones only if there are many.
+        guard now >= reclaimAt, loop.pool.tombstoneBytes > loop.pool.limitBytes / 64 else { return false }
+        var budget = Self.reclaimBudget
+        var droppedCount = 0
+        // Each shard has two turns, because its sweep resumes in the middle of a pass.
+        for _ in 0..<2 * node.shardCount where budget > 0 && node.budget.hasCrowdedTombstones {
+            let shard = exchange(&reclaimShard, with: reclaimShard % node.shardCount + 1)
+            guard loop.table.hasReplica(shard) else { continue }
+            let result = loop.withReplica(shard) { [budget] in $0.sweep(lag: 0, budget: budget, now: now) }
+            budget -= result?.cost ?? 0
+            droppedCount += result?.dropped ?? 0
+        }
+        if droppedCount == 0 { reclaimAt = now + Self.reclaimPause }
+        return droppedCount > 0
     }
 
     private func sweepIfDue(now: MonotonicTime) -> Int {
