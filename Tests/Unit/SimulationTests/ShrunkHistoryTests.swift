@@ -49,6 +49,11 @@ import Testing
         #expect(SimulatedHistory(Scenario(seed: 2_859_259_589)).run().findings.isEmpty)
     }
 
+    /// A slow flush ends, and the writes that have waited for it fill the memory within 7 ms.
+    @Test func aBurstIsNotRefusedForRemovableTombstones() {
+        #expect(SimulatedHistory(Scenario(seed: 99_201_775)).run().findings.isEmpty)
+    }
+
     /// Only a listing sees a delete, and then the cluster's only disk is replaced by an earlier snapshot.
     @Test func aRolledBackDiskExplainsADeleteThatOnlyAListingHasSeen() throws {
         let trace = """
@@ -70,6 +75,16 @@ import Testing
     @Test func aCutoffFollowsTheClocksOfThoseThatJoin() throws {
         let trace = """
             seed=91000233 until=3694 oneMachine lateRetries:0@0 c2.2:2@120 c2.2:4@232 wrongClockAtBoot:0@1545
+            """
+        #expect(try replay(trace) == [])
+    }
+
+    /// A client reads a value that was written after its WATCH. A recovery undoes that write before its EXEC.
+    @Test func aRecoveryAbortsAWatchedTransaction() throws {
+        let trace = """
+            seed=99201660 until=5544 aimedFaults oneLargeShard redis reordering sizes shortStalls:0@0
+            messageLoss:0@199 redisSwapper.2:0@336 redisSwapper.2:1@890 redisSwapper.1:1@971 crash:0@1963
+            redisSwapper.1:2@4523
             """
         #expect(try replay(trace) == [])
     }
