@@ -65,6 +65,8 @@ package struct ReplicaState: Sendable, Equatable {
     package var lackOfDisks: String?
     /// The replicas and addresses to which clients are redirected.
     package var redirect: View
+    /// Whether the latest registration of the primary's node was written by release 0.3.0 or older.
+    package var hasUnsupportedPrimary = false
     /// Whether the shard has no keys, because the map gives it to no node and its last members have let it go.
     package var isUnassigned = false
 
@@ -75,6 +77,8 @@ package struct ReplicaState: Sendable, Equatable {
     ///   outcome.
     init(_ replica: Replica, _ known: ClusterState, isBeingDropped: Bool) {
         redirect = replica.clientView(known.roster)
+        let primary = redirect.members.first.flatMap { known.roster.registrations[$0.node] }
+        hasUnsupportedPrimary = primary?.node.hasRecentRedisCommands == false
         guard replica.joined > 0, let shardView = replica.view else {
             let hasMembers = replica.view?.members.isEmpty == false
             isUnassigned = !hasMembers && known.roster.map?.members(of: replica.shard).isEmpty == true

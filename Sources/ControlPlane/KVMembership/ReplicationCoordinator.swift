@@ -104,12 +104,6 @@ package struct ReplicationCoordinator: Sendable {
 
     package var status: MembershipStatus { MembershipStatus(known, replicas, planning, neighborhood) }
 
-    /// Whether the node's latest registration was written by release 0.3.0 or older. Every forwarded Redis command
-    /// needs this answer, and building `status` for it would be too expensive.
-    package func hasUnsupportedRelease(_ node: String) -> Bool {
-        known.roster.registrations[node]?.node.hasRecentRedisCommands == false
-    }
-
     package var servingConditions: ServingConditions {
         ServingConditions(change: changeCount, revision: registryRevision, contacts: known.links.contacts)
     }

@@ -33,6 +33,19 @@ package struct ReplyAddress: Sendable {
         answers.send(DeferredResponse(connection: connection, frames: frame))
     }
 
+    /// Sends another node's response, which is encoded already, or the error.
+    package func send(_ result: Result<UnsafeRawBufferPointer, RPCError>) {
+        switch result {
+        case .failure(let error): send(error)
+        case .success(let payload):
+            let frame = frame(code: 0, auxiliary: 0, maxBytes: payload.count) { start in
+                UnsafeMutableRawBufferPointer(start: start, count: payload.count).copyMemory(from: payload)
+                return payload.count
+            }
+            answers.send(DeferredResponse(connection: connection, frames: frame))
+        }
+    }
+
     private func frame(_ message: some Message) -> [UInt8] {
         frame(code: 0, auxiliary: 0, maxBytes: message.maxEncodedBytes, message.encode)
     }

@@ -8,6 +8,7 @@ import KVNode
 import KVPlanner
 import KVRegistry
 import KVRegistryBackends
+import KVServerProtocol
 import KVShardMap
 import KVTLS
 import KVWire
@@ -75,6 +76,15 @@ final class ServerEnvironment: NodeEnvironment {
         to node: String,
         timeoutMilliseconds: UInt32,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
+    ) {
+        dialer.send(request, to: node, timeoutMilliseconds: timeoutMilliseconds, completion)
+    }
+
+    func send(
+        _ request: EncodedRequest,
+        to node: String,
+        timeoutMilliseconds: UInt32,
+        _ completion: @escaping EncodedRequest.Completion
     ) {
         dialer.send(request, to: node, timeoutMilliseconds: timeoutMilliseconds, completion)
     }

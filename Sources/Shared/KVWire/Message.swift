@@ -1,5 +1,4 @@
 public import CProtobufC
-package import KVCore
 
 /// The Swift representation of a Protocol Buffers message defined in proto/.
 @usableFromInline
@@ -19,8 +18,6 @@ package protocol Message: Sendable {
 package protocol RequestMessage: Message {
     associatedtype Response: Message
     static var method: Method { get }
-    /// The caller for whom a node forwards the request.
-    var onBehalfOf: CallerID { get }
 }
 
 /// A request about one particular node. The request names that node, so that a gateway can relay it.
@@ -37,7 +34,6 @@ package protocol Introduction: Sendable {
 }
 
 extension RequestMessage {
-    package var onBehalfOf: CallerID { .unrestricted }
     package static var maxDecodingBytes: Int { RequestCost.maxDecodingBytes }
 }
 

@@ -17,7 +17,8 @@ struct Connections {
             link = Link(from.name, to.name)
             dialer = from.number
             listener = to.number
-            trafficClass = TrafficClass(of: Request.method, for: request.onBehalfOf)
+            let caller = (request as? any EnvelopedRequest)?.onBehalfOf ?? .unrestricted
+            trafficClass = TrafficClass(of: Request.method, for: caller)
         }
 
         /// The connection of another traffic class between the same processes.

@@ -3,7 +3,9 @@ import KVHistory
 import KVMembership
 import KVMetadata
 import KVShardMap
+import KVServerProtocol
 import KVWire
+import Synchronization
 import Testing
 
 @testable import KVNode
@@ -40,6 +42,11 @@ import Testing
         return pending
     }
 
+    /// Decodes the request in an envelope.
+    private func opened<Request: Message>(_ payload: [UInt8], as _: Request.Type) throws -> Request {
+        try payload.withUnsafeBytes { try Request(decoding: #require(Envelope($0)).request) }
+    }
+
     private func increment(_ call: CallID = .none) -> IncrementRequest {
         IncrementRequest(key: [1], amount: 1, call: call)
     }
@@ -70,7 +77,7 @@ import Testing
     @Test func aNodesOwnIDsAreSafeFromACallerThatKnowsThem() throws {
         let write = send(increment(), as: "shop", at: 1, settles: false)
         let sent = try #require(replicas.n2.world.takeSent().first { $0.method == .increment })
-        let call = try Enveloped<IncrementRequest>(decoding: sent.payload).request.call
+        let call = try opened(sent.payload, as: IncrementRequest.self).call
         #expect(send(increment(call), as: "shop").response?.counter == 1)
         sent.complete(.failure(.connectionLost))
         replicas.settle()
@@ -110,17 +117,65 @@ import Testing
         #expect(!isNewForOwner && isNewForOther)
     }
 
-    @Test func onlyNodesMaySendAnEnvelope() {
+    @Test func onlyNodesMaySendAnEnvelope() throws {
         let grant = CallerGrant(name: "shop", readPrefixes: [[]], writePrefixes: [[]]).encoded()
-        let forged = Enveloped(request: RunRequest([["SET", "k", "v"]]), encodedGrant: grant, hasNodeCall: false)
+        let caller = try #require(n1.node.context.callers.caller(encodedGrant: grant))
+        let bytes = EncodedRequest(RunRequest([["SET", "k", "v"]]), for: caller).payload
+        let forged = RawRequest<RunRequest>(bytes)
         for node in 0...1 { #expect(send(forged, as: "viewer", at: node).error?.code == .invalidArgument) }
         #expect(n1.record(Array("{db0}:k".utf8)) == nil)
-        let bytes = forged.encoded()
         for count in 1..<6 + grant.count {
             #expect(n1.answer(to: n1.submit(.run, Array(bytes[..<count])))?.header.code != 0)
         }
         _ = n1.submit(forged)
         #expect(n1.record(Array("{db0}:k".utf8)) != nil)
+    }
+
+    @Test(arguments: ["", "10.0.0.9"]) func aCallerCannotNameTheHostOfAForwardedRun(host: String) throws {
+        replicas.n2.handler.access.update(1) { $0.host = host }
+        var run = RunRequest([["SET", "k", "v"]])
+        run.clientHost = "forged"
+        _ = send(run, as: "shop", at: 1, settles: false)
+        let sent = try #require(replicas.n2.world.takeSent().first { $0.method == .run })
+        #expect(try opened(sent.payload, as: RunRequest.self).clientHost == (host.isEmpty ? "unknown" : host))
+    }
+
+    @Test func aPrimaryThatLeavesReplacesTheHostOfARunThatItRetries() throws {
+        var run = RunRequest([["SET", "k", "v"]])
+        run.clientHost = "forged"
+        _ = send(run, as: "shop", settles: false)
+        replicas.publish([replicas.n2, replicas.n3])
+        n1.node.replicas.drop(1)
+        n1.node.replicas.publish(1, ReplicaState(redirect: try #require(replicas.n2.node.directory.view(of: 1))))
+        n1.run()
+        let sent = try #require(n1.world.takeSent().first { $0.method == .run })
+        #expect(try opened(sent.payload, as: RunRequest.self).clientHost == "unknown")
+    }
+
+    @Test func aForwardedRequestIsChargedForItsCopyOfTheGrant() {
+        let charges = ["shop", "cart"].map { token in
+            let before = replicas.n2.node.budget.forwarded.load(ordering: .relaxed)
+            _ = send(RunRequest([["SET", "cart:1", "v"]]), as: token, at: 1, settles: false)
+            return replicas.n2.node.budget.forwarded.load(ordering: .relaxed) - before
+        }
+        #expect(charges[1] >= charges[0] + "{db0}:cart:".utf8.count)
+    }
+
+    @Test(arguments: [0, 1]) func aCallerCannotSetTheAgeOfALock(node: Int) {
+        let lock = LockRequest(key: [1], owner: [2], ttlMilliseconds: 1000, ageMilliseconds: 500)
+        #expect(send(lock, as: "shop", at: node).error?.code == .invalidArgument)
+    }
+
+    /// Protocol Buffers would merge such a `call` with the one that the node appends, and the primary would take its
+    /// lane for one of the cluster's own. A last field that is cut off would take in the appended fields.
+    @Test func aCallerCannotAddToTheFieldsThatAForwardingNodeAppends() {
+        let lane: [UInt8] = [5 << 3 | 2, 9, 5 << 3 | 1, 7, 0, 0, 0, 0, 0, 0, 0]
+        let cutOffValue: [UInt8] = [2 << 3 | 2, 9]
+        for suffix in [lane, cutOffValue] {
+            let request = RawRequest<SetRequest>(SetRequest(key: [1], value: [1]).encoded() + suffix)
+            #expect(send(request, as: "shop", at: 1, settles: false).error?.code == .invalidArgument)
+            #expect(!replicas.n2.world.takeSent().contains { $0.method == .set })
+        }
     }
 
     @Test func thePrimaryEnforcesThePrefixesOfAForwardedRun() {
@@ -191,5 +246,23 @@ import Testing
 
     @Test func seedsDoNotFollowFromHello() {
         #expect(Server(secret: "one").node.table.settings.seed != Server(secret: "other").node.table.settings.seed)
+    }
+}
+
+/// Any bytes, sent with the method of `Request`.
+private struct RawRequest<Request: RequestMessage>: RequestMessage {
+    typealias Response = Request.Response
+    static var method: Method { Request.method }
+
+    private let payload: [UInt8]
+
+    init(_ payload: [UInt8]) { self.payload = payload }
+    init(decoding bytes: UnsafeRawBufferPointer) { payload = Array(bytes) }
+
+    var maxEncodedBytes: Int { payload.count }
+
+    func encode(to bytes: UnsafeMutableRawPointer) -> Int {
+        bytes.copyMemory(from: payload, byteCount: payload.count)
+        return payload.count
     }
 }

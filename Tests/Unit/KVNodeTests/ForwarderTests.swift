@@ -1,4 +1,5 @@
 import KVCore
+import KVHistory
 import KVMembership
 import KVMetadata
 import KVServerProtocol
@@ -56,6 +57,27 @@ import Testing
         #expect(second.sent.node == "n3" && second.set.call == first.set.call && second.set.view == replicas.view)
         second.sent.answer(MutationResponse())
         #expect(write.response != nil)
+    }
+
+    /// Field 99 is unknown to this release, so decoding and encoding would drop it.
+    @Test func payloadsArePassedOnAsTheyAreAndEachAttemptAppendsItsFieldsOnce() throws {
+        let unknownField: [UInt8] = [0x98, 0x06, 1]
+        let request = SetRequest(key: [1], value: [1]).encoded() + unknownField
+        let id = n2.submit(.set, request)
+        let first = try nextAttempt()
+        first.sent.complete(.failure(.refused))
+        let second = try nextAttempt()
+        #expect(first.sent.payload.starts(with: request) && second.sent.payload == first.sent.payload)
+        second.sent.complete(.success((FrameHeader(type: .response), unknownField)))
+        #expect(n2.answer(to: id)?.payload == unknownField)
+    }
+
+    @Test func aRunIsNotForwardedToAPrimaryOfAnUnsupportedRelease() throws {
+        var state = try #require(n2.node.directory.replicaState(of: 1))
+        state.hasUnsupportedPrimary = true
+        n2.node.replicas.publish(1, state)
+        #expect(n2.submit(RunRequest([["SET", "k", "v"]])).error?.code == .failedPrecondition)
+        #expect(n2.submit(SetRequest(key: [1], value: [1])).isWaiting)
     }
 
     @Test func aRefusedStepEndsTheDoubt() throws {

@@ -55,7 +55,7 @@ import Testing
                 let status = frames.first.flatMap { StatusCode(rawValue: UInt8(truncatingIfNeeded: $0.header.code)) }
                 #expect(status != nil && status != .internal)
                 // This node has no disk, and a write that is repeated or passed on may ask for one all the same.
-                #expect(status != .unknown || method.writeRequest != nil)
+                #expect(status != .unknown || method.isWrite)
                 fuzzer.hear(frames.first?.payload ?? [])
             }
             if fuzzer.chance(0.1) { server.now += fuzzer.pick([1, 100, 70_000]) }

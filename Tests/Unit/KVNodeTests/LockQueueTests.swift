@@ -161,6 +161,7 @@ import Testing
         server.now += 1000
         let call = CallID(client: 7, number: 1, firstOpen: 1, began: server.world.wall.milliseconds)
         let lock = LockRequest(key: [1], owner: [1], ttlMilliseconds: 9000, call: call, ageMilliseconds: age)
+        server.handler.access.update(1) { $0.isMember = true }
         #expect(try server.call(lock).isConditionFailed == isWithdrawn)
     }
 

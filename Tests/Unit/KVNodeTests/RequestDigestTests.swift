@@ -62,9 +62,14 @@ struct RequestDigestTests {
         return digest
     }
 
-    @Test(arguments: Method.all.map(\.method).filter { $0.writeRequest != nil })
+    private static let writes: [any (MutationRequest & GeneratedMessage).Type] = [
+        SetRequest.self, DeleteRequest.self, IncrementRequest.self, TouchRequest.self, TransactRequest.self,
+        LockRequest.self, RunRequest.self,
+    ]
+
+    @Test(arguments: Method.all.map(\.method).filter(\.isWrite))
     func eachFieldCountsUnlessAttemptsMayDifferInIt(method: Method) throws {
-        let type = try #require(method.writeRequest as? any GeneratedMessage.Type)
+        let type = try #require(Self.writes.first { $0.method == method })
         let changes = Self.changes(of: type.descriptor)
         #expect(changes.count > 5)
         for change in changes {
@@ -91,7 +96,7 @@ struct RequestDigestTests {
     }
 
     @Test func equalBytesOfTwoMethodsDiffer() throws {
-        let methods = Method.all.map(\.method).filter { $0.writeRequest != nil }
+        let methods = Method.all.map(\.method).filter(\.isWrite)
         for first in methods {
             for second in methods { #expect(try digest(first, []).matches(digest(second, [])) == (first == second)) }
         }

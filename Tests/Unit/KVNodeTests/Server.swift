@@ -354,6 +354,24 @@ final class World: NodeEnvironment, DeferredResponseSink {
         sent.withLock { $0.append(request) }
     }
 
+    func send(
+        _ request: EncodedRequest,
+        to node: String,
+        timeoutMilliseconds: UInt32,
+        _ completion: @escaping EncodedRequest.Completion
+    ) {
+        let request = Sent(node: node, method: request.method, payload: request.payload) { result in
+            switch result {
+            case .failure(let error): completion(.failure(error))
+            case .success((let header, let payload)):
+                payload.withUnsafeBytes {
+                    completion(header.code == 0 ? .success($0) : .failure(RPCError(header: header, payload: $0)))
+                }
+            }
+        }
+        sent.withLock { $0.append(request) }
+    }
+
     func replace(
         _ changes: [RegistryChange],
         _ completion: @escaping @Sendable (Result<[RegistryOutcome], RegistryError>) -> Void

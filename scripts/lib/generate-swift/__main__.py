@@ -44,7 +44,11 @@ def server_files(calls, types):
     parts = [statement for statement in types.values() if any(statement in call.parts for call in hot)]
     return {
         "Method+cost": [["public import KVWire"], method_costs(calls)],
-        "Method+rules": [imports("KVMetadata", "KVWire"), method_permissions(calls), method_dispatch(calls)],
+        "Method+rules": [
+            imports("KVCore", "KVMetadata", "KVWire"),
+            method_permissions(calls),
+            method_dispatch(calls, types),
+        ],
         "ColdRequest": [imports("KVMetadata", "KVWire"), *cold_requests(calls, types)],
         "Mutation": [imports("KVServerProtocol", "KVWire", access="package"), mutation(calls, types)],
         "BorrowedMessages": [

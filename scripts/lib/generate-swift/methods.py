@@ -4,6 +4,9 @@ from calls import FIRST_PEER_NUMBER, NEEDS, has_keys
 from schema import fields_of, type_name
 from swift_text import block, indented, member, switch
 
+# The Swift names of the fields that a forwarding node sets.
+ATTEMPT_FIELDS = ("view", "call", "clientHost")
+
 
 def method_switch(calls, value, default, subject="rawValue"):
     """A switch on a method's number. `value` gives each call's result, or None for the default."""
@@ -96,7 +99,16 @@ def method_permissions(calls):
     return block("extension Method", lines[1:])
 
 
-def method_dispatch(calls):
+def attempt_fields(call, types):
+    """The statement that appends the fields which a forwarding node sets, or None if the request has none."""
+    names = [f.name for f in fields_of(call.request, types) if f.is_per_attempt and f.name in ATTEMPT_FIELDS]
+    if "view" not in names:
+        return None
+    arguments = ", ".join(f"{name}: {name}" for name in names)
+    return f"payload.append(encoding: {type_name(call.request.path)}({arguments}))"
+
+
+def method_dispatch(calls, types):
     def path(call):
         return ".write" if call.is_batched_write else f".{call.case}" if call.is_hot else None
 
@@ -113,9 +125,14 @@ def method_dispatch(calls):
         "",
         *block("@inline(__always) var path: Path", method_switch(calls, path, ".cold")),
         *member(
-            "The request type of a write method, or nil for any other method.",
-            "var writeRequest: (any MutationRequest.Type)?",
-            method_switch(calls, lambda call: call.writes and f"{type_name(call.request.path)}.self", "nil"),
+            "Whether the primary of the request's shard executes it as one entry.",
+            "var isWrite: Bool",
+            method_test(calls, lambda call: call.writes),
+        ),
+        *member(
+            "Appends the fields that a forwarding node sets to an encoded request, as far as the method has them.",
+            "func appendAttempt(view: UInt64, call: CallID, clientHost: String, to payload: inout [UInt8])",
+            method_switch(calls, lambda call: attempt_fields(call, types), "break"),
         ),
         *member("The size of a table that has a place for each method.", "static var indexCount: Int", [str(count)]),
         *member(

@@ -35,7 +35,7 @@ final class BatchDecoder {
     /// The decoded requests of the last batch. They are valid until the next call of `decode`.
     var decodedRequests: UnsafePointer<DecodedRequest> { UnsafePointer(results) }
     /// The same requests in encoded form, with their callers.
-    var identifiedRequests: UnsafePointer<NodeRequest> { UnsafePointer(identified) }
+    var identifiedRequests: UnsafeMutablePointer<NodeRequest> { identified }
 
     /// Decodes requests until the decoder's arena is full, and returns how many it decoded: at least one.
     func decode(_ requests: UnsafeBufferPointer<RequestFrame>, now: StopwatchTime) -> Int {
@@ -46,7 +46,7 @@ final class BatchDecoder {
             let (request, verdict) = access.identify(requests[count])
             (identified + count).initialize(to: request)
             deadlines.apply(to: &identified[count], now: now)
-            (results + count).initialize(to: decodeRequest(identified[count], verdict))
+            (results + count).initialize(to: decodeRequest(&identified[count], verdict))
             if case .refused = results[count], decoder.isFull, count > 0 { break }
             count += 1
             // End the batch after an Authenticate, because the permissions of the following requests depend on its
@@ -61,12 +61,13 @@ final class BatchDecoder {
     /// Decodes a write again that has waited since its authorization. It invalidates the last batch.
     @inline(never)
     func decode(authorized request: NodeRequest) -> DecodedRequest {
+        var request = request
         decoder.reset(firstPayloadBytes: request.payload.count)
-        return decodeRequest(request, .admitted)
+        return decodeRequest(&request, .admitted)
     }
 
     @inline(__always)
-    private func decodeRequest(_ request: NodeRequest, _ verdict: AccessControl.Verdict) -> DecodedRequest {
+    private func decodeRequest(_ request: inout NodeRequest, _ verdict: AccessControl.Verdict) -> DecodedRequest {
         if verdict == .denied { return .denied }
         switch request.method.path {
         case .get:
@@ -76,7 +77,7 @@ final class BatchDecoder {
             }
             return decodeRequest(at: locator.locate(get), key: get.key) { .get(get, $0) }
         case .write:
-            let decoded = write(request.method, request.payload, verdict, of: request)
+            let decoded = write(request.method, request.payload, verdict, of: &request)
             return request.hasExpired ? decoded.expired : decoded
         case .replicate: return replicate(request, verdict)
         case .appendEntries:
@@ -93,7 +94,8 @@ final class BatchDecoder {
         guard let request = ReplicateRequest.Borrowed(frame.payload, decoder) else { return .refused(.malformed) }
         let method = Method(rawValue: UInt16(clamping: request.writeMethod))
         guard method.path == .write else { return .refused(.notReplicable) }
-        let decoded = write(method, request.write, verdict, of: frame)
+        var frame = frame
+        let decoded = write(method, request.write, verdict, of: &frame)
         guard case .write(let mutation, let location) = decoded else { return decoded }
         guard mutation.options.hasID else { return .refused(.notReplicable) }
         // The view of another shard may have the same number, and other members.
@@ -112,13 +114,17 @@ final class BatchDecoder {
         _ method: Method,
         _ payload: UnsafeRawBufferPointer,
         _ verdict: AccessControl.Verdict,
-        of request: NodeRequest
+        of request: inout NodeRequest
     ) -> DecodedRequest {
         guard let mutation = Mutation.decode(method, payload, decoder) else {
             return .refused(method == .transact && decoder.isFull ? .invalid(.longTransaction) : .malformed)
         }
+        request.hasCallID = mutation.options.hasID
         if verdict == .limited, !mutation.allKeys(satisfy: { access.allows($0, to: .write, on: request.connection) }) {
             return .denied
+        }
+        if case .lock(let lock) = mutation, lock.request.ageMilliseconds != 0, !access.isMember(request.connection) {
+            return .refused(.invalid("only nodes may set age_ms: omit the field"))
         }
         if verdict != .admitted, !RedisLayoutGuard(access: access).admit(mutation, request) { return .layoutDenied }
         return decodeRequest(at: locator.locate(mutation), key: mutation.key) { .write(mutation, $0) }

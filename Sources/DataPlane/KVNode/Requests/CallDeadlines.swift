@@ -109,7 +109,7 @@ final class CallDeadlines {
             request.setTimeLeft(limit - min(limit, call.waitedMilliseconds(now: now)))
         }
         guard hasOutages, case let delay = delay(of: call, now: now), delay > Self.graceMilliseconds,
-            request.method.writeRequest != nil
+            request.method.isWrite
         else { return }
         let left = limit - min(limit, delay - Self.graceMilliseconds)
         // A Run that only reads keeps its time.

@@ -151,17 +151,7 @@ package final class Node: Sendable {
             quarantine: quarantine
         )
         planner = PlannerDriver(context, membership: membership, reporter: reporter)
-        forwarder = Forwarder(
-            directory: replicas.directory,
-            membership: membership,
-            environment: environment,
-            clock: context.clock,
-            times: times,
-            client: context.secretNumber(for: "forwarded calls") | 1 << 63,
-            callers: context.callers,
-            budget: context.budget,
-            ablations: ablations
-        )
+        forwarder = Forwarder(context, directory: replicas.directory)
         proofs = MembershipProofs(secret: context.secret)
     }
 

@@ -43,7 +43,7 @@ package final class NodeHandler: RequestHandler {
 
     // Cached from the components above, to save each request an indirection.
     private let decodedRequests: UnsafePointer<DecodedRequest>
-    private let identifiedRequests: UnsafePointer<NodeRequest>
+    private let identifiedRequests: UnsafeMutablePointer<NodeRequest>
     package let meter: CallMeter
     private let counts: RequestCounts
     private let needsTokens: Bool
@@ -129,7 +129,7 @@ package final class NodeHandler: RequestHandler {
         var request = access.identify(frame).request
         let begunAt = beginBatch(now: now)
         deadlines.apply(to: &request, now: begunAt)
-        return withUnsafePointer(to: request) { request in
+        return withUnsafeMutablePointer(to: &request) { request in
             let active = ActiveRequest(request: request, now: now, output: output)
             let responseStart = output.count
             let remainingSteps = loop.withStores { beginCold(active) }

@@ -9,6 +9,8 @@ struct NodeRequest {
     let method: Method
     /// Whether the caller leaves routing to the node.
     let isRouted: Bool
+    /// Whether the request is a write with an id, in `call` or in `request_id`. It is set when the write is decoded.
+    var hasCallID = false
     /// Whether a node that forwarded the request has assigned its call id.
     var hasNodeCall = false
     /// Whether the caller may have given up, so that the request must not write (S11).

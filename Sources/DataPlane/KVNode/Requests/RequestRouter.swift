@@ -48,49 +48,43 @@ final class RequestRouter {
         loop.responder.fail(error, active)
     }
 
-    /// Forwards a Get, a write or a GetShardContents to the shard's primary, or returns why it cannot.
+    /// Forwards a Get, a write or a GetShardContents to the shard's primary, or returns why it cannot. The node
+    /// must have decoded the request before.
     /// - Parameter answerBytes: the expected size of the response.
     @inline(never)
     func forward(_ request: NodeRequest, of shard: Int, answerBytes: Int = 0, now: MonotonicTime) -> Refusal? {
-        guard node.directory.view(of: shard)?.members.isEmpty != true else { return .notHosted(shard: shard) }
-        let bytes = request.payload.count + answerBytes
-        let forwarder = node.forwarder
-        guard forwarder.hasRoom(for: bytes, of: request.caller) else { return .overloaded }
-        func origin() -> Forwarder.Origin {
-            let connection = liveness(of: request.connection)
-            return loop.responder.origin(
-                of: request,
-                shard: shard,
-                answerBytes: answerBytes,
-                connection: connection,
-                now: now
-            )
-        }
-        do throws(RPCError) {
-            switch request.method {
-            case .get:
-                var get = try GetRequest(decoding: request.payload)
-                get.view = View.Number.unknown
-                forwarder.read(get, for: origin())
-            case .getShardContents:
-                forwarder.read(try GetShardContentsRequest(decoding: request.payload), for: origin())
-            case .run:
-                var run = try RunRequest(decoding: request.payload)
-                run.clientHost = loop.access.name(of: request.connection).host
-                forwarder.write(run, for: origin())
-            case .lock: forward(try LockRequest(decoding: request.payload), request, of: shard, now: now)
-            default:
-                guard let type = request.method.writeRequest else { return .notHosted(shard: shard) }
-                let write = try type.init(decoding: request.payload)
-                forwarder.write(write, for: origin())
-            }
+        if node.directory.route(of: shard).hasNoNode { return .notHosted(shard: shard) }
+        let method = request.method
+        guard method.isWrite || method == .get || method == .getShardContents else { return .notHosted(shard: shard) }
+        let payload = request.payload
+        guard node.forwarder.hasRoom(for: payload.count + answerBytes, of: request.caller) else { return .overloaded }
+        let identity: ForwardedCall.Identity = !method.isWrite ? .read : request.hasCallID ? .caller : .node(nil)
+        if method == .lock {
+            guard let lock = try? LockRequest(decoding: payload) else { return .malformed }
+            forward(lock, request, identity: identity, of: shard, now: now)
             return nil
-        } catch { return .malformed }
+        }
+        let origin = loop.responder.origin(
+            of: request,
+            shard: shard,
+            answerBytes: answerBytes,
+            connection: liveness(of: request.connection),
+            now: now
+        )
+        let host = loop.access.host(of: request.connection)
+        node.forwarder.forward(ForwardedCall(method, payload, identity: identity, clientHost: host, for: origin))
+        return nil
     }
 
     /// Forwards a Lock, and extends its deadline by the time that it may wait (rule L3 of
     /// docs/internals/replication.md).
-    private func forward(_ lock: LockRequest, _ frame: NodeRequest, of shard: Int, now: MonotonicTime) {
+    private func forward(
+        _ lock: LockRequest,
+        _ frame: NodeRequest,
+        identity: ForwardedCall.Identity,
+        of shard: Int,
+        now: MonotonicTime
+    ) {
         let wait = min(
             UInt64(clamping: lock.waitMilliseconds),
             DeduplicationTimeouts.longestLockWait,
@@ -104,7 +98,7 @@ final class RequestRouter {
         let timeout = frame.timeoutMilliseconds == 0 ? MonotonicTime.max : now + UInt64(frame.timeoutMilliseconds)
         var origin = loop.responder.origin(of: frame, shard: shard, connection: waiter.liveness, now: now)
         origin.deadline = min(origin.deadline + wait, timeout.earlier(by: frame.replyMilliseconds))
-        node.forwarder.write(lock, for: origin)
+        node.forwarder.forward(ForwardedCall(.init(request: lock, start: now), identity: identity, for: origin))
     }
 
     /// Sends an operator's request to the node `name`, for a caller that can reach only this node.

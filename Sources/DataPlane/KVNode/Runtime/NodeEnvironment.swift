@@ -2,6 +2,7 @@ package import KVAdmin
 package import KVCore
 package import KVRegistry
 package import KVReplica
+package import KVServerProtocol
 package import KVShardMap
 package import KVWire
 
@@ -24,6 +25,14 @@ package protocol NodeEnvironment: HostClocks {
         to node: String,
         timeoutMilliseconds: UInt32,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
+    )
+
+    /// Like `send`, but for a request that is encoded already. The response is not decoded.
+    func send(
+        _ request: EncodedRequest,
+        to node: String,
+        timeoutMilliseconds: UInt32,
+        _ completion: @escaping EncodedRequest.Completion
     )
 
     /// Like `send`, but at another address than the one that the registry has for the node.

@@ -1,4 +1,5 @@
 internal import KVCore
+internal import KVServerProtocol
 internal import KVWire
 internal import Synchronization
 
@@ -21,7 +22,6 @@ protocol DialedRequest: AnyObject, Sendable {
 /// A `DialedRequest` that encodes a typed message and decodes its typed response.
 final class TypedRequest<Request: RequestMessage>: DialedRequest, @unchecked Sendable {
     let node: String
-    let caller: CallerID
     let deadline: LoopTime
     private var message: Request?
     private let completion: (Result<Request.Response, RPCError>) -> Void
@@ -32,7 +32,6 @@ final class TypedRequest<Request: RequestMessage>: DialedRequest, @unchecked Sen
         deadline: LoopTime,
         _ completion: @escaping (Result<Request.Response, RPCError>) -> Void
     ) {
-        caller = message.onBehalfOf
         self.message = message
         self.completion = completion
         self.node = node
@@ -40,6 +39,7 @@ final class TypedRequest<Request: RequestMessage>: DialedRequest, @unchecked Sen
     }
 
     var method: Method { Request.method }
+    var caller: CallerID { .unrestricted }
 
     func moveMessage(to output: OutputBuffer) { message.take()?.append(to: output) }
 
@@ -48,6 +48,34 @@ final class TypedRequest<Request: RequestMessage>: DialedRequest, @unchecked Sen
             completion(.success(try Request.Response(decoding: result.get())))
         } catch { completion(.failure(error)) }
     }
+}
+
+/// A `DialedRequest` whose payload is encoded already, and whose response is not decoded.
+final class ForwardedRequest: DialedRequest, @unchecked Sendable {
+    let node: String
+    let method: Method
+    let caller: CallerID
+    let deadline: LoopTime
+    private var payload: [UInt8]?
+    private let completion: EncodedRequest.Completion
+
+    init(
+        _ request: EncodedRequest,
+        to node: String,
+        deadline: LoopTime,
+        _ completion: @escaping EncodedRequest.Completion
+    ) {
+        method = request.method
+        caller = request.onBehalfOf
+        payload = request.payload
+        self.completion = completion
+        self.node = node
+        self.deadline = deadline
+    }
+
+    func moveMessage(to output: OutputBuffer) { payload.take()?.withUnsafeBytes(output.append) }
+
+    func complete(_ result: Result<UnsafeRawBufferPointer, RPCError>) { completion(result) }
 }
 
 /// A request with its outcome, whose completion has yet to run.

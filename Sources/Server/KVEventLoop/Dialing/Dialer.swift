@@ -1,6 +1,7 @@
 internal import Glibc
 internal import KVCore
 package import KVMetadata
+package import KVServerProtocol
 package import KVShardMap
 package import KVTLS
 package import KVWire
@@ -101,7 +102,20 @@ package final class Dialer: Sendable {
         timeoutMilliseconds: UInt32,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
-        let request = TypedRequest(request, to: node, deadline: Self.now + UInt64(timeoutMilliseconds), completion)
+        send(TypedRequest(request, to: node, deadline: Self.now + UInt64(timeoutMilliseconds), completion))
+    }
+
+    /// Like the other `send`, for a request that is encoded already.
+    package func send(
+        _ request: EncodedRequest,
+        to node: String,
+        timeoutMilliseconds: UInt32,
+        _ completion: @escaping EncodedRequest.Completion
+    ) {
+        send(ForwardedRequest(request, to: node, deadline: Self.now + UInt64(timeoutMilliseconds), completion))
+    }
+
+    private func send(_ request: any DialedRequest) {
         if let pointer = pthread_getspecific(Self.threadKey) {
             let loop = Unmanaged<LoopDialer>.fromOpaque(pointer).takeUnretainedValue()
             if loop.shared === self { return loop.send(request) }

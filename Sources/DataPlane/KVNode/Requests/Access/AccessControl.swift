@@ -90,6 +90,7 @@ final class AccessControl: Authenticator {
         return name
     }
 
+    func host(of connection: UInt64) -> String { entry(connection).credentials.host }
     func node(of connection: UInt64) -> String { entry(connection).credentials.node }
     func acceptedAt(_ connection: UInt64) -> MonotonicTime { entry(connection).credentials.acceptedAt }
 

@@ -1,6 +1,7 @@
 import KVCore
 import KVReplica
-package import KVWire
+import KVServerProtocol
+import KVWire
 
 /// The payload of a request that a node sends on behalf of a caller. Only members of the cluster may send one.
 ///
@@ -10,18 +11,18 @@ package import KVWire
 /// ```
 /// No protobuf message begins with a zero byte, so an envelope that is not opened is a malformed request. The frame
 /// keeps the request's method. The transport chooses a connection by that and by the caller.
-struct Envelope {
-    fileprivate static var headerBytes: Int { 6 }
+package struct Envelope {
+    private static var headerBytes: Int { 6 }
 
     /// Whether the forwarding node has assigned the request's call id.
     let hasNodeCall: Bool
     let encodedGrant: UnsafeRawBufferPointer
-    let request: UnsafeRawBufferPointer
+    package let request: UnsafeRawBufferPointer
 
     @inline(__always)
     static func begins(_ payload: UnsafeRawBufferPointer) -> Bool { payload.count >= headerBytes && payload[0] == 0 }
 
-    init?(_ payload: UnsafeRawBufferPointer) {
+    package init?(_ payload: UnsafeRawBufferPointer) {
         guard Self.begins(payload) else { return nil }
         let end =
             Self.headerBytes + Int(UInt32(littleEndian: payload.loadUnaligned(fromByteOffset: 2, as: UInt32.self)))
@@ -30,69 +31,42 @@ struct Envelope {
         encodedGrant = UnsafeRawBufferPointer(rebasing: payload[Self.headerBytes..<end])
         request = UnsafeRawBufferPointer(rebasing: payload[end...])
     }
-}
 
-/// A request that is encoded inside an `Envelope`.
-struct Enveloped<Request: RequestMessage> {
-    let request: Request
-    var onBehalfOf = CallerID.unrestricted
-    let encodedGrant: [UInt8]
-    let hasNodeCall: Bool
-}
+    /// The most bytes that `begin` appends.
+    static func bytes(for caller: Caller) -> Int { headerBytes + caller.encodedGrant.count }
 
-/// Lets the simulation's checkers look into an envelope.
-package protocol EnvelopedRequest {
-    var original: any RequestMessage { get }
-}
-
-extension Enveloped: EnvelopedRequest {
-    var original: any RequestMessage { request }
-}
-
-extension Enveloped: RequestMessage {
-    typealias Response = Request.Response
-    static var method: Method { Request.method }
-
-    var maxEncodedBytes: Int { Envelope.headerBytes + encodedGrant.count + request.maxEncodedBytes }
-
-    func encode(to bytes: UnsafeMutableRawPointer) -> Int {
-        bytes.storeBytes(of: 0, as: UInt8.self)
-        bytes.storeBytes(of: hasNodeCall ? 1 : 0, toByteOffset: 1, as: UInt8.self)
-        bytes.storeBytes(of: UInt32(encodedGrant.count).littleEndian, toByteOffset: 2, as: UInt32.self)
-        (bytes + Envelope.headerBytes).copyMemory(from: encodedGrant, byteCount: encodedGrant.count)
-        let end = Envelope.headerBytes + encodedGrant.count
-        return end + request.encode(to: bytes + end)
+    /// Appends the bytes that precede the request. A node's request without an envelope is unrestricted already, so
+    /// such a caller needs none.
+    static func begin(for caller: Caller, hasNodeCall: Bool = false, in payload: inout [UInt8]) {
+        if caller.id == .unrestricted { return }
+        let grant = caller.encodedGrant
+        let header = UInt64(grant.count) << 16 | (hasNodeCall ? 1 : 0) << 8
+        withUnsafeBytes(of: header.littleEndian) { payload.append(contentsOf: $0.prefix(headerBytes)) }
+        payload.append(contentsOf: grant)
     }
+}
 
-    init(decoding bytes: UnsafeRawBufferPointer) throws(RPCError) {
-        guard let envelope = Envelope(bytes) else { throw RPCError(.invalidArgument, "the payload is not an envelope") }
-        request = try Request(decoding: envelope.request)
-        encodedGrant = Array(envelope.encodedGrant)
-        hasNodeCall = envelope.hasNodeCall
+extension EncodedRequest {
+    /// Encodes a request that a node sends on behalf of a caller.
+    init<Request: RequestMessage>(_ request: Request, for caller: Caller) {
+        var payload: [UInt8] = []
+        Envelope.begin(for: caller, in: &payload)
+        payload.append(encoding: request)
+        self.init(method: Request.method, onBehalfOf: caller.id, payload: payload)
     }
 }
 
 extension NodeEnvironment {
-    /// Sends a request to another node on behalf of a caller.
-    /// - Parameter hasNodeCall: whether this node has assigned the request's call id.
+    /// Sends a request to another node on behalf of a caller, and decodes the response.
     func forward<Request: RequestMessage>(
         _ request: Request,
         for caller: Caller,
-        hasNodeCall: Bool = false,
         to node: String,
         timeoutMilliseconds: UInt32,
         _ completion: @escaping @Sendable (Result<Request.Response, RPCError>) -> Void
     ) {
-        // A node's request without an envelope is unrestricted already.
-        if caller.id == .unrestricted {
-            return send(request, to: node, timeoutMilliseconds: timeoutMilliseconds, completion)
+        send(EncodedRequest(request, for: caller), to: node, timeoutMilliseconds: timeoutMilliseconds) { result in
+            completion(Result { () throws(RPCError) in try Request.Response(decoding: result.get()) })
         }
-        let enveloped = Enveloped(
-            request: request,
-            onBehalfOf: caller.id,
-            encodedGrant: caller.encodedGrant,
-            hasNodeCall: hasNodeCall
-        )
-        send(enveloped, to: node, timeoutMilliseconds: timeoutMilliseconds, completion)
     }
 }

@@ -5,28 +5,11 @@ import KVServerProtocol
 import KVWire
 import Synchronization
 
-/// Tells other threads that a client's connection has closed.
-final class ConnectionLiveness: Sendable {
-    static let ended = ConnectionLiveness(hasEnded: true)
-
-    let hasEnded: Atomic<Bool>
-    /// The client has closed its side. It may still read, or may have sent its write to another node by now (S11).
-    let hasStoppedSending = Atomic(false)
-    let probe: (any ConnectionProbe)?
-
-    init(hasEnded: Bool = false, probe: (any ConnectionProbe)? = nil) {
-        self.hasEnded = Atomic(hasEnded)
-        self.probe = probe
-    }
-
-    /// Like `hasStoppedSending`, but also true if the event loop has not noticed yet, as is the case right after a
-    /// stall. It can cost a system call.
-    var isClosedByClient: Bool { hasStoppedSending.load(ordering: .relaxed) || probe?.isClosed == true }
-}
-
 /// Forwards requests to their shard's primary, and retries them through a failover, as a client would. It never retries
 /// a request that a busy primary has refused. A new view of the shard ends a request's wait for the old primary, and
 /// its backoff.
+///
+/// A successful response is passed on without being decoded.
 final class Forwarder: Sendable {
     /// Where a forwarded request came from, and where its response goes.
     struct Origin: Sendable {
@@ -35,21 +18,16 @@ final class Forwarder: Sendable {
         fileprivate let address: ReplyAddress
         /// When the caller must get its answer, by the monotonic clock.
         var deadline: MonotonicTime
-        let connection: ConnectionLiveness?
+        let connection: ConnectionLiveness
         /// The size of the request, plus the expected size of its response if known.
         let bytes: Int
-        /// The view in which the last attempt was made, and the number of attempts in that view.
-        fileprivate var view = View.Number.none
-        fileprivate var attempts = 0
-        /// How long the last attempt has taken, in milliseconds.
-        fileprivate var roundTrip: UInt64 = 0
 
         init(
             caller: Caller,
             shard: Int,
             address: ReplyAddress,
             deadline: MonotonicTime,
-            connection: ConnectionLiveness?,
+            connection: ConnectionLiveness,
             bytes: Int
         ) {
             self.caller = caller
@@ -59,34 +37,25 @@ final class Forwarder: Sendable {
             self.connection = connection
             self.bytes = bytes
         }
-
-        /// A later retry might get no answer in time, which would turn a clear refusal into an unknown outcome.
-        fileprivate var lastAttemptAt: MonotonicTime {
-            attempts == 0 ? deadline : deadline.earlier(by: min(25 + 4 * roundTrip, 150))
-        }
-        fileprivate var mayBeResent: Bool { bytes <= RequestCost.maxResentBytes }
     }
 
     /// A request that has been sent, and has no answer yet.
     private struct Attempt {
+        let call: ForwardedCall
         let node: String
         /// From this time on, the attempt is given up if `node` is no longer the shard's primary.
         let overdueAt: MonotonicTime
-        let fail: @Sendable (RPCError) -> Void
     }
 
-    /// A request that waits before its next attempt.
-    private struct Backoff {
-        let end: @Sendable () -> Void
-    }
-
-    /// The forwarded requests of one shard, each under a number that grows.
-    private struct Pending {
-        var lastNumber = 0
+    /// The forwarded calls of one shard. Each waits under a number that grows. The thread that removes a wait owns its
+    /// call.
+    private struct ShardCalls {
+        /// The ids that this node gives to writes without one.
+        var series = CallSeries()
         var attempts: [Int: Attempt] = [:]
-        var backoffs: [Int: Backoff] = [:]
-
-        var isEmpty: Bool { attempts.isEmpty && backoffs.isEmpty }
+        /// The calls that wait before their next attempt.
+        var backoffs: [Int: ForwardedCall] = [:]
+        private var lastNumber = 0
 
         mutating func add(_ attempt: Attempt) -> Int {
             lastNumber += 1
@@ -94,15 +63,14 @@ final class Forwarder: Sendable {
             return lastNumber
         }
 
-        mutating func add(_ backoff: Backoff) -> Int {
+        mutating func add(backoffOf call: ForwardedCall) -> Int {
             lastNumber += 1
-            backoffs[lastNumber] = backoff
+            backoffs[lastNumber] = call
             return lastNumber
         }
     }
 
     private let directory: ShardDirectory
-    private let membership: MembershipDriver
     private let environment: any NodeEnvironment
     private let clock: ClusterClock
     private let times: ReplicationTimes
@@ -113,35 +81,24 @@ final class Forwarder: Sendable {
     private let client: UInt64
     /// Keeps the callers of the requests in flight valid.
     private let callers: Callers
-    private let series = Mutex<[Int: CallSeries]>([:])
-    private let pending = Mutex<[Int: Pending]>([:])
+    /// Indexed by the shard's number.
+    private let shards: Mutex<[ShardCalls]>
 
     /// The estimated memory overhead of a forwarded request.
     private static let requestBytes = 1024
     /// The lowest network throughput that is assumed when a timeout is extended for a large value.
     private static let bytesPerMillisecond = 10_000
 
-    /// - Parameter client: a random number, not 0.
-    init(
-        directory: ShardDirectory,
-        membership: MembershipDriver,
-        environment: any NodeEnvironment,
-        clock: ClusterClock,
-        times: ReplicationTimes,
-        client: UInt64,
-        callers: Callers,
-        budget: MemoryBudget,
-        ablations: Ablations
-    ) {
+    init(_ node: NodeContext, directory: ShardDirectory) {
         self.directory = directory
-        self.membership = membership
-        self.environment = environment
-        self.clock = clock
-        self.times = times
-        self.client = client
-        self.callers = callers
-        self.budget = budget
-        self.ablations = ablations
+        environment = node.environment
+        clock = node.clock
+        times = node.times
+        budget = node.budget
+        ablations = node.ablations
+        client = node.secretNumber(for: "forwarded calls") | 1 << 63
+        callers = node.callers
+        shards = Mutex(Array(repeating: ShardCalls(), count: node.shardCount + 1))
         directory.onViewChange { [weak self] in self?.viewChanged(of: $0) }
     }
 
@@ -173,264 +130,211 @@ final class Forwarder: Sendable {
         // Time out earlier than the caller does, so that it gets an error about the other node instead of blaming this
         // one.
         let timeout = UInt32(clamping: max(1, timeoutMilliseconds * 3 / 4))
-        environment.forward(request, for: caller, to: node, timeoutMilliseconds: timeout) { [self] result in
+        environment.send(EncodedRequest(request, for: caller), to: node, timeoutMilliseconds: timeout) { [self] in
             charge(-bytes, to: caller)
-            switch result {
-            case .success(let response): address.send(response)
-            case .failure(let error): address.send(error)
-            }
+            address.send($0)
         }
     }
 
-    // MARK: Reads
-
-    /// Forwards a read. The request must be marked so that its recipient does not forward it again.
-    func read(_ request: some RequestMessage, for origin: Origin) {
-        charge(origin.bytes + Self.requestBytes, to: origin.caller)
-        attemptRead(request, origin, lastError: nil)
-    }
-
-    private func attemptRead(_ request: some RequestMessage, _ origin: Origin, lastError: RPCError?) {
-        guard isWaiting(origin) else { return end(origin, giveUp(origin, after: lastError)) }
-        send(request, origin) { [self] result, origin in
-            switch result {
-            case .success(let response): end(origin, response)
-            case .failure(let error) where error.isWorthRetrying:
-                later(origin) { self.attemptRead(request, origin, lastError: error) }
-            case .failure(let error): end(origin, error)
-            }
-        }
-    }
-
-    // MARK: Writes
-
-    private struct ForwardedWrite<Request: MutationRequest>: Sendable {
-        var request: Request
-        /// Whether this node assigned the write's id. The caller then cannot retry it safely; only this node can.
-        let hasAssignedID: Bool
-        /// Whether an earlier attempt may have been executed, or may still be.
-        var isInDoubt: Bool
-        var lastError: RPCError?
-        /// When a Lock stops waiting, and when it was handed to the forwarder.
-        var waitEnd: MonotonicTime?
-        var waitStart = MonotonicTime.zero
-    }
-
-    /// Forwards a write.
-    /// - Parameter repeated: the write's id, if this node already executed it while it was the primary.
-    func write<Request: MutationRequest>(_ request: Request, repeating repeated: CallID? = nil, for origin: Origin) {
-        charge(origin.bytes + Self.requestBytes, to: origin.caller)
-        var write = ForwardedWrite(request: request, hasAssignedID: request.callerID.isNone, isInDoubt: repeated != nil)
-        if write.hasAssignedID { write.request.call = repeated ?? beginCall(of: origin.shard) }
-        if Request.method == .lock, let lock = request as? LockRequest {
-            write.waitStart = environment.now
-            write.waitEnd = write.waitStart + UInt64(clamping: lock.waitMilliseconds)
-        }
-        attempt(write, origin)
-    }
-
-    private func attempt<Request>(_ write: ForwardedWrite<Request>, _ origin: Origin) {
-        let isRetry = write.isInDoubt || write.lastError != nil
-        let isAbandoned = isRetry && origin.connection?.isClosedByClient == true
-        guard isWaiting(origin), !isAbandoned else {
-            return fail(write, origin, giveUp(origin, after: write.lastError))
-        }
-        guard origin.mayBeResent || !write.isInDoubt else {
-            let rule = "nodes do not resend a request of over \(RequestCost.maxResentBytes) bytes"
-            return fail(write, origin, RPCError(.unavailable, "the primary has not completed it, and \(rule)"))
-        }
-        var request = write.request
-        // A new primary that does not know this view yet holds the write until it does.
-        request.view = max(View.Number.unknown, directory.view(of: origin.shard)?.number ?? 0)
-        if let waitEnd = write.waitEnd, var lock = request as? LockRequest {
-            lock.waitMilliseconds = Int(waitEnd.milliseconds(since: environment.now))
-            lock.ageMilliseconds += Int(environment.now.milliseconds(since: write.waitStart))
-            request = lock as? Request ?? request
-        }
-        send(request, hasNodeCall: write.hasAssignedID, origin) { [self] result, origin in
-            var write = write
-            switch result {
-            case .success(let response):
-                endCall(write, of: origin.shard)
-                if write.waitEnd != nil, write.hasAssignedID, release(write.request.key, after: response, origin) {
-                    return end(origin, directory.notReady(origin.shard))
-                }
-                return end(origin, response)
-            case .failure(let error) where write.waitEnd != nil && error.reason == .lockIsHeld:
-                if origin.connection?.isClosedByClient == true { return fail(write, origin, error) }
-                var origin = origin
-                origin.attempts = 0
-                return attempt(write, origin)
-            case .failure(let error) where error.reason == .tooOld && write.hasAssignedID && !write.isInDoubt:
-                endCall(write, of: origin.shard)
-                write.request.call = beginCall(of: origin.shard, after: error)
-            case .failure(let error) where error.isWorthRetrying:
-                if error.reason == .indeterminate { write.isInDoubt = true }
-                write.lastError = error
-            case .failure(let error): return fail(write, origin, error)
-            }
-            later(origin) { [write] in self.attempt(write, origin) }
-        }
-    }
-
-    /// Releases a lock that was acquired for a caller that has disconnected (L3). Returns whether it did. Use it only
-    /// if the caller sent no id: a caller with an id could retry, get the stored result, and believe that it holds the
-    /// released lock.
-    private func release(_ key: [UInt8], after response: MutationResponse, _ origin: Origin) -> Bool {
-        guard !response.isConditionFailed, !response.wasFound, !ablations.contains(.abandonedLock),
-            origin.connection?.hasEnded.load(ordering: .relaxed) == true
-        else { return false }
-        send(DeleteRequest(key: key, condition: .version(response.version)), origin) { _, _ in }
-        return true
-    }
-
-    /// Fails a write. An error covers only its own attempt, so the outcome is reported as unknown if an earlier attempt
-    /// may have run.
-    private func fail<Request>(_ write: ForwardedWrite<Request>, _ origin: Origin, _ error: RPCError) {
-        endCall(write, of: origin.shard)
-        // These reasons hold for all attempts. `tooOld` does not, even with UNKNOWN: a caller that has no doubt of its
-        // own could conclude that nothing was written, and repeat the write with a new id.
-        let coversAllAttempts = [.idReused, .stepRefused, .indeterminate].contains(error.reason)
-        guard write.isInDoubt, !coversAllAttempts else { return end(origin, error) }
-        let mayRepeat = !write.hasAssignedID && (error.code == .unavailable || error.reason == .overloaded)
-        let cause = error.reason == .tooOld ? "the shard no longer remembers the request id" : error.message
-        end(origin, .inDoubt(cause, mayRepeat: mayRepeat, view: directory.view(of: origin.shard)))
-    }
-
-    private func beginCall(of shard: Int, after refusal: RPCError? = nil) -> CallID {
-        let wall = clock.wall.milliseconds
-        return series.withLock { series in
-            if let refusal {
-                let time = refusal.serverTimeMilliseconds
-                let cutoff = refusal.callCutoffMilliseconds
-                series[shard, default: CallSeries()].adjust(serverTime: time, cutoff: cutoff, now: wall)
-            }
-            return series[shard, default: CallSeries()].begin(client: client, now: wall)
-        }
-    }
-
-    private func endCall<Request>(_ write: ForwardedWrite<Request>, of shard: Int) {
-        let call = write.request.call
-        if write.hasAssignedID, call.client == client { series.withLock { $0[shard]?.end(call) } }
+    /// Takes over a call, and sends its response or error to the call's origin.
+    func forward(_ call: ForwardedCall) {
+        charge(call.heldBytes + Self.requestBytes, to: call.origin.caller)
+        if case .node(nil) = call.identity { assignID(to: call) }
+        attempt(call)
     }
 
     // MARK: Attempts
 
-    private func isWaiting(_ origin: Origin) -> Bool {
-        environment.now < origin.lastAttemptAt && origin.connection?.hasEnded.load(ordering: .relaxed) != true
+    /// Sends one attempt to the current primary, and waits until it times out, or the shard has another primary. The
+    /// primary drops an attempt that has timed out, so the next one adds nothing to its queue.
+    private func attempt(_ call: ForwardedCall) {
+        let shard = call.origin.shard
+        let now = environment.now
+        guard isAwaited(call, now: now) else { return fail(call, timeout(of: call)) }
+        guard call.mayBeResent || !call.isInDoubt else {
+            let rule = "nodes do not resend a request of over \(RequestCost.maxResentBytes) bytes"
+            return fail(call, RPCError(.unavailable, "the primary has not completed it, and \(rule)"))
+        }
+        let route = directory.route(of: shard)
+        call.countAttempt(in: route.view)
+        guard route.view != View.Number.none, let primary = route.primary else {
+            return handle(directory.notReady(shard), of: call)
+        }
+        // A node of release 0.3.0 may have started after this one. It would fail the Redis commands that it lacks, but
+        // execute the rest of their transaction.
+        if call.method == .run, route.hasUnsupportedPrimary {
+            let message = "the primary, \(primary), runs release 0.3.0: upgrade it to use Redis commands"
+            return fail(call, RPCError(.failedPrecondition, message))
+        }
+        let request = call.request(now: now)
+        let transfer = UInt64(call.origin.bytes / Self.bytesPerMillisecond)
+        // A former primary gets the time to finish a bulk request.
+        let overdueAt = call.isBulk ? now + max(times.bulk, times.silence + transfer) : MonotonicTime.zero
+        // A Lock waits in short stretches, so that it leaves the primary's queue soon after its caller has left.
+        let lostAt = now + (call.method == .lock ? times.silence : times.forwarding) + transfer
+        let end = call.isBulk ? call.origin.deadline : min(lostAt, call.origin.deadline)
+        let number = shards.withLock { $0[shard].add(Attempt(call: call, node: primary, overdueAt: overdueAt)) }
+        let timeout = UInt32(clamping: max(1, end.milliseconds(since: now)))
+        environment.send(request, to: primary, timeoutMilliseconds: timeout) { [self] result in
+            guard let call = endAttempt(number, of: shard) else { return }
+            switch result {
+            case .success(let response): succeed(call, with: response)
+            case .failure(let error):
+                call.roundTripMilliseconds = environment.now.milliseconds(since: now)
+                handle(error, of: call)
+            }
+        }
     }
+
+    /// Returns the attempt's call, unless the attempt has been given up.
+    private func endAttempt(_ number: Int, of shard: Int) -> ForwardedCall? {
+        shards.withLock { $0[shard].attempts.removeValue(forKey: number)?.call }
+    }
+
+    /// Whether the caller still waits for the response. If it has closed its side, it may have sent its write to
+    /// another node by now, so that write is not retried.
+    private func isAwaited(_ call: ForwardedCall, now: MonotonicTime) -> Bool {
+        let connection = call.origin.connection
+        guard now < call.lastAttemptAt, !connection.hasEnded.load(ordering: .relaxed) else { return false }
+        let isRetriedWrite = call.isWrite && (call.isInDoubt || call.lastError != nil)
+        return !isRetriedWrite || !connection.isClosedByClient
+    }
+
+    /// Retries a call whose attempt has failed, or ends it.
+    private func handle(_ error: RPCError, of call: ForwardedCall) {
+        if error.reason == .lockIsHeld, call.lock != nil {
+            if call.origin.connection.isClosedByClient { return fail(call, error) }
+            call.attemptCount = 0
+            return attempt(call)
+        } else if error.reason == .tooOld, call.assignedID != nil, !call.isInDoubt {
+            releaseID(of: call)
+            assignID(to: call, after: error)
+        } else if error.isWorthRetrying {
+            if error.reason == .indeterminate, call.isWrite { call.isInDoubt = true }
+            call.lastError = error
+        } else {
+            return fail(call, error)
+        }
+        retryLater(call)
+    }
+
+    /// Retries after an exponential backoff, or as soon as the shard has a newer view than the last attempt had.
+    private func retryLater(_ call: ForwardedCall) {
+        let (shard, view) = (call.origin.shard, call.view)
+        let backoff = min(
+            times.heartbeat,
+            2 << UInt64(min(call.attemptCount, 16)),
+            call.lastAttemptAt.milliseconds(since: environment.now)
+        )
+        let number = shards.withLock { $0[shard].add(backoffOf: call) }
+        environment.after(milliseconds: directory.route(of: shard).view == view ? backoff : 0) { [self] in
+            if let call = shards.withLock({ $0[shard].backoffs.removeValue(forKey: number) }) { attempt(call) }
+        }
+    }
+
+    // MARK: New views
 
     /// Gives up the attempts at former primaries that were not overdue yet when the view changed.
     func tick() {
-        let shards = pending.withLock { $0.compactMap { $0.value.attempts.isEmpty ? nil : $0.key } }
-        for shard in shards.sorted() { leaveFormerPrimaries(of: shard) }
+        let busy = shards.withLock { shards in shards.indices.filter { !shards[$0].attempts.isEmpty } }
+        for shard in busy { leaveFormerPrimaries(of: shard) }
     }
 
-    /// Drops all requests without answering them. They refer to the forwarder, and would keep it in memory.
-    func dropRequests() { _ = pending.withLock { exchange(&$0, with: [:]) } }
+    /// Drops all requests without answering them. They refer to their event loops, and so keep the node in memory.
+    func dropRequests() { shards.withLock { $0 = Array(repeating: ShardCalls(), count: $0.count) } }
 
     /// Lets the shard's requests go on in its new view, as soon as the caller has released its locks.
     private func viewChanged(of shard: Int) {
-        guard pending.withLock({ $0[shard]?.isEmpty == false }) else { return }
+        if shards.withLock({ $0[shard].attempts.isEmpty && $0[shard].backoffs.isEmpty }) { return }
         environment.after(milliseconds: 0) { [self] in
             leaveFormerPrimaries(of: shard)
-            let backoffs = pending.withLock { exchange(&$0[shard, default: Pending()].backoffs, with: [:]) }
-            for (_, backoff) in backoffs.sorted(by: { $0.key < $1.key }) { backoff.end() }
+            let backoffs = shards.withLock { exchange(&$0[shard].backoffs, with: [:]) }
+            for (_, call) in backoffs.sorted(by: { $0.key < $1.key }) { attempt(call) }
         }
     }
 
     /// Gives up the overdue attempts whose node has lost its place as the primary, so that they go on at the next one.
     private func leaveFormerPrimaries(of shard: Int) {
         let now = environment.now
-        let primary = directory.view(of: shard)?.members.first?.node
-        let overdue = pending.withLock { pending in
-            pending[shard]?.attempts.filter { $0.value.overdueAt <= now && $0.value.node != primary } ?? [:]
+        let primary = directory.route(of: shard).primary
+        let overdue = shards.withLock { shards in
+            shards[shard].attempts.filter { $0.value.overdueAt <= now && $0.value.node != primary }.keys.sorted()
         }
-        for (number, attempt) in overdue.sorted(by: { $0.key < $1.key }) where close(attempt: number, of: shard) {
-            attempt.fail(RPCError(.deadlineExceeded, "no answer in time", reason: .indeterminate))
-        }
-    }
-
-    /// Returns whether the attempt was still open.
-    private func close(attempt number: Int, of shard: Int) -> Bool {
-        pending.withLock { $0[shard]?.attempts.removeValue(forKey: number) } != nil
-    }
-
-    /// Sends one attempt to the current primary, and waits until it times out, or the shard has another primary. The
-    /// primary drops an attempt that has timed out, so the next one adds nothing to its queue.
-    private func send<Request: RequestMessage>(
-        _ request: Request,
-        hasNodeCall: Bool = false,
-        _ origin: Origin,
-        _ completion: @escaping @Sendable (Result<Request.Response, RPCError>, Origin) -> Void
-    ) {
-        let view = directory.view(of: origin.shard)
-        var next = origin
-        next.view = view?.number ?? View.Number.none
-        next.attempts = next.view == origin.view ? origin.attempts + 1 : 1
-        guard let view, view.number > 0, let primary = view.members.first else {
-            return completion(.failure(directory.notReady(origin.shard)), next)
-        }
-        // A node of release 0.3.0 may have started after this one. It would fail the Redis commands that it lacks, but
-        // execute the rest of their transaction.
-        if Request.method == .run, membership.withCoordinator({ $0.hasUnsupportedRelease(primary.node) }) {
-            let message = "the primary, \(primary.node), runs release 0.3.0: upgrade it to use Redis commands"
-            return completion(.failure(RPCError(.failedPrecondition, message)), next)
-        }
-        let now = environment.now
-        let transfer = UInt64(origin.bytes / Self.bytesPerMillisecond)
-        let allowed = times.silence + transfer
-        let isBulk = Request.method == .getShardContents || !origin.mayBeResent && Request.method.writeRequest != nil
-        // A bulk request is expensive or impossible to repeat, so a former primary gets the time to finish it.
-        let overdueAt = isBulk ? now + max(times.bulk, allowed) : MonotonicTime.zero
-        // A Lock waits in short stretches, so that it leaves the primary's queue soon after its caller has left.
-        let lostAt = now + (Request.method == .lock ? allowed : times.forwarding + transfer)
-        let end = isBulk ? origin.deadline : min(lostAt, origin.deadline)
-        let attempt = Attempt(node: primary.node, overdueAt: overdueAt) { [next] in
-            completion(.failure($0), next)
-        }
-        let number = pending.withLock { $0[origin.shard, default: Pending()].add(attempt) }
-        environment.forward(
-            request,
-            for: origin.caller,
-            hasNodeCall: hasNodeCall,
-            to: primary.node,
-            timeoutMilliseconds: UInt32(clamping: max(1, end.milliseconds(since: now)))
-        ) { [self, next] in
-            var next = next
-            next.roundTrip = environment.now.milliseconds(since: now)
-            if close(attempt: number, of: next.shard) { completion($0, next) }
+        for number in overdue {
+            guard let call = endAttempt(number, of: shard) else { continue }
+            handle(RPCError(.deadlineExceeded, "no answer in time", reason: .indeterminate), of: call)
         }
     }
 
-    /// Runs `body` after an exponential backoff, or as soon as the shard has a newer view than the last attempt had.
-    private func later(_ origin: Origin, _ body: @escaping @Sendable () -> Void) {
-        let shard = origin.shard
-        let number = pending.withLock { $0[shard, default: Pending()].add(Backoff(end: body)) }
-        let hasNewView = (directory.view(of: shard)?.number ?? View.Number.none) != origin.view
-        let wait = hasNewView ? 0 : min(times.heartbeat, 2 << UInt64(min(origin.attempts, 16)))
-        environment.after(milliseconds: min(wait, origin.lastAttemptAt.milliseconds(since: environment.now))) {
-            [self] in
-            pending.withLock { $0[shard]?.backoffs.removeValue(forKey: number) }?.end()
+    // MARK: Ids
+
+    private func assignID(to call: ForwardedCall, after refusal: RPCError? = nil) {
+        let shard = call.origin.shard
+        let wall = clock.wall.milliseconds
+        let id = shards.withLock { shards in
+            if let refusal {
+                let time = refusal.serverTimeMilliseconds
+                shards[shard].series.adjust(serverTime: time, cutoff: refusal.callCutoffMilliseconds, now: wall)
+            }
+            return shards[shard].series.begin(client: client, now: wall)
         }
+        call.identity = .node(id)
     }
 
-    private func giveUp(_ origin: Origin, after lastError: RPCError?) -> RPCError {
-        var error = directory.notReady(origin.shard)
-        guard let lastError else { return error }
-        let silence = "the primary of shard \(origin.shard) did not answer: "
+    /// Lets the shard forget the call's id, if the forwarder has assigned that.
+    private func releaseID(of call: ForwardedCall) {
+        guard let id = call.assignedID, id.client == client else { return }
+        shards.withLock { $0[call.origin.shard].series.end(id) }
+    }
+
+    // MARK: Outcomes
+
+    private func succeed(_ call: ForwardedCall, with response: UnsafeRawBufferPointer) {
+        guard !releaseAbandonedLock(of: call, response) else {
+            return end(call, .failure(directory.notReady(call.origin.shard)))
+        }
+        end(call, .success(response))
+    }
+
+    /// Releases a lock that was acquired for a caller that has disconnected (L3), and returns whether it did. A caller
+    /// that has sent an id keeps its lock: it could retry, get the stored result, and believe that it holds the lock.
+    private func releaseAbandonedLock(of call: ForwardedCall, _ response: UnsafeRawBufferPointer) -> Bool {
+        guard let lock = call.lock, call.assignedID != nil, call.origin.connection.hasEnded.load(ordering: .relaxed),
+            !ablations.contains(.abandonedLock), let granted = try? MutationResponse(decoding: response),
+            !granted.isConditionFailed, !granted.wasFound
+        else { return false }
+        guard let primary = directory.route(of: call.origin.shard).primary else { return true }
+        let delete = DeleteRequest(key: lock.request.key, condition: .version(granted.version))
+        let timeout = max(1, min(times.forwarding, call.origin.deadline.milliseconds(since: environment.now)))
+        environment.forward(delete, for: call.origin.caller, to: primary, timeoutMilliseconds: UInt32(timeout)) { _ in }
+        return true
+    }
+
+    /// Fails a call. An error covers only its own attempt, so the outcome of a write is reported as unknown if an
+    /// earlier attempt may have run.
+    private func fail(_ call: ForwardedCall, _ error: RPCError) {
+        // These reasons hold for all attempts. `tooOld` does not, even with UNKNOWN: a caller that has no doubt of its
+        // own could conclude that nothing was written, and repeat the write with a new id.
+        let coversAllAttempts = [.idReused, .stepRefused, .indeterminate].contains(error.reason)
+        guard call.isInDoubt, !coversAllAttempts else { return end(call, .failure(error)) }
+        let mayRepeat = call.assignedID == nil && (error.code == .unavailable || error.reason == .overloaded)
+        let cause = error.reason == .tooOld ? "the shard no longer remembers the request id" : error.message
+        end(call, .failure(.inDoubt(cause, mayRepeat: mayRepeat, view: directory.view(of: call.origin.shard))))
+    }
+
+    /// The error for a call that has no time left for another attempt.
+    private func timeout(of call: ForwardedCall) -> RPCError {
+        var error = directory.notReady(call.origin.shard)
+        guard let lastError = call.lastError else { return error }
+        let silence = "the primary of shard \(call.origin.shard) did not answer: "
         error.message = (lastError.reason == .notReady ? "" : silence) + lastError.message
         return error
     }
 
-    private func end(_ origin: Origin, _ response: some Message) {
-        charge(-origin.bytes - Self.requestBytes, to: origin.caller)
-        origin.address.send(response)
-    }
-
-    private func end(_ origin: Origin, _ error: RPCError) {
-        charge(-origin.bytes - Self.requestBytes, to: origin.caller)
-        origin.address.send(error)
+    private func end(_ call: ForwardedCall, _ result: Result<UnsafeRawBufferPointer, RPCError>) {
+        releaseID(of: call)
+        charge(-call.heldBytes - Self.requestBytes, to: call.origin.caller)
+        call.origin.address.send(result)
     }
 }
 

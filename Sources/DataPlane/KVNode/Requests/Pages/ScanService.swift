@@ -57,7 +57,8 @@ struct ScanService {
             connection: router.liveness(of: frame.connection),
             now: now
         )
-        node.forwarder.read(request, for: origin)
+        let call = request.encoded().withUnsafeBytes { ForwardedCall(.scan, $0, identity: .read, for: origin) }
+        node.forwarder.forward(call)
         return nil
     }
 

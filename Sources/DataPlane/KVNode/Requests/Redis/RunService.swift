@@ -25,6 +25,7 @@ final class RunService {
             try runs.decode(active.request.pointee.payload, from: active.request.pointee.caller)
             try mutation.options.checkID()
         } catch { return error }
+        active.request.pointee.hasCallID = mutation.options.hasID
         defer { if runs.end() { auditDenial(active) } }
         guard loop.table.hasReplica(runs.shard) || active.request.pointee.isRouted else {
             return .notHosted(shard: runs.shard)

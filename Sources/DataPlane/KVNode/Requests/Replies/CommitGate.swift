@@ -181,7 +181,7 @@ final class CommitGate {
         switch refusal {
         case .notReady, .awaitsMemory:
             // The forwarder retries a write on behalf of a caller that leaves routing to the node.
-            guard request.isRouted, request.method.writeRequest != nil else { break }
+            guard request.isRouted, request.method.isWrite else { break }
             return router.forward(request, of: shard, now: active.now)
         default: break
         }
@@ -381,7 +381,7 @@ final class CommitGate {
         let method = Method(rawValue: response.method)
         let address = channel.address(of: response.call, requestID: response.requestID)
         let cause = node.directory.notReady(shard)
-        guard let writeType = method.writeRequest else { return address.send(cause) }
+        guard method.isWrite else { return address.send(cause) }
         if response.assignedID.isNone {
             return address.send(.inDoubt(cause.message, mayRepeat: true, view: cause.view))
         }
@@ -394,15 +394,17 @@ final class CommitGate {
             connection: router.lateLiveness(of: response.call.connection),
             bytes: request.count
         )
-        if var write = try? writeType.init(decoding: request) {
-            if var lock = write as? LockRequest {
-                lock.ageMilliseconds += Int(now.milliseconds(since: response.heldAt))
-                write = lock
-            }
-            node.forwarder.write(write, repeating: response.assignedID, for: origin)
+        let identity = ForwardedCall.Identity.node(response.assignedID)
+        let call: ForwardedCall
+        if method == .lock, var lock = try? LockRequest(decoding: request) {
+            lock.ageMilliseconds += Int(now.milliseconds(since: response.heldAt))
+            call = ForwardedCall(.init(request: lock, start: now), identity: identity, for: origin)
         } else {
-            address.send(.inDoubt(cause.message, mayRepeat: false, view: cause.view))
+            let host = loop.access.host(of: response.call.connection)
+            call = ForwardedCall(method, request, identity: identity, clientHost: host, for: origin)
         }
+        call.isInDoubt = true
+        node.forwarder.forward(call)
     }
 }
 

@@ -61,15 +61,18 @@ final class LongReply: IncrementalResponse {
         func advance(_ source: some SteppedResponse) throws(RPCError) -> Bool {
             try source.step(now: now, ResponseParts(output: output, start: start))
         }
+        var request = request
         do throws(RPCError) {
             guard try advance(source) else { return false }
             channel.frames.endFrame(request.requestID, from: start, in: output)
-            withUnsafePointer(to: request) { completion(ActiveRequest(request: $0, now: now, output: output), start) }
+            withUnsafeMutablePointer(to: &request) {
+                completion(ActiveRequest(request: $0, now: now, output: output), start)
+            }
         } catch {
             output.truncate(to: start)
             channel.frames.error(request.requestID, error, to: output)
         }
-        withUnsafePointer(to: request) {
+        withUnsafeMutablePointer(to: &request) {
             channel.endCall(ActiveRequest(request: $0, now: now, output: output), from: start, now: channel.meter.now)
         }
         return true

@@ -5,12 +5,12 @@ import KVWire
 
 /// A request that is being answered.
 struct ActiveRequest {
-    let request: UnsafePointer<NodeRequest>
+    let request: UnsafeMutablePointer<NodeRequest>
     /// The time of the event loop's current pass.
     let now: MonotonicTime
     fileprivate let output: Unmanaged<OutputBuffer>
 
-    init(request: UnsafePointer<NodeRequest>, now: MonotonicTime, output: OutputBuffer) {
+    init(request: UnsafeMutablePointer<NodeRequest>, now: MonotonicTime, output: OutputBuffer) {
         self.request = request
         self.now = now
         self.output = .passUnretained(output)

@@ -36,7 +36,8 @@ final class Responder {
 
     /// Lets `body` answer a deferred request as if it had just arrived.
     func resume(_ request: NodeRequest, now: MonotonicTime, _ body: (ActiveRequest) -> Void) {
-        withUnsafePointer(to: request) { request in
+        var request = request
+        withUnsafeMutablePointer(to: &request) { request in
             let active = ActiveRequest(request: request, now: now, output: scratch)
             body(active)
             channel.endCall(active, from: 0, now: channel.meter.now)

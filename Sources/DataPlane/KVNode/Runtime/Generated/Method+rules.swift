@@ -1,6 +1,7 @@
 // Generated from proto/ by scripts/generate.sh. Do not edit.
 // swift-format-ignore-file
 
+import KVCore
 import KVMetadata
 import KVWire
 
@@ -113,17 +114,32 @@ extension Method {
         }
     }
 
-    /// The request type of a write method, or nil for any other method.
-    var writeRequest: (any MutationRequest.Type)? {
+    /// Whether the primary of the request's shard executes it as one entry.
+    var isWrite: Bool {
         switch rawValue {
-        case 0x0001: SetRequest.self  // Set
-        case 0x0002: DeleteRequest.self  // Delete
-        case 0x000B: IncrementRequest.self  // Increment
-        case 0x000C: TouchRequest.self  // Touch
-        case 0x000D: TransactRequest.self  // Transact
-        case 0x000E: LockRequest.self  // Lock
-        case 0x0016: RunRequest.self  // Run
-        default: nil
+        case 0x0001: true  // Set
+        case 0x0002: true  // Delete
+        case 0x000B: true  // Increment
+        case 0x000C: true  // Touch
+        case 0x000D: true  // Transact
+        case 0x000E: true  // Lock
+        case 0x0016: true  // Run
+        default: false
+        }
+    }
+
+    /// Appends the fields that a forwarding node sets to an encoded request, as far as the method has them.
+    func appendAttempt(view: UInt64, call: CallID, clientHost: String, to payload: inout [UInt8]) {
+        switch rawValue {
+        case 0x0000: payload.append(encoding: GetRequest(view: view))  // Get
+        case 0x0001: payload.append(encoding: SetRequest(view: view, call: call))  // Set
+        case 0x0002: payload.append(encoding: DeleteRequest(view: view, call: call))  // Delete
+        case 0x000B: payload.append(encoding: IncrementRequest(view: view, call: call))  // Increment
+        case 0x000C: payload.append(encoding: TouchRequest(view: view, call: call))  // Touch
+        case 0x000D: payload.append(encoding: TransactRequest(view: view, call: call))  // Transact
+        case 0x000E: payload.append(encoding: LockRequest(view: view, call: call))  // Lock
+        case 0x0016: payload.append(encoding: RunRequest(view: view, call: call, clientHost: clientHost))  // Run
+        default: break
         }
     }
 

@@ -5,34 +5,54 @@ import Synchronization
 
 /// A node's routing table: the known replicas of every shard, including the shards that it does not host.
 final class ShardDirectory: Sendable {
+    /// What forwarding needs to know of a shard. It is kept apart from the `ReplicaState`, which is costly to copy.
+    struct Route {
+        var view = View.Number.none
+        /// The first node of the view, or of the shard map while the shard has no view.
+        var primary: String?
+        /// Whether the shard is known to have no replica at all.
+        var hasNoNode = false
+        var hasUnsupportedPrimary = false
+    }
+
     private struct Observer {
         let viewChanged: @Sendable (_ shard: Int) -> Void
     }
 
     private let node: String
     private let observer = Mutex<Observer?>(nil)
-    private let changedAt = Mutex(StopwatchTime.zero)
+    private let changedAt = Atomic<UInt64>(0)
     private let replicaStates: Mutex<[ReplicaState?]>
+    private let routes: Mutex<[Route]>
 
     init(node: String, shardCount: Int) {
         self.node = node
         replicaStates = Mutex(Array(repeating: nil, count: shardCount))
+        routes = Mutex(Array(repeating: Route(), count: shardCount))
     }
 
     /// Returns the shard's membership state, or nil if the node does not know it yet.
     func replicaState(of shard: Int) -> ReplicaState? { replicaStates.withLock { $0[shard - 1] } }
 
+    func route(of shard: Int) -> Route { routes.withLock { $0[shard - 1] } }
+
     func set(_ replicaState: ReplicaState, of shard: Int, now: StopwatchTime) {
+        let view = replicaState.redirect
+        let route = Route(
+            view: view.number,
+            primary: view.members.first?.node,
+            hasNoNode: view.members.isEmpty,
+            hasUnsupportedPrimary: replicaState.hasUnsupportedPrimary
+        )
+        routes.withLock { $0[shard - 1] = route }
         let old = replicaStates.withLock { exchange(&$0[shard - 1], with: replicaState) }
-        if old?.redirect.number == replicaState.redirect.number, old?.role.isPrimary == replicaState.role.isPrimary {
-            return
-        }
-        changedAt.withLock { $0 = now }
+        if old?.redirect.number == view.number, old?.role.isPrimary == replicaState.role.isPrimary { return }
+        changedAt.store(now.nanoseconds(since: .zero), ordering: .relaxed)
         observer.withLock { $0 }?.viewChanged(shard)
     }
 
     /// When a shard last got a new view, or this node last began or ceased to act as a primary.
-    var lastViewChange: StopwatchTime { changedAt.withLock { $0 } }
+    var lastViewChange: StopwatchTime { StopwatchTime(nanoseconds: changedAt.load(ordering: .relaxed)) }
 
     /// Sets the function that hears of each such change. It is called under the coordinator's lock.
     func onViewChange(_ body: @escaping @Sendable (_ shard: Int) -> Void) {
