@@ -40,16 +40,16 @@ package final class LogAppender: Sendable {
         }
     }
 
-    package func append(_ event: ShardEvent, of shard: Int) {
-        append(together: CollectionOfOne(.shard(shard, event)), of: shard)
-    }
+    package func append(_ event: ShardEvent, of shard: Int) { append(entry: .shard(shard, event), of: shard) }
 
-    /// Appends one entry. This non-generic form saves callers in other modules the lookup of type metadata.
-    package func append(entry: LogEntry, of shard: Int) { append(together: CollectionOfOne(entry), of: shard) }
+    package func append(entry: LogEntry, of shard: Int) { appendTogether(CollectionOfOne(entry), of: shard) }
 
     /// Copies entries into one frame, so that the disk has all of them or none. In all other respects it behaves like
     /// `append(_:of:)`.
-    package func append(together entries: some Collection<LogEntry>, of shard: Int? = nil) {
+    package func append(together entries: [LogEntry], of shard: Int? = nil) { appendTogether(entries, of: shard) }
+
+    /// This is private, because a caller in another module would run it unspecialized.
+    private func appendTogether(_ entries: some Collection<LogEntry>, of shard: Int?) {
         // Allow 8 extra bytes for each record, because a frame includes its padding when it checks for room.
         let bytes = entries.reduce(0) { $0 + $1.withParts { header, _, _ in header.maxRecordBytes + 8 } }
         queue.withLock { queue in

@@ -6,7 +6,7 @@ import Synchronization
 /// An appender is an input buffer, a frame is a batch of records, a segment is a log file, and notes are the log's
 /// metadata. Once a record is dropped, the log has a gap and is interrupted: it drops all later records until a
 /// checkpoint (a snapshot of all records) begins.
-struct LogWriter: Sendable {
+struct LogWriter: ~Copyable, Sendable {
     var catalog: Catalog
     private let notes: LogMetadata
     let signals: LogSignals
@@ -188,8 +188,11 @@ struct LogWriter: Sendable {
 
     /// The valid bytes of the checkpoint, or of the log since the checkpoint began.
     func bytes(of kind: SegmentKind) -> Int {
-        catalog.manifest.files.lazy.filter { $0.kind == kind }
-            .reduce(0) { $0 + ($1.end ?? segment?.end ?? $1.start) - $1.start }
+        var bytes = 0
+        for file in catalog.manifest.files where file.kind == kind {
+            bytes += (file.end ?? segment?.end ?? file.start) - file.start
+        }
+        return bytes
     }
 
     /// The valid files, each with the end of its flushed part.

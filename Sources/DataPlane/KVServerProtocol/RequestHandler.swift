@@ -1,7 +1,7 @@
 package import KVCore
 package import KVWire
 
-/// One request as it came off the wire. `payload` points into the connection's input and is valid only during the
+/// One request as it came off the wire. Its content points into the connection's input, and is valid only during the
 /// handler's call.
 public struct RequestFrame {
     package var method: Method
@@ -9,11 +9,12 @@ public struct RequestFrame {
     /// failovers.
     package var isRouted: Bool
     package var requestID: UInt32
-    /// The encoded request.
-    package let payload: UnsafeRawBufferPointer
+    package let content: RequestContent
     /// The call that the request is made for.
     package var call: ClientCall
 
+    /// The encoded request.
+    package var payload: UnsafeRawBufferPointer { content.payload }
     /// How long the caller will wait, in milliseconds, or 0 if it set no timeout.
     package var timeoutMilliseconds: UInt32 { call.timeoutMilliseconds }
     /// The connection's number, by which a deferred response is addressed.
@@ -22,9 +23,17 @@ public struct RequestFrame {
     package init(method: Method, requestID: UInt32, payload: UnsafeRawBufferPointer, call: ClientCall, isRouted: Bool) {
         self.method = method
         self.requestID = requestID
-        self.payload = payload
+        content = RequestContent(payload)
         self.call = call
         self.isRouted = isRouted
+    }
+
+    package init(_ run: LocalRun, requestID: UInt32, call: ClientCall) {
+        method = .run
+        self.requestID = requestID
+        content = RequestContent(run)
+        self.call = call
+        isRouted = true
     }
 }
 
@@ -140,6 +149,8 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     /// On whose account the connection's requests are served, by the credentials that it has presented last. Nil if
     /// those are not valid.
     func account(of connection: UInt64) -> SchedulingAccount?
+    /// A number that changes whenever the account of any connection may have, or nil if the handler has none.
+    var accountRevision: UInt64? { get }
     /// A number that changes whenever credentials may have been revoked, so that connections must be checked again.
     var accessRevision: UInt64 { get }
     /// The authenticator for ports whose calls each carry a token, or nil if the server requires no authentication.
@@ -183,6 +194,7 @@ extension RequestHandler {
     package func isMember(connection: UInt64) -> Bool { false }
     package func isAnonymous(connection: UInt64) -> Bool { false }
     package func account(of connection: UInt64) -> SchedulingAccount? { .caller(.unrestricted) }
+    package var accountRevision: UInt64? { nil }
     package var accessRevision: UInt64 { 0 }
     package var authenticator: (any Authenticator)? { nil }
     package func cancel(_ requestID: UInt32, of connection: UInt64) {}

@@ -54,6 +54,25 @@ package final class ResponseFrames {
         finish(requestID, frame, payloadBytes: payload.count, output)
     }
 
+    /// Writes the response to a `LocalRun`.
+    package func replies(
+        _ requestID: UInt32,
+        _ replies: UnsafeRawBufferPointer,
+        unexecutedCount: Int,
+        to output: OutputBuffer
+    ) {
+        FrameHeader(
+            type: .response,
+            flags: LocalRun.repliesFlag,
+            requestID: requestID,
+            auxiliary: UInt32(clamping: unexecutedCount),
+            payloadLength: replies.count
+        ).write(to: output.reserve(FrameHeader.byteCount))
+        output.commit(FrameHeader.byteCount)
+        output.append(replies)
+        _ = takeLoad()
+    }
+
     package func response(_ requestID: UInt32, _ message: some Message, to output: OutputBuffer) {
         let start = output.count
         beginFrame(in: output)

@@ -1,4 +1,5 @@
 import KVRedisKeys
+internal import KVWire
 
 /// Notices the commands, transactions and scripts of an ordinary database that a sharded one would refuse with
 /// CROSSSLOT. `shardkv redis shard` warns of them. It belongs to one thread.
@@ -8,7 +9,11 @@ package final class SlotTracker {
 
     /// The command that is being observed, or nil if it cannot cross slots, or has done so already.
     @exclusivity(unchecked) private var observed: StaticString?
+    /// The slot of the command's keys. It stays nil until a second key differs from the first, because most commands
+    /// use only one key, and hashing is costly.
     @exclusivity(unchecked) private var slot: Int?
+    @exclusivity(unchecked) private var hasFirstKey = false
+    private let firstKey = OutputBuffer(capacity: 256)
     /// Is called with the name of each such command, or with "multi".
     package var onCrossing: (StaticString) -> Void = { _ in }
 
@@ -16,6 +21,7 @@ package final class SlotTracker {
     @inline(__always)
     func begin(_ info: CommandInfo?, _ arguments: Arguments, isTransaction: Bool) {
         slot = nil
+        hasFirstKey = false
         observed = isTransaction ? "multi" : nil
         guard !isTransaction, let info else { return }
         switch info.keys {
@@ -35,8 +41,15 @@ package final class SlotTracker {
     /// Notes a key or a channel that the current command uses.
     package func note(_ key: Bytes) {
         guard let command = observed else { return }
-        let own = HashSlot.of(key: key)
-        guard let earlier = exchange(&slot, with: own), earlier != own else { return }
+        if slot == nil {
+            guard exchange(&hasFirstKey, with: true) else {
+                firstKey.clear()
+                return firstKey.append(key)
+            }
+            if key.equals(firstKey.bytes) { return }
+            slot = HashSlot.of(key: firstKey.bytes)
+        }
+        if HashSlot.of(key: key) == slot { return }
         observed = nil
         onCrossing(command)
     }

@@ -26,7 +26,7 @@ final class Pipeline {
 
     private let client: Client
     private let isForCluster: Bool
-    private let request = OutputBuffer(capacity: OutputBuffer.sessionBytes)
+    private let request = LocalRun(capacity: OutputBuffer.sessionBytes)
     @exclusivity(unchecked) private var batch: Batch?
     /// The commands of `batch` after its first, with their lengths in the queue. A lone command never touches them.
     private let commands = UnsafeMutablePointer<(info: CommandInfo, length: Int)>.allocate(capacity: maxCommands)
@@ -46,10 +46,13 @@ final class Pipeline {
 
     deinit { commands.deallocate() }
 
-    var heldBytes: Int { request.chargedBytes }
-    var frame: RequestFrame {
+    var heldBytes: Int { request.packed.chargedBytes + request.transactions.chargedBytes }
+
+    /// Returns the request that is ready. It is valid until more bytes arrive, because those can move the queue.
+    func frame() -> RequestFrame {
+        if let batch { request.borrow(client.queue.bytes.part(0..<batch.bytes)) }
         let call = client.meter.call(timeoutMilliseconds: Calls.timeoutMilliseconds)
-        return RequestFrame(method: .run, requestID: Self.requestID, payload: request.bytes, call: call, isRouted: true)
+        return RequestFrame(request, requestID: Self.requestID, call: call)
     }
 
     func markTaken() { isReady = false }
@@ -83,10 +86,8 @@ final class Pipeline {
             batch.writes = batch.writes || info.writes
         }
         if isIsolated { isolatedCount -= 1 }
-        pack(client.queue.bytes.part(0..<batch.bytes), partition: partition, writes: batch.writes)
+        beginRun(partition: partition, writes: batch.writes)
         self.batch = batch
-        isUnderWay = true
-        isReady = true
         return true
     }
 
@@ -95,12 +96,9 @@ final class Pipeline {
         guard let batch = TransactionBatch(client, allowsTransactions: !isWatching, maxBytes: maxBytes) else {
             return false
         }
-        batch.commands.withUnsafeBytes {
-            pack($0, partition: batch.partition ?? 0, writes: batch.writes, transactionSizes: batch.transactionSizes)
-        }
+        beginRun(partition: batch.partition ?? 0, writes: batch.writes)
+        request.copy(batch.commands, transactionSizes: batch.transactionSizes)
         transactions = batch
-        isUnderWay = true
-        isReady = true
         return true
     }
 
@@ -123,57 +121,49 @@ final class Pipeline {
         return RedisPartition(sharded: database, slot: slots.only).number
     }
 
-    /// - Parameter transactionSizes: makes the Run atomic.
-    private func pack(_ commands: Bytes, partition: Int, writes: Bool, transactionSizes: [UInt32]? = nil) {
-        var message = Kv__RunRequest()
-        kv__run_request__init(&message)
-        message.database = UInt32(client.database)
-        message.partition = UInt32(partition)
-        message.commands = ProtobufCBinaryData(viewing: commands)
-        message.resp3 = client.resp3 ? 1 : 0
-        message.read_only = writes ? 0 : 1
-        message.atomic = transactionSizes == nil ? 0 : 1
-        (transactionSizes ?? []).withUnsafeBufferPointer { sizes in
-            message.n_transaction_sizes = sizes.count
-            message.transaction_sizes = UnsafeMutablePointer(mutating: sizes.baseAddress)
-            let room = request.reserve(commands.count + 32 + 6 * sizes.count).assumingMemoryBound(to: UInt8.self)
-            request.commit(kv__run_request__pack(&message, room))
-        }
+    private func beginRun(partition: Int, writes: Bool) {
+        request.begin(database: client.database, partition: partition, resp3: client.resp3, readOnly: !writes)
+        isUnderWay = true
+        isReady = true
     }
 
     // MARK: Responses
 
-    func complete(with result: Result<Bytes, RPCError>) {
+    /// Answers the commands of the Run with the node's RESPONSE frame.
+    func complete(_ header: FrameHeader, _ payload: Bytes) {
         isUnderWay = false
-        request.clear()
+        request.end()
         client.meter.putBack()
-        guard let batch = batch.take() else { return completeTransactions(with: result) }
-        switch result {
-        case .failure(let error): fail(batch, error)
-        case .success(let payload):
-            let isValid = Kv__WriteResponse.withUnpacked(payload) { response in
-                client.replies.append(response.value.view)
-                var reader = ReplyReader(response.value.view)
-                endCommands(batch.count - max(0, Int(response.counter)), of: batch) { _ in
-                    client.meter.note(reply: batch.count == 1 ? response.value.view : reader.skip() ?? .empty)
-                }
+        if header.flags & LocalRun.repliesFlag != 0 {
+            complete(with: payload, unexecutedCount: Int(header.auxiliary))
+        } else if header.code != 0 {
+            fail(RPCError(header: header, payload: payload))
+        } else {
+            let isValid = Kv__WriteResponse.withUnpacked(payload) {
+                complete(with: $0.value.view, unexecutedCount: max(0, Int($0.counter)))
             }
-            if !isValid { fail(batch, Self.malformedResponse) }
+            if !isValid { fail(Self.malformedResponse) }
+        }
+    }
+
+    private func complete(with replies: Bytes, unexecutedCount: Int) {
+        guard let batch = batch.take() else {
+            transactions.take()?.complete(with: replies, remaining: unexecutedCount)
+            return
+        }
+        client.replies.append(replies)
+        var reader = ReplyReader(replies)
+        endCommands(batch.count - unexecutedCount, of: batch) { _ in
+            client.meter.note(reply: batch.count == 1 ? replies : reader.skip() ?? .empty)
         }
     }
 
     @inline(never)
-    private func completeTransactions(with result: Result<Bytes, RPCError>) {
-        guard let batch = transactions.take() else { return }
-        do throws(RPCError) {
-            let payload = try result.get()
-            let isValid = Kv__WriteResponse.withUnpacked(payload) {
-                batch.complete(with: $0.value.view, remaining: Int($0.counter))
-            }
-            if !isValid { throw Self.malformedResponse }
-        } catch {
-            if !retries(batch.executedCount, after: error) { batch.fail(with: error) }
+    private func fail(_ error: RPCError) {
+        if let batch = batch.take(), !retries(batch.count, after: error) {
+            endCommands(batch.count, of: batch) { client.fail(ErrorReply(error, mayHaveWritten: $0.writes)) }
         }
+        if let batch = transactions.take(), !retries(batch.executedCount, after: error) { batch.fail(with: error) }
     }
 
     /// Returns whether the commands of a failed batch stay in the queue, for another attempt.
@@ -187,11 +177,6 @@ final class Pipeline {
         // The batch was refused before anything ran. Retry its parts one by one, as only one may be at fault.
         isolatedCount = count
         return true
-    }
-
-    private func fail(_ batch: Batch, _ error: RPCError) {
-        if retries(batch.count, after: error) { return }
-        endCommands(batch.count, of: batch) { client.fail(ErrorReply(error, mayHaveWritten: $0.writes)) }
     }
 
     /// Lets `answer` reply to the batch's first commands, counts them, and removes them from the queue.

@@ -88,7 +88,7 @@ final class RedisSession: PortSession {
     func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime, turn: Turn) -> Int {
         var isFirst = true
         while !client.isClosing, client.replies.count < configuration.outputLimitBytes {
-            if let request = pipeline.isReady ? pipeline.frame : client.calls.peek(client.meter) {
+            if let request = pipeline.isReady ? pipeline.frame() : client.calls.peek(client.meter) {
                 requests.initializeElement(at: 0, to: request)
                 return 1
             }
@@ -171,11 +171,11 @@ final class RedisSession: PortSession {
         var rest = frames
         while !client.isClosing, case .frame(let header, let payload) = FrameParser.next(rest, maxPayloadBytes: .max) {
             rest = rest.part(FrameHeader.byteCount + payload.count..<rest.count)
-            let result: Result<Bytes, RPCError> =
-                header.code == 0 ? .success(payload) : .failure(RPCError(header: header, payload: payload))
             if header.requestID == Pipeline.requestID {
-                pipeline.complete(with: result)
+                pipeline.complete(header, payload)
             } else {
+                let result: Result<Bytes, RPCError> =
+                    header.code == 0 ? .success(payload) : .failure(RPCError(header: header, payload: payload))
                 client.calls.complete(header.requestID, with: result)
                 endCommandIfAnswered()
             }

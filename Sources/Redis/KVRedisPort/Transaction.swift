@@ -132,7 +132,7 @@ final class Transaction {
         let command = Command(info, arguments)
         try charge(command)
         queue.commands.append(command)
-        client.reply.status("QUEUED")
+        client.reply.queued()
     }
 
     func noteRejectedCommand() { queue.hasRejectedCommand = true }

@@ -199,7 +199,7 @@ struct TransactionBatch {
         case .command: answerNext(writeResult)
         case .transaction:
             answerNext { client.reply.ok() }
-            for _ in 0..<step.selectCount + step.count { answerNext { client.reply.status("QUEUED") } }
+            for _ in 0..<step.selectCount + step.count { answerNext { client.reply.queued() } }
             answerNext(writeResult)
         }
         client.queue.removeFirst(bytes: step.bytes)

@@ -150,16 +150,25 @@ struct ClientSockets: ~Copyable {
     mutating func updateAccount(of connection: Connection.Pointer, _ handler: some RequestHandler) {
         if connection.pointee.isAnonymous {
             if connection.pointee.hasNodeMark != true { scheduler.assign(connection, to: nil) }
-        } else if let account = handler.account(of: connection.pointee.protocolState.number) {
+        } else if let account = changedAccount(of: connection, handler) {
+            connection.pointee.accountRevision = handler.accountRevision
             connection.pointee.isOfNode = handler.isMember(connection: connection.pointee.protocolState.number)
             scheduler.assign(connection, to: account)
         }
     }
 
+    /// The connection's account, or nil if it has none, or if that cannot have changed since `updateAccount`.
+    @inline(__always)
+    private func changedAccount(of connection: Connection.Pointer, _ handler: some RequestHandler) -> SchedulingAccount?
+    {
+        if let revision = handler.accountRevision, revision == connection.pointee.accountRevision { return nil }
+        return handler.account(of: connection.pointee.protocolState.number)
+    }
+
     /// Whether the turn belongs to the caller whose token a session has presented last. A port may change its token
     /// with each request, which must then wait for that token's turn.
     func isTurnOfCaller(of connection: Connection.Pointer, _ handler: some RequestHandler) -> Bool {
-        guard case .caller(let id) = handler.account(of: connection.pointee.protocolState.number),
+        guard case .caller(let id) = changedAccount(of: connection, handler),
             id != connection.pointee.schedule.callerID
         else { return true }
         return connection.pointee.isAnonymous && staysAnonymous(connection, handler)

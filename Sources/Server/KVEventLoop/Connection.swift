@@ -76,6 +76,8 @@ struct Connection: ~Copyable {
     var partialAnswer: OutputBuffer?
     /// Whether the peer has proved that it is another node of the cluster.
     var isOfNode = false
+    /// The handler's `accountRevision` when the connection was last assigned to the queue of its account.
+    var accountRevision: UInt64?
     /// Whether the client has half-closed the connection, and still waits for responses.
     var hasEnded = false
     /// Whether the client has been sent GOAWAY because the server is shutting down.

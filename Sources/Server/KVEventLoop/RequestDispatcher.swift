@@ -292,6 +292,7 @@ struct RequestDispatcher: ~Copyable {
         handler: some RequestHandler
     ) {
         let interest = connection.pointee.interest
+        var readAt: MonotonicTime?
         // A session that waits to write is read only if the socket is readable but not writable: sending comes first.
         if interest == Epoll.readable || interest & events == Epoll.readable {
             let room = connection.pointee.isAnonymous ? sockets.anonymousReadBuffer(of: connection) : sockets.readBuffer
@@ -300,13 +301,15 @@ struct RequestDispatcher: ~Copyable {
                 time: connection.pointee.protocolState.arrivedAt,
                 hasMore: connection.pointee.hasUnread
             )
-            session.receive(UnsafeRawBufferPointer(rebasing: room[..<arrived]), arrival, now: sockets.clock.now)
+            let now = sockets.clock.now
+            readAt = now
+            session.receive(UnsafeRawBufferPointer(rebasing: room[..<arrived]), arrival, now: now)
             if connection.pointee.isAnonymous { _ = sockets.staysAnonymous(connection, handler) }
         }
         if connection.pointee.trial != .none && !connection.pointee.isAnonymous {
             guard sockets.concludeTrial(connection) else { return }
         }
-        if connection.pointee.output.isEmpty { execute(connection, session, handler) }
+        if connection.pointee.output.isEmpty { execute(connection, session, handler, now: readAt ?? sockets.clock.now) }
         if connection.pointee.isAnonymous { _ = sockets.staysAnonymous(connection, handler) }
         for id in session.takeCancelled() { handler.cancel(id, of: connection.pointee.protocolState.number) }
         sockets.finish(connection, session)
@@ -316,9 +319,9 @@ struct RequestDispatcher: ~Copyable {
     private mutating func execute(
         _ connection: Connection.Pointer,
         _ session: any PortSession,
-        _ handler: some RequestHandler
+        _ handler: some RequestHandler,
+        now: MonotonicTime
     ) {
-        let now = sockets.clock.now
         let shedding = connection.pointee.protocolState.shedding
         let turn = turn
         let requests = requests

@@ -40,7 +40,8 @@ final class BatchDecoder {
     /// Decodes requests until the decoder's arena is full, and returns how many it decoded: at least one.
     func decode(_ requests: UnsafeBufferPointer<RequestFrame>, now: StopwatchTime) -> Int {
         // A Replicate is unpacked twice: first itself, and then the write inside it.
-        decoder.reset(firstPayloadBytes: requests[0].payload.count * (requests[0].method == .replicate ? 2 : 1))
+        let firstBytes = requests[0].content.received.count
+        decoder.reset(firstPayloadBytes: firstBytes * (requests[0].method == .replicate ? 2 : 1))
         var count = 0
         while count < min(requests.count, ServerConnection.batchLimit) {
             let (request, verdict) = access.identify(requests[count])

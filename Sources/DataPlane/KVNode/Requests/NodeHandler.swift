@@ -385,6 +385,8 @@ package final class NodeHandler: RequestHandler {
 
     package func account(of connection: UInt64) -> SchedulingAccount? { access.account(of: connection) }
 
+    package var accountRevision: UInt64? { access.updateCount }
+
     package var accessRevision: UInt64 { access.revision }
 
     package var authenticator: (any Authenticator)? { needsTokens ? access : nil }

@@ -20,8 +20,8 @@ struct NodeRequest {
     let requestID: UInt32
     /// How much longer the caller will wait, or 0 if it set no timeout.
     private(set) var timeoutMilliseconds: UInt32
-    /// The encoded request, without an envelope. It is valid only during the handler's call.
-    var payload: UnsafeRawBufferPointer
+    /// The request, without an envelope. It is valid only during the handler's call.
+    private(set) var content: RequestContent
     let call: ClientCall
     var caller: Caller
 
@@ -31,12 +31,13 @@ struct NodeRequest {
         isRouted = frame.isRouted
         requestID = frame.requestID
         timeoutMilliseconds = frame.call.timeoutMilliseconds
-        payload = frame.payload
+        content = frame.content
         call = frame.call
         self.caller = caller
     }
 
     var connection: UInt64 { call.connection }
+    var payload: UnsafeRawBufferPointer { content.payload }
 
     mutating func setTimeLeft(_ milliseconds: UInt64) {
         timeoutMilliseconds = UInt32(clamping: max(1, milliseconds))
@@ -53,7 +54,7 @@ struct NodeRequest {
     /// Returns a copy with a different payload.
     func with(payload: UnsafeRawBufferPointer) -> NodeRequest {
         var request = self
-        request.payload = payload
+        request.content = RequestContent(payload)
         return request
     }
 

@@ -1,7 +1,8 @@
+import CKeyValueProto
 package import KVCore
 package import KVRedisCommands
 import KVRedisKeys
-import KVServerProtocol
+package import KVServerProtocol
 import KVShardMap
 import KVStorage
 import KVWire
@@ -38,6 +39,8 @@ package final class RunExecutor {
     private let support: RedisSupport
     private let table: ShardTable
     private let decoder = RequestDecoder(arenaBytes: 128 << 10)
+    /// A copy of the current `LocalRun`'s struct, because `clientHost` may be read after its connection has closed.
+    private let localMessage = UnsafeMutablePointer<Kv__RunRequest>.allocate(capacity: 1)
     private let replies = OutputBuffer(capacity: 16 << 10)
     private let keyspace: DraftKeyspace
     private let interpreter: Interpreter
@@ -67,13 +70,14 @@ package final class RunExecutor {
         interpreter.slots.onCrossing = { [unowned self] in support.noteCrossSlot($0, in: database) }
     }
 
+    deinit { localMessage.deallocate() }
+
     /// Makes a request the current Run.
-    package func decode(_ payload: Bytes, from caller: Caller) throws(Refusal) {
+    package func decode(_ content: RequestContent, from caller: Caller) throws(Refusal) {
         current = nil
         interpreter.costliest = nil
         interpreter.hasRunScript = false
-        decoder.reset(firstPayloadBytes: payload.count)
-        guard let request = RunRequest.Borrowed(payload, decoder) else { throw .malformed }
+        guard let request = unpack(content) else { throw .malformed }
         guard table.settings.routing.hashTags || table.shardCount == 1 else {
             throw .invalid("Redis commands need a cluster with hashTags, or with one shard")
         }
@@ -85,6 +89,15 @@ package final class RunExecutor {
         }
         current = request
         self.caller = caller
+    }
+
+    private func unpack(_ content: RequestContent) -> RunRequest.Borrowed? {
+        if let run = content.localRun {
+            localMessage.initialize(to: run._withUnsafeGuaranteedRef { $0.message })
+            return RunRequest.Borrowed(localMessage)
+        }
+        decoder.reset(firstPayloadBytes: content.received.count)
+        return RunRequest.Borrowed(content.received, decoder)
     }
 
     // MARK: The current Run

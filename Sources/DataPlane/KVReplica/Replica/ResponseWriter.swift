@@ -19,8 +19,15 @@ package struct ResponseWriter: ~Copyable {
     private let frames: Unmanaged<ResponseFrames>
     private let output: Unmanaged<OutputBuffer>
     private let requestID: UInt32
+    private let isForLocalRun: Bool
 
-    package init(frames: Unmanaged<ResponseFrames>, output: Unmanaged<OutputBuffer>, requestID: UInt32) {
+    package init(
+        frames: Unmanaged<ResponseFrames>,
+        output: Unmanaged<OutputBuffer>,
+        requestID: UInt32,
+        isForLocalRun: Bool = false
+    ) {
+        self.isForLocalRun = isForLocalRun
         self.frames = frames
         self.output = output
         self.requestID = requestID
@@ -51,7 +58,14 @@ package struct ResponseWriter: ~Copyable {
         withOutput { frames, output in frames.response(requestID, encoded: encoded, to: output) }
     }
 
+    /// Writes a response that has been encoded for its log entry.
+    @inline(__always)
+    func write(_ response: Draft.Response, encoded: UnsafeRawBufferPointer) {
+        if isForLocalRun { writeReplies(of: response) } else { write(encoded: encoded) }
+    }
+
     func write(_ response: Draft.Response, maxBytes: Int) {
+        if isForLocalRun { return writeReplies(of: response) }
         withOutput { frames, output in
             let start = output.count
             frames.beginFrame(in: output)
@@ -79,6 +93,10 @@ package struct ResponseWriter: ~Copyable {
                 to: output
             )
         }
+    }
+
+    private func writeReplies(of response: Draft.Response) {
+        withOutput { $0.replies(requestID, response.value, unexecutedCount: Int(response.counter), to: $1) }
     }
 
     /// Both objects outlive the writer, so a request need not retain them.

@@ -173,7 +173,7 @@ extension ShardReplica {
             precondition(isSingleKey, "the system has no memory for the rest of a transaction")
             throw .memoryFull
         }
-        if !draft.hasReferences { writer.write(encoded: entry.result.response) }
+        if !draft.hasReferences { writer.write(response, encoded: entry.result.response) }
         replicate()
     }
 

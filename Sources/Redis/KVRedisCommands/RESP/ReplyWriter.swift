@@ -11,6 +11,7 @@ package struct ReplyWriter {
     }
 
     package func ok() { raw("+OK\r\n") }
+    package func queued() { raw("+QUEUED\r\n") }
     package func status(_ text: String) { line("+", text.utf8) }
     package func status(_ text: Bytes) { line("+", text) }
     /// - Parameter text: begins with the error's code, as in "ERR syntax error". Line breaks become spaces.

@@ -41,6 +41,8 @@ final class AccessControl: Authenticator {
     private let trustsNonMembers: Bool
     private var list = AccessList()
     @exclusivity(unchecked) private(set) var revision: UInt64 = 0
+    /// How often the identity or the permissions of a connection have been set.
+    @exclusivity(unchecked) private(set) var updateCount: UInt64 = 0
     @exclusivity(unchecked) private var entries: [UInt64: Entry] = [:]
     @exclusivity(unchecked) private var latest: (connection: UInt64, entry: Entry)?
     /// The anonymous entry that is used for a closed connection.
@@ -98,6 +100,7 @@ final class AccessControl: Authenticator {
     func update(_ connection: UInt64, _ change: (inout Credentials) -> Void) {
         let entry = entries[connection] ?? Entry()
         entries[connection] = entry
+        updateCount += 1
         change(&entry.credentials)
         entry.credentials.lookUp(in: list)
         entry.name = ClientName(token: entry.credentials.name, host: entry.credentials.host)
@@ -152,7 +155,7 @@ final class AccessControl: Authenticator {
         if rules != nil || frame.method.isForMembers {
             (request.caller, verdict) = callerAndVerdict(on: frame.method, of: frame.call.connection)
         }
-        return (Envelope.begins(frame.payload) ? opened(request) : request, verdict)
+        return (Envelope.begins(frame.content.received) ? opened(request) : request, verdict)
     }
 
     /// Takes a request and its caller out of another node's envelope. Any other envelope stays closed, and so fails to

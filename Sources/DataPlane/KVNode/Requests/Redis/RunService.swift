@@ -22,7 +22,7 @@ final class RunService {
     func run(_ active: ActiveRequest) -> Refusal? {
         let mutation = Mutation.run(RunWrite(executor: .passUnretained(runs)))
         do throws(Refusal) {
-            try runs.decode(active.request.pointee.payload, from: active.request.pointee.caller)
+            try runs.decode(active.request.pointee.content, from: active.request.pointee.caller)
             try mutation.options.checkID()
         } catch { return error }
         active.request.pointee.hasCallID = mutation.options.hasID

@@ -298,7 +298,7 @@ final class CommitGate {
         pending.pointee.hold(
             response,
             frame: frame,
-            request: request.payload,
+            request: context.assignedID.isNone ? UnsafeRawBufferPointer(start: nil, count: 0) : request.payload,
             key: summary.key,
             of: dependency.shard,
             need

@@ -126,6 +126,7 @@ struct PendingResponses: ~Copyable {
         return call
     }
 
+    /// - Parameter request: empty unless the response has an `assignedID`.
     @inline(__always)
     mutating func hold(
         _ held: Held,
@@ -137,7 +138,7 @@ struct PendingResponses: ~Copyable {
     ) {
         var held = held
         held.frameBytes = frame.count
-        held.requestBytes = held.assignedID.isNone ? 0 : request.count
+        held.requestBytes = request.count
         held.keyBytes = UInt16(truncatingIfNeeded: min(key.count, RequestSamples.keyBytes))
         let queue = queue(shard, need)
         let capacity = queue.pointee.bytes.capacity

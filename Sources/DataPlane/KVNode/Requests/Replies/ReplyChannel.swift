@@ -53,7 +53,12 @@ final class ReplyChannel {
 
     @inline(__always)
     func writer(to active: ActiveRequest) -> ResponseWriter {
-        ResponseWriter(frames: .passUnretained(frames), output: active.output, requestID: active.id)
+        ResponseWriter(
+            frames: .passUnretained(frames),
+            output: active.output,
+            requestID: active.id,
+            isForLocalRun: active.request.pointee.content.localRun != nil
+        )
     }
 
     /// Defers the answer to a request, and returns where to send it. Call it at most once for each request.
