@@ -28,7 +28,7 @@ extension Disk {
 }
 
 /// An open file. It stays the same file when it is renamed or removed.
-package protocol DiskFile: Sendable {
+package protocol DiskFile: AnyObject, Sendable {
     func size() throws(DiskError) -> Int
 
     /// Reads until the buffer is full or the file ends, and returns the number of bytes.

@@ -54,7 +54,7 @@ struct LogWriter: ~Copyable, Sendable {
     ///   limit.
     mutating func flush(_ appenders: [LogAppender], confirms: Bool = false) throws(DiskError) {
         if let changes = notes.takeFrame(all: false) { pending.append(changes) }
-        for appender in appenders { pending += appender.take() }
+        for appender in appenders { for frame in appender.take() { pending.append(frame) } }
         if confirms { confirmLastFlush() }
         do {
             do {

@@ -49,9 +49,10 @@ extension Bytes {
     package static func ~= (keyword: StaticString, argument: Bytes) -> Bool { argument.spells(keyword) }
 
     /// Returns the bytes in `range`, indexed from 0.
-    package func part(_ range: Range<Int>) -> Bytes {
+    @inlinable
+    package func part(_ range: Range<Int>) -> Self {
         precondition(range.lowerBound >= 0 && range.upperBound <= count)
-        return Bytes(start: baseAddress?.advanced(by: range.lowerBound), count: range.upperBound - range.lowerBound)
+        return Self(start: baseAddress?.advanced(by: range.lowerBound), count: range.upperBound - range.lowerBound)
     }
 
     /// Negative, zero or positive, if these bytes sort before, with or after the others.

@@ -60,6 +60,7 @@ public final class OutputBuffer {
         assert(count <= capacity, "more was committed than reserved")
     }
 
+    @inlinable
     package func append(_ bytes: UnsafeRawBufferPointer) {
         guard let source = bytes.baseAddress else { return }
         reserve(bytes.count).copyMemory(from: source, byteCount: bytes.count)
@@ -67,6 +68,7 @@ public final class OutputBuffer {
     }
 
     /// Discards all bytes after the first `count`.
+    @inlinable
     package func truncate(to count: Int) {
         assert(count <= self.count)
         state.pointee.count = count

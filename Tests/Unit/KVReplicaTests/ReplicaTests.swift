@@ -187,7 +187,7 @@ private final class Host {
     /// Exchanges two batches with a follower, because the first of a view only asks for its position.
     func replicate(to follower: Host) {
         withReplica { primary in
-            let index = primary.followers.indices.first { primary.followers[$0].node == follower.name }!
+            let index = primary.followers.nodes.firstIndex(of: follower.name)!
             primary.setLink(follower.number, for: index)
             for _ in 0..<2 {
                 var bytes: [UInt8] = []

@@ -68,6 +68,7 @@ package struct ByteFIFO: ~Copyable {
 
 extension [UInt8] {
     /// Appends a value's in-memory representation.
+    @inlinable
     package mutating func append(bytesOf value: some BitwiseCopyable) {
         Swift.withUnsafeBytes(of: value) { append(contentsOf: $0) }
     }

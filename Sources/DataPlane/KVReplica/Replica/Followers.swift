@@ -11,8 +11,8 @@ package struct Watermarks: BitwiseCopyable, Equatable {
 
 /// The primary's record of another replica in one view. The primary replicates with AppendEntries requests, which carry
 /// a batch of entries and the watermarks for each shard.
-package struct Follower {
-    package enum State {
+package struct Follower: BitwiseCopyable {
+    package enum State: BitwiseCopyable {
         /// The follower's position is unknown. This is the state in a new view, and after an AppendEntries request has
         /// failed.
         case unknown
@@ -22,7 +22,6 @@ package struct Follower {
         case streaming
     }
 
-    package let node: String
     /// False for a joining replica, whose disk does not count.
     let isMember: Bool
     /// For the `ReplicationSender`: the index of the follower's link, and whether an empty batch is queued on it.
@@ -42,10 +41,7 @@ package struct Follower {
     /// The tail's position after `sent`.
     private var position = 0
 
-    init(node: String, isMember: Bool) {
-        self.node = node
-        self.isMember = isMember
-    }
+    init(isMember: Bool) { self.isMember = isMember }
 
     /// Appends a batch with the next entries that fit into `maxBytes`. Only the first entry of a message may exceed it.
     mutating func appendBatch(
@@ -116,9 +112,14 @@ package struct Follower {
 
 /// The other replicas of a primary's view, and what their reports prove.
 package struct Followers {
+    /// The followers' nodes. They are kept apart, so that copying a `Follower` counts no references.
+    package let nodes: [String]
     private var all: [Follower]
 
-    init(_ all: [Follower] = []) { self.all = all }
+    init(nodes: [String] = [], members: [String] = []) {
+        self.nodes = nodes
+        all = nodes.map { Follower(isMember: members.contains($0)) }
+    }
 
     var isEmpty: Bool { all.isEmpty }
     package var indices: Range<Int> { all.indices }
@@ -129,7 +130,7 @@ package struct Followers {
     }
 
     package func index(ofLink link: Int) -> Int? { indices.first { all[$0].link == link } }
-    func index(ofNode node: String) -> Int? { indices.first { all[$0].node == node } }
+    func index(ofNode node: String) -> Int? { nodes.firstIndex(of: node) }
 
     /// The newest version in the memory of all replicas, if the primary has `own`.
     /// - Parameter countsJoining: false only in mutation tests.

@@ -412,7 +412,7 @@ package struct ShardReplica: ~Copyable {
         }
         guard beginsView else { return }
         let members = next.redirect.members.map(\.node)
-        followers = Followers(next.others.map { Follower(node: $0, isMember: members.contains($0)) })
+        followers = Followers(nodes: next.others, members: members)
         beginView(next, now: now)
     }
 

@@ -1,4 +1,5 @@
 internal import KVCore
+internal import KVMetadata
 internal import KVServerProtocol
 internal import KVWire
 internal import Synchronization
@@ -41,8 +42,10 @@ final class TypedRequest<Request: RequestMessage>: DialedRequest, @unchecked Sen
     var method: Method { Request.method }
     var caller: CallerID { .unrestricted }
 
+    @specialized(where Request == AppendEntriesRequest)
     func moveMessage(to output: OutputBuffer) { message.take()?.append(to: output) }
 
+    @specialized(where Request == AppendEntriesRequest)
     func complete(_ result: Result<UnsafeRawBufferPointer, RPCError>) {
         do throws(RPCError) {
             completion(.success(try Request.Response(decoding: result.get())))

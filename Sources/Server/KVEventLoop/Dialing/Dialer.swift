@@ -96,6 +96,7 @@ package final class Dialer: Sendable {
 
     /// Sends a request. It fails with DEADLINE_EXCEEDED after its timeout, and with UNAVAILABLE when the node cannot be
     /// reached or the connection closes. The reason is `indeterminate` if the node may have executed it.
+    @specialized(where Request == AppendEntriesRequest)
     package func send<Request: RequestMessage>(
         _ request: Request,
         to node: String,

@@ -19,8 +19,7 @@ final class AccessControl: Authenticator {
         case admitted
     }
 
-    /// The state of one connection. It is a class so that consecutive requests can reuse it without a dictionary
-    /// lookup.
+    /// The state of one connection.
     private final class Entry {
         @exclusivity(unchecked) var credentials = Credentials()
         @exclusivity(unchecked) var name = ClientName()
@@ -42,9 +41,11 @@ final class AccessControl: Authenticator {
     private var list = AccessList()
     @exclusivity(unchecked) private(set) var revision: UInt64 = 0
     /// How often the identity or the permissions of a connection have been set.
-    @exclusivity(unchecked) private(set) var updateCount: UInt64 = 0
-    @exclusivity(unchecked) private var entries: [UInt64: Entry] = [:]
-    @exclusivity(unchecked) private var latest: (connection: UInt64, entry: Entry)?
+    private(set) var updateCount: UInt64 = 0
+    private var entries: [UInt64: Entry] = [:]
+    /// Recently used entries, by the low bits of their connections' numbers. It saves most requests a hashed lookup.
+    private var recent = [(connection: UInt64, entry: Entry)?](repeating: nil, count: AccessControl.recentCount)
+    private static var recentCount: Int { 1024 }
     /// The anonymous entry that is used for a closed connection.
     private let nobody = Entry()
 
@@ -123,7 +124,7 @@ final class AccessControl: Authenticator {
 
     func forget(_ connection: UInt64) {
         entries[connection] = nil
-        latest = nil
+        recent[Self.recentIndex(of: connection)] = nil
     }
 
     /// Applies a changed access list to the open connections.
@@ -138,11 +139,14 @@ final class AccessControl: Authenticator {
 
     @inline(__always)
     private func entry(_ connection: UInt64) -> Entry {
-        if let latest, latest.connection == connection { return latest.entry }
+        let index = Self.recentIndex(of: connection)
+        if let known = recent[index], known.connection == connection { return known.entry }
         guard let entry = entries[connection] else { return nobody }
-        latest = (connection, entry)
+        recent[index] = (connection, entry)
         return entry
     }
+
+    private static func recentIndex(of connection: UInt64) -> Int { Int(connection % UInt64(recentCount)) }
 
     // MARK: Decisions
 

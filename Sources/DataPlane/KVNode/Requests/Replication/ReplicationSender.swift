@@ -91,7 +91,7 @@ final class ReplicationSender: @unchecked Sendable {
     func collect(from replica: inout ShardReplica, now: MonotonicTime) {
         guard replica.role.isPrimary else { return }
         for index in replica.followers.indices {
-            let link = replica.followers[index].link ?? link(to: replica.followers[index].node)
+            let link = replica.followers[index].link ?? link(to: replica.followers.nodes[index])
             replica.setLink(link, for: index)
             if !collect(from: &replica, for: index, into: &links[link], now: now) {
                 links[link].blocked.insert(replica.shard)

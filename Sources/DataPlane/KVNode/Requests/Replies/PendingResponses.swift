@@ -101,13 +101,18 @@ struct PendingResponses: ~Copyable {
 
     @inline(__always)
     private func queue(_ shard: Int, _ need: Dependency.Need) -> UnsafeMutablePointer<Queue> {
-        queues + ((shard - 1) * Self.needCount + need.rawValue)
+        queue(shard, index: need.rawValue)
+    }
+
+    @inline(__always)
+    private func queue(_ shard: Int, index: Int) -> UnsafeMutablePointer<Queue> {
+        queues + ((shard - 1) * Self.needCount + index)
     }
 
     func bytes(of shard: Int, _ need: Dependency.Need) -> Int { queue(shard, need).pointee.bytes.count }
 
     func isHolding(for shard: Int) -> Bool {
-        bytes(of: shard, .replication) + bytes(of: shard, .read) + bytes(of: shard, .write) > 0
+        (0..<Self.needCount).contains { queue(shard, index: $0).pointee.bytes.count > 0 }
     }
 
     /// Returns an id for a write that came without one, so that the node can retry it safely (S5). An id names a client
@@ -173,8 +178,9 @@ struct PendingResponses: ~Copyable {
     ) -> MonotonicTime {
         var nextDeadline = MonotonicTime.max
         for index in 0..<Self.needCount {
+            let queue = queue(shard, index: index)
+            if queue.pointee.bytes.count == 0 { continue }
             let need = Dependency.Need(rawValue: index).unsafelyUnwrapped
-            let queue = queue(shard, need)
             let capacity = queue.pointee.bytes.capacity
             defer { book(queue, since: capacity) }
             let replicatedAt = queue.pointee.replicatedAt
