@@ -12,6 +12,11 @@ let commonSettings: [SwiftSetting] = [
     .define("ABLATIONS", .when(configuration: .debug)),
 ]
 
+/// The server's modules check for overlapping accesses to a variable only in a debug build, because those checks would
+/// take about 5% of a request's instructions.
+let serverFolders = ["DataPlane/", "Server/", "Redis/"]
+let serverSettings = commonSettings + [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
+
 /// Sources/README.md describes the modules. A target may import its transitive dependencies without listing them.
 let package = Package(
     name: "shardkv",
@@ -247,7 +252,7 @@ extension Target {
             dependencies: dependencies,
             path: "Sources/\(path)",
             resources: resources,
-            swiftSettings: commonSettings
+            swiftSettings: serverFolders.contains(where: path.hasPrefix) ? serverSettings : commonSettings
         )
     }
 

@@ -13,8 +13,7 @@ final class LogFrame: @unchecked Sendable {
         var last = RecordHeader()
         var shards = ShardMask.empty
     }
-    /// The fill state. Only one thread at a time changes it, so Swift's exclusivity checks are turned off.
-    @exclusivity(unchecked) private var content = Content()
+    private var content = Content()
 
     init(capacity: Int, owner: LogAppender?) {
         self.owner = owner

@@ -4,8 +4,7 @@ internal import KVWire
 /// The arena into which protobuf-c unpacks the requests of one batch at a time. They stay valid until the next `reset`.
 /// Owned by one thread.
 package final class RequestDecoder {
-    /// The block, the arena and the allocator live in raw memory, which gives protobuf-c stable addresses and avoids
-    /// Swift's run-time exclusivity checks.
+    /// The block, the arena and the allocator live in raw memory, which gives protobuf-c stable addresses.
     private let block = UnsafeMutablePointer<UnsafeMutableRawBufferPointer>.allocate(capacity: 1)
     private let arena = UnsafeMutablePointer<Arena>.allocate(capacity: 1)
     /// The allocator to unpack with. An unpack fails if the payload is malformed, or the arena is full (`isFull`).

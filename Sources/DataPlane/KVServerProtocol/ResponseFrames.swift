@@ -6,13 +6,13 @@ package import KVWire
 /// Writes RESPONSE frames, each a header and a protobuf payload, into a connection's output. Owned by one thread.
 package final class ResponseFrames {
     /// The load for the next response's header: the number of responses so far in this pass of the event loop.
-    @exclusivity(unchecked) package var load: UInt16 = 0
+    package var load: UInt16 = 0
     /// The most bytes that the other fields of a response to a Get take.
     private let bytesBesideValue = GetResponse().maxEncodedBytes
 
     package init() {}
 
-    /// Restarts the count in `load`. Setting it from another module would cost a check of exclusivity.
+    /// Restarts the count in `load`.
     package func beginPass() { load = 0 }
 
     /// Returns the load figure for the next response's header, and counts that response.

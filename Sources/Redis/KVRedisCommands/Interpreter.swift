@@ -15,28 +15,28 @@ package final class Interpreter {
     private static var maxCommands: Int { 128 }
     private static var usualReplyBytes: Int { 1 << 20 }
 
-    @exclusivity(unchecked) package var shape: TreeShape
+    package var shape: TreeShape
 
     /// Called for a command that exceeds a limit and fails alone, because its Run is not atomic.
     package var onLimit: (ExceededLimit.Kind) -> Void = { _ in }
 
     /// The keys that reading commands have looked up, until the owner takes the counts.
-    @exclusivity(unchecked) package var lookups = RedisStatistics.Lookups()
+    package var lookups = RedisStatistics.Lookups()
 
     /// The command that has taken the most time in the last Run, until the owner resets it.
-    @exclusivity(unchecked) package var costliest: CommandSubject?
+    package var costliest: CommandSubject?
     /// Whether a script has run since the caller last reset this.
-    @exclusivity(unchecked) package var hasRunScript = false
+    package var hasRunScript = false
 
     let scripts: (any ScriptRunner)?
     package let budget: WorkBudget
     package let slots = SlotTracker()
     let clocks: RunClocks
-    @exclusivity(unchecked) var publisher = Publisher()
-    @exclusivity(unchecked) private var seedCount: UInt64 = 0
+    var publisher = Publisher()
+    private var seedCount: UInt64 = 0
     private let parser = CommandParser()
     /// Nil until the Run or the script uses a large collection.
-    @exclusivity(unchecked) private var pages: PageCache?
+    private var pages: PageCache?
 
     package init(scripts: (any ScriptRunner)?, shape: TreeShape = .standard, clocks: RunClocks = .stopped) {
         self.scripts = scripts

@@ -8,11 +8,11 @@ package final class SlotTracker {
     private static var noSlot: Int { -1 }
 
     /// The command that is being observed, or nil if it cannot cross slots, or has done so already.
-    @exclusivity(unchecked) private var observed: StaticString?
+    private var observed: StaticString?
     /// The slot of the command's keys. It stays nil until a second key differs from the first, because most commands
     /// use only one key, and hashing is costly.
-    @exclusivity(unchecked) private var slot: Int?
-    @exclusivity(unchecked) private var hasFirstKey = false
+    private var slot: Int?
+    private var hasFirstKey = false
     private let firstKey = OutputBuffer(capacity: 256)
     /// Is called with the name of each such command, or with "multi".
     package var onCrossing: (StaticString) -> Void = { _ in }

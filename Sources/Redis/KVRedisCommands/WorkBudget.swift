@@ -12,10 +12,10 @@ package final class WorkBudget {
     private static var stepsPerReading: Int { 4096 }
 
     private let clocks: RunClocks
-    @exclusivity(unchecked) package private(set) var steps = 0
-    @exclusivity(unchecked) private var nextReading = stepsPerReading
+    package private(set) var steps = 0
+    private var nextReading = stepsPerReading
     /// The thread's CPU time at the Run's first reading, in nanoseconds.
-    @exclusivity(unchecked) private var firstReading: Int?
+    private var firstReading: Int?
 
     init(clocks: RunClocks = .stopped) { self.clocks = clocks }
 

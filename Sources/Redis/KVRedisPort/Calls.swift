@@ -35,14 +35,14 @@ final class Calls {
     private var calls: [UInt32: Call] = [:]
     /// The ids of the calls that are ready for the node to take. Those in `delayed` become ready at `retryDelayed`.
     /// Both may have cancelled calls, which `peek` skips.
-    @exclusivity(unchecked) private var ready: ArraySlice<UInt32> = []
-    @exclusivity(unchecked) private var delayed: [UInt32] = []
-    @exclusivity(unchecked) private var cancelled: [UInt32] = []
-    @exclusivity(unchecked) private var blockingCount = 0
-    @exclusivity(unchecked) private var waitingCount = 0
-    @exclusivity(unchecked) private var step: (() -> Void)?
+    private var ready: ArraySlice<UInt32> = []
+    private var delayed: [UInt32] = []
+    private var cancelled: [UInt32] = []
+    private var blockingCount = 0
+    private var waitingCount = 0
+    private var step: (() -> Void)?
     private var lastID = Pipeline.requestID
-    @exclusivity(unchecked) private(set) var heldBytes = 0
+    private(set) var heldBytes = 0
 
     var isCommandUnderWay: Bool { blockingCount > 0 || hasStep }
     var isCommandWaiting: Bool { waitingCount > 0 }

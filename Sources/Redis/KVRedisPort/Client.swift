@@ -20,26 +20,26 @@ final class Client {
     /// Where the connection's unfinished SCAN goes on, and the slots that it lists.
     var lastScan: (cursor: UInt64, slots: SlotSet)?
     let replies = OutputBuffer(capacity: OutputBuffer.sessionBytes)
-    @exclusivity(unchecked) var database = 0
-    @exclusivity(unchecked) var resp3 = false
+    var database = 0
+    var resp3 = false
     /// Whether the server is shutting down, so that the client's next operation ends the input.
-    @exclusivity(unchecked) var isDraining = false
+    var isDraining = false
     var name: [UInt8] = [] { didSet { listing.identity.withLock { $0.name = String(decoding: name, as: UTF8.self) } } }
     /// The memory that the current command holds: copies of its arguments, and its partial results.
-    @exclusivity(unchecked) var collectedBytes = 0
+    var collectedBytes = 0
     /// The memory of the keys that KEYS has found so far. Only the connections' memory budget limits it.
-    @exclusivity(unchecked) var listedBytes = 0
+    var listedBytes = 0
     /// It is sent before `replies`, so that no published message gets into it.
-    @exclusivity(unchecked) var longReply = LongReply()
+    var longReply = LongReply()
     /// The memory of the subscriptions' patterns, and of the messages that they hold back.
-    @exclusivity(unchecked) var subscriptionBytes = 0
+    var subscriptionBytes = 0
     /// Whether the connection runs no further commands, and closes once its replies are sent.
-    @exclusivity(unchecked) private(set) var isClosing = false
+    private(set) var isClosing = false
 
     /// Checks tokens. It is nil if the server requires none.
     private let authenticator: (any Authenticator)?
     private var token: [UInt8]?
-    @exclusivity(unchecked) private var wasKnown = false
+    private var wasKnown = false
 
     init(_ context: SessionContext, port: RedisPort, limit: RequestLimit) {
         number = context.connection

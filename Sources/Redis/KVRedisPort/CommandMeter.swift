@@ -8,14 +8,14 @@ internal import Synchronization
 /// Makes each command of one connection a `ClientCall`, and ends that with the command's reply.
 final class CommandMeter {
     /// The current command. In a batch it is the first one, until their replies arrive.
-    @exclusivity(unchecked) private var call: ClientCall
+    private var call: ClientCall
     /// Whether that command has yet to be ended.
-    @exclusivity(unchecked) private(set) var isOpen = false
+    private(set) var isOpen = false
     /// When the connection last made progress: the node answered a request, or the client was still reading replies.
-    @exclusivity(unchecked) private(set) var progressAt = StopwatchTime.zero
+    private(set) var progressAt = StopwatchTime.zero
     /// Whether the command waits because its caller has asked for that, as BLPOP does. Its age then means nothing.
-    @exclusivity(unchecked) var isBlocked = false
-    @exclusivity(unchecked) private var unreportedCount = 0
+    var isBlocked = false
+    private var unreportedCount = 0
     private let meter: CallMeter
     private let authenticator: (any Authenticator)?
 

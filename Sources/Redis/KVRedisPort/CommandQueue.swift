@@ -15,19 +15,19 @@ final class CommandQueue {
     private let buffer = OutputBuffer(capacity: OutputBuffer.sessionBytes)
     /// It accepts more arguments than a node does, so that such a command gets an error and its connection stays open.
     private let parser = CommandParser(maxArguments: 1 << 20)
-    @exclusivity(unchecked) private var start = 0
-    @exclusivity(unchecked) private var progress = CommandParser.Progress()
+    private var start = 0
+    private var progress = CommandParser.Progress()
     /// How many bytes must be queued before it is worth parsing the first command again.
-    @exclusivity(unchecked) private var neededBytes = 1
+    private var neededBytes = 1
     /// The number of bytes that have arrived since `refuseQueued`, or nil once all refused commands have been removed.
-    @exclusivity(unchecked) private var bytesSinceRefusal: Int?
+    private var bytesSinceRefusal: Int?
     /// Bytes that arrive before this time belong to a refused pipeline.
-    @exclusivity(unchecked) private var refusesUntil = StopwatchTime.zero
+    private var refusesUntil = StopwatchTime.zero
     /// Whether a new command could still be mistaken for the rest of a refused pipeline.
-    @exclusivity(unchecked) private(set) var refusesNewCommands = false
+    private(set) var refusesNewCommands = false
     /// Whether the last read has left bytes in the socket, and whether those belong to a refused pipeline.
-    @exclusivity(unchecked) private var unread = (exists: false, isRefused: false)
-    @exclusivity(unchecked) private var arrivals = ArrivalTimes()
+    private var unread = (exists: false, isRefused: false)
+    private var arrivals = ArrivalTimes()
 
     var bytes: Bytes { Bytes(start: buffer.base + start, count: count) }
     var count: Int { buffer.count - start }

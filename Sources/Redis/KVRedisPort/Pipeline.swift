@@ -27,17 +27,17 @@ final class Pipeline {
     private let client: Client
     private let isForCluster: Bool
     private let request = LocalRun(capacity: OutputBuffer.sessionBytes)
-    @exclusivity(unchecked) private var batch: Batch?
+    private var batch: Batch?
     /// The commands of `batch` after its first, with their lengths in the queue. A lone command never touches them.
     private let commands = UnsafeMutablePointer<(info: CommandInfo, length: Int)>.allocate(capacity: maxCommands)
     /// Takes the place of `batch` in a Run with transactions.
-    @exclusivity(unchecked) private var transactions: TransactionBatch?
-    @exclusivity(unchecked) private(set) var isUnderWay = false
+    private var transactions: TransactionBatch?
+    private(set) var isUnderWay = false
     /// How many of the next commands or transactions must be sent one by one, to find out which of them made the node
     /// refuse a batch.
-    @exclusivity(unchecked) private var isolatedCount = 0
+    private var isolatedCount = 0
     /// Whether a request is prepared, and the node has yet to take it.
-    @exclusivity(unchecked) private(set) var isReady = false
+    private(set) var isReady = false
 
     init(_ client: Client) {
         self.client = client

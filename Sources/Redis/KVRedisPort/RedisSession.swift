@@ -24,24 +24,24 @@ final class RedisSession: PortSession {
     private let dispatcher: Dispatcher
     private let configuration: ServerConfiguration
     /// Whether no more commands are accepted, because the client has half-closed or the server is shutting down.
-    @exclusivity(unchecked) private var hasInputEnded = false
+    private var hasInputEnded = false
     /// Whether the dispatcher has neither a transaction nor a subscription. Asking it would cost each command several
     /// cache misses.
-    @exclusivity(unchecked) private var isPlain = true
-    @exclusivity(unchecked) private var hasMoved = false
+    private var isPlain = true
+    private var hasMoved = false
     /// Whether the client has yet to read earlier replies, for which its new commands then wait.
-    @exclusivity(unchecked) private var hasUnsentOutput = false
-    @exclusivity(unchecked) private var receivedBytes = 0
-    @exclusivity(unchecked) private var receivedAt: MonotonicTime
+    private var hasUnsentOutput = false
+    private var receivedBytes = 0
+    private var receivedAt: MonotonicTime
     /// The progress required of an incomplete command: the connection is closed at the deadline unless it has received
     /// this many bytes in total.
-    @exclusivity(unchecked) private var stall: (deadline: MonotonicTime, receivedBytes: Int)?
+    private var stall: (deadline: MonotonicTime, receivedBytes: Int)?
     /// Delays the announcement of a new master while this connection may still execute a command.
     private var fenceRegistration: SentinelFence.Registration?
     /// When this connection found the fence closing, or nil if it has not.
-    @exclusivity(unchecked) private var fencedAt: MonotonicTime?
+    private var fencedAt: MonotonicTime?
     /// Whether a stopping node keeps this connection open only to send `+switch-master`.
-    @exclusivity(unchecked) private var awaitsAnnouncement = false
+    private var awaitsAnnouncement = false
 
     init(_ client: Client, _ configuration: ServerConfiguration) {
         self.client = client

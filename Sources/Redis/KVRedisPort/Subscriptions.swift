@@ -28,9 +28,9 @@ final class Subscriptions {
     private let client: Client
     /// A subscription without a reader counts as one.
     private var readerCount = 0
-    @exclusivity(unchecked) private var subscriptions: [Topic.Name: Subscription] = [:]
+    private var subscriptions: [Topic.Name: Subscription] = [:]
     /// The subscribed topics that cover `MessageScope.switchMaster`.
-    @exclusivity(unchecked) private var sentinelTopics: [Topic.Name: Topic] = [:]
+    private var sentinelTopics: [Topic.Name: Topic] = [:]
     /// Exists while a connection of the standalone port has `sentinelTopics`.
     private var fenceRegistration: SentinelFence.Registration?
     /// The masters that each database has had since its last announcement. The client may be using any of them.

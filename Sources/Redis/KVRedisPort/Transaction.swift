@@ -33,11 +33,11 @@ final class Transaction {
 
     private let client: Client
     private var queue = Queue(database: 0)
-    @exclusivity(unchecked) private var watches = Watches()
+    private var watches = Watches()
     /// An upper bound on the size of the commands and watched keys in the request.
     private var encodedBytes = 0
-    @exclusivity(unchecked) private(set) var isOpen = false
-    @exclusivity(unchecked) private(set) var heldBytes = 0
+    private(set) var isOpen = false
+    private(set) var heldBytes = 0
 
     init(_ client: Client) { self.client = client }
 

@@ -12,7 +12,7 @@ final class DeferredFrames {
     }
 
     let bytes = OutputBuffer()
-    @exclusivity(unchecked) private(set) var runs: [Run] = []
+    private(set) var runs: [Run] = []
 
     /// - Parameter frame: one whole RESPONSE.
     func append(_ frame: UnsafeRawBufferPointer, to connection: UInt64) {

@@ -30,7 +30,7 @@ final class LoopMailbox: Sendable, DeferredResponseSink {
     /// The responses that the loop's own thread has queued. Only that thread uses this property and `wantsPass`.
     nonisolated(unsafe) let lateFrames = DeferredFrames()
     /// Whether the loop's own thread has asked for another iteration without sleeping.
-    @exclusivity(unchecked) nonisolated(unsafe) var wantsPass = false
+    nonisolated(unsafe) var wantsPass = false
 
     /// The epoll tokens that are not connections. No pointer has these values.
     static let wakeupToken: UInt64 = 0

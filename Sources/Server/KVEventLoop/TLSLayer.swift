@@ -17,9 +17,9 @@ final class TLSLayer {
     /// The first byte of a TLS record that carries handshake messages.
     private static let handshakeRecord: UInt8 = 22
 
-    @exclusivity(unchecked) var session: TLSSession
+    var session: TLSSession
     /// Ciphertext that the socket has not taken.
-    @exclusivity(unchecked) private var unsent = ByteQueue()
+    private var unsent = ByteQueue()
     /// The size of the plaintext of `unsent`. The caller still has those bytes, and passes them again.
     private var unconfirmedBytes = 0
 
@@ -28,7 +28,7 @@ final class TLSLayer {
     private var certificateUse: ClientCertificates.Use?
 
     /// Whether the last `decrypt` may have left bytes in the socket.
-    @exclusivity(unchecked) private(set) var mayHaveMore = false
+    private(set) var mayHaveMore = false
 
     private var hasGreeted = false
     private let acceptsPlain: Bool

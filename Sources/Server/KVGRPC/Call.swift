@@ -17,37 +17,37 @@ final class Call {
     private static let ownBytes = 768
 
     let stream: Int32
-    @exclusivity(unchecked) var endpoint: Endpoint?
+    var endpoint: Endpoint?
     /// The size of the request's headers, as HTTP/2 counts it.
-    @exclusivity(unchecked) var headerBytes = 0
-    @exclusivity(unchecked) var isPost = false
-    @exclusivity(unchecked) var isGRPC = false
+    var headerBytes = 0
+    var isPost = false
+    var isGRPC = false
     /// Whether the request's `grpc-encoding` header is `gzip`.
-    @exclusivity(unchecked) var isGzip = false
+    var isGzip = false
     /// Its age, timeout and outcome.
-    @exclusivity(unchecked) var life: ClientCall
+    var life: ClientCall
     /// Whether the client set the deadline with a `grpc-timeout` header.
-    @exclusivity(unchecked) var hasOwnDeadline = false
+    var hasOwnDeadline = false
     /// Messages that arrived, with their prefixes.
-    @exclusivity(unchecked) var input = ByteQueue()
+    var input = ByteQueue()
     /// Messages that have not been sent yet, with their prefixes.
-    @exclusivity(unchecked) var output = ByteQueue()
-    @exclusivity(unchecked) var isRequestComplete = false
+    var output = ByteQueue()
+    var isRequestComplete = false
     /// Whether the call is in its connection's queue of calls to execute.
-    @exclusivity(unchecked) var isReady = false
+    var isReady = false
     /// The call's final status, once it is known. No output is added after that.
-    @exclusivity(unchecked) var ending: Ending?
-    @exclusivity(unchecked) var hasHeaders = false
+    var ending: Ending?
+    var hasHeaders = false
     /// Whether nghttp2 has sent all output so far, and must be resumed when there is more.
-    @exclusivity(unchecked) var isWaitingForOutput = false
+    var isWaitingForOutput = false
     /// Whether the call is notified of each change of the server's health.
-    @exclusivity(unchecked) var isWatching = false
+    var isWatching = false
     /// Whether bytes were transferred since the last check for stalled calls.
-    @exclusivity(unchecked) var hasMoved = true
+    var hasMoved = true
     /// Whether the call had bytes to receive or to send at the last check for stalled calls.
-    @exclusivity(unchecked) var wasMidway = false
+    var wasMidway = false
     /// The bearer token from the `authorization` header.
-    @exclusivity(unchecked) var token: [UInt8]?
+    var token: [UInt8]?
 
     init(stream: Int32, life: ClientCall) {
         self.stream = stream

@@ -39,49 +39,49 @@ final class HTTP2Connection: PortSession {
     let number: UInt64
     let limits: Limits
     let meter: CallMeter
-    @exclusivity(unchecked) var session: OpaquePointer?
+    var session: OpaquePointer?
     /// The open calls, by stream id.
-    @exclusivity(unchecked) var calls: [Int32: Call] = [:]
+    var calls: [Int32: Call] = [:]
     /// The calls that are ready to execute, in arrival order.
-    @exclusivity(unchecked) var ready: [Call] = []
+    var ready: [Call] = []
     /// How many calls the last read has brought, and how many were refused since, as overload or too late.
-    @exclusivity(unchecked) var lastRead = (count: 0, refused: 0)
-    @exclusivity(unchecked) var staleCalls = StaleCallFilter()
+    var lastRead = (count: 0, refused: 0)
+    var staleCalls = StaleCallFilter()
     private let throttle: StreamThrottle
-    @exclusivity(unchecked) private var standing = StreamThrottle.Standing()
+    private var standing = StreamThrottle.Standing()
     private var nextStallCheck = MonotonicTime.zero
     /// The ids of streams that were closed while the node was executing their requests.
-    @exclusivity(unchecked) private var cancelled: [UInt32] = []
+    private var cancelled: [UInt32] = []
     /// The memory that all calls hold, in bytes.
-    @exclusivity(unchecked) var heldBytes = 0
+    var heldBytes = 0
     /// The total size of the messages that have not been sent yet.
-    @exclusivity(unchecked) var outputBytes = 0
+    var outputBytes = 0
     /// The call whose headers are arriving.
-    @exclusivity(unchecked) var opening: Call?
-    @exclusivity(unchecked) private var headerBlocks = HeaderBlockMeter()
+    var opening: Call?
+    private var headerBlocks = HeaderBlockMeter()
     /// Checks access tokens. It is nil if the server requires no authentication.
     let authenticator: (any Authenticator)?
     /// Whether the client connected in plaintext although the server requires TLS.
-    @exclusivity(unchecked) var needsTLS = false
+    var needsTLS = false
     /// The token with which this connection's requests are currently authenticated.
-    @exclusivity(unchecked) var presentedToken: [UInt8]?
+    var presentedToken: [UInt8]?
     /// When the last bytes arrived, or nil if none have.
-    @exclusivity(unchecked) private(set) var arrivedAt: StopwatchTime?
+    private(set) var arrivedAt: StopwatchTime?
     /// The bytes of messages transferred since the last check for slow calls.
-    @exclusivity(unchecked) var movedBytes = 0
-    @exclusivity(unchecked) var isServing = true
-    @exclusivity(unchecked) private(set) var isDraining = false
+    var movedBytes = 0
+    var isServing = true
+    private(set) var isDraining = false
     /// The last stream id announced in GOAWAY. Later streams are not executed, even if they arrive before GOAWAY is
     /// sent.
     private(set) var lastStream = Int32.max
     /// Whether any message bytes were transferred since the last call of `takeProgress`.
-    @exclusivity(unchecked) var hasMoved = false
+    var hasMoved = false
     /// Whether the client has violated the protocol.
-    @exclusivity(unchecked) private var isBroken = false
+    private var isBroken = false
     /// Whether the client's first SETTINGS frame has arrived.
-    @exclusivity(unchecked) var isEstablished = false
+    var isEstablished = false
     /// The latest authenticated call. It is reset when its token or certificate is revoked.
-    @exclusivity(unchecked) var knownCall: Call?
+    var knownCall: Call?
     var isAnonymous: Bool { !isEstablished || needsTLS || authenticator != nil && knownCall == nil }
 
     init(_ context: SessionContext, limits: Limits, throttle: StreamThrottle = StreamThrottle()) {

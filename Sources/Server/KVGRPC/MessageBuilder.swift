@@ -8,7 +8,7 @@ final class MessageBuilder {
     private static let blockBytes = 1000
     private var blocks: [UnsafeMutableRawPointer] = []
     /// The unused end of the last shared block.
-    @exclusivity(unchecked) private var room = UnsafeMutableRawBufferPointer(start: nil, count: 0)
+    private var room = UnsafeMutableRawBufferPointer(start: nil, count: 0)
 
     init() {}
 

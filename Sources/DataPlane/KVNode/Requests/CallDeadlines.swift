@@ -43,16 +43,16 @@ final class CallDeadlines {
     private let access: AccessControl
     private let router: RequestRouter
     private var network = OutageRecorder.Contents()
-    @exclusivity(unchecked) private var revision = 0
+    private var revision = 0
     /// When this loop stood still. Its whole machine may have, so these are outages too.
     private var stalls = OutageHistory()
-    @exclusivity(unchecked) private var ranAt: MonotonicTime
-    @exclusivity(unchecked) private var hasOutages = false
+    private var ranAt: MonotonicTime
+    private var hasOutages = false
     private var connections: [UInt64: Progress] = [:]
     /// The last stall of the node or of this loop.
-    @exclusivity(unchecked) private var stall = StallDetector.Stall()
+    private var stall = StallDetector.Stall()
     /// Until when calls from the time of `stall` may be waiting. The pipeline of a closed connection extends it.
-    @exclusivity(unchecked) private var checksClientsUntil = MonotonicTime.zero
+    private var checksClientsUntil = MonotonicTime.zero
 
     init(_ loop: LoopContext, router: RequestRouter) {
         self.router = router

@@ -39,7 +39,7 @@ final class LoopContext {
     private let readSection: EpochReclamation.ReadSection
     /// The shards that other threads want this loop to visit.
     private let inbox: LoopInboxes.Inbox
-    @exclusivity(unchecked) private var dueShards: [Int] = []
+    private var dueShards: [Int] = []
 
     init(_ node: Node, channel: ReplyChannel, counts: RequestCounts, rules: AccessRules?) {
         self.node = node

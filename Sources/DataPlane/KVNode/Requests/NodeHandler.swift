@@ -38,8 +38,8 @@ package final class NodeHandler: RequestHandler {
     private let sender: ReplicationSender?
     private let commitIndexPoller: CommitIndexPoller
     private let maintenance: LoopMaintenance
-    @exclusivity(unchecked) private var observer: LoadObserver
-    @exclusivity(unchecked) private var lastPassAt: MonotonicTime
+    private var observer: LoadObserver
+    private var lastPassAt: MonotonicTime
 
     // Cached from the components above, to save each request an indirection.
     private let decodedRequests: UnsafePointer<DecodedRequest>

@@ -40,16 +40,16 @@ final class DraftKeyspace: Keyspace {
     private let budget: WorkBudget
     private let slots: SlotTracker
     private let state = UnsafeMutablePointer<State>.allocate(capacity: 1)
-    @exclusivity(unchecked) private var memory = RunMemory()
-    @exclusivity(unchecked) private var index = ItemIndex()
-    @exclusivity(unchecked) private var isDenied = false
+    private var memory = RunMemory()
+    private var index = ItemIndex()
+    private var isDenied = false
     /// The Run's key events that somebody waits for. The records' keys are valid until `end` is called.
-    @exclusivity(unchecked) private(set) var events: [(event: KeyEvent, record: Bytes)] = []
+    private(set) var events: [(event: KeyEvent, record: Bytes)] = []
     /// The keys of the scripts whose use in this Run the other replicas must learn of.
-    @exclusivity(unchecked) private(set) var scriptsToRenew: [[UInt8]] = []
+    private(set) var scriptsToRenew: [[UInt8]] = []
     /// The wall clock minus the monotonic clock, in milliseconds. It ignores the changes of one millisecond that
     /// rounding causes, so that PEXPIRETIME returns what PEXPIREAT has set.
-    @exclusivity(unchecked) private var wallOffset: UInt64 = 0
+    private var wallOffset: UInt64 = 0
 
     init(_ settings: ReplicaSettings, _ support: RedisSupport, budget: WorkBudget, slots: SlotTracker) {
         self.slots = slots

@@ -49,13 +49,13 @@ package final class RunExecutor {
     /// The locations of the databases that are not sharded, by number.
     private let wholeDatabases: [Location]
 
-    @exclusivity(unchecked) private var current: RunRequest.Borrowed?
-    @exclusivity(unchecked) private var caller: Caller?
-    @exclusivity(unchecked) private var location: Location
+    private var current: RunRequest.Borrowed?
+    private var caller: Caller?
+    private var location: Location
     /// Whether the current Run was refused because its database's layout is `changing`.
-    @exclusivity(unchecked) package private(set) var isBlocked = false
+    package private(set) var isBlocked = false
     /// The `start` of the replica that executes the current Run: where its last recovery has begun the log.
-    @exclusivity(unchecked) package var logStart = Version.none
+    package var logStart = Version.none
 
     package init(_ support: RedisSupport, _ table: ShardTable) {
         self.support = support

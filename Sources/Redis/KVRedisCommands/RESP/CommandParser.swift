@@ -45,7 +45,7 @@ package final class CommandParser {
     private static var maxArgumentBytes: Int { 512 << 20 }
     private static var usualCapacity: Int { 1024 }
 
-    @exclusivity(unchecked) private var items = UnsafeMutableBufferPointer<Bytes>.allocate(capacity: usualCapacity)
+    private var items = UnsafeMutableBufferPointer<Bytes>.allocate(capacity: usualCapacity)
     private let maxArguments: Int
 
     /// - Parameter maxArguments: a command with more is malformed.

@@ -24,13 +24,13 @@ final class Page {
     /// The record from which the page was decoded. It is empty for a new page.
     let stored: Bytes
     /// 0 for a leaf.
-    @exclusivity(unchecked) var height: Int
-    @exclusivity(unchecked) private(set) var entries: [Entry] = []
+    var height: Int
+    private(set) var entries: [Entry] = []
     /// The number of items in or below this page.
-    @exclusivity(unchecked) private(set) var count = 0
-    @exclusivity(unchecked) private(set) var bytes = 0
-    @exclusivity(unchecked) var isChanged = false
-    @exclusivity(unchecked) var isDeleted = false
+    private(set) var count = 0
+    private(set) var bytes = 0
+    var isChanged = false
+    var isDeleted = false
 
     init(number: Int, height: Int) {
         self.number = number

@@ -141,11 +141,11 @@ final class PageCache {
 final class TreePages {
     let id: TreeID
     unowned let cache: PageCache
-    @exclusivity(unchecked) var root: TreeRoot
+    var root: TreeRoot
 
     /// The root as it is stored, or nil for a new collection.
     private let storedRoot: TreeRoot?
-    @exclusivity(unchecked) private var pages: [Int: Page] = [:]
+    private var pages: [Int: Page] = [:]
     private var changed: [Page] = []
     /// The newest leaf for which the cache had no room.
     private var lastRead: Page?

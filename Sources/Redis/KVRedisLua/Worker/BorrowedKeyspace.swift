@@ -48,10 +48,10 @@ final class BorrowedKeyspace: Keyspace {
     var isFull: Bool { false }
 
     private let channel: Channel
-    @exclusivity(unchecked) private var entries: [Name: Entry] = [:]
+    private var entries: [Name: Entry] = [:]
     /// The most recently used entry. It saves the dictionary lookup for the many scripts that use only one key.
-    @exclusivity(unchecked) private var lastUsed: Entry?
-    @exclusivity(unchecked) private var overwritten: [CopiedBytes?] = []
+    private var lastUsed: Entry?
+    private var overwritten: [CopiedBytes?] = []
     private var treeRecords: [[UInt8]: (value: CopiedBytes, version: UInt64)] = [:]
     private var subscriberCounts: [[UInt8]: Int] = [:]
     private var eventBytes = 0

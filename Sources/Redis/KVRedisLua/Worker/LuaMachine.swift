@@ -18,13 +18,13 @@ final class LuaMachine {
     }
 
     /// Whether the current command comes from a script with the flag `no-writes`.
-    @exclusivity(unchecked) private(set) var forbidsWrites = false
+    private(set) var forbidsWrites = false
 
     private let state = luaL_newstate()
     private let allocator = UnsafeMutablePointer<Allocator>.allocate(capacity: 1)
     private let execute: Execute
     private let commandReply = OutputBuffer(capacity: 16 << 10)
-    @exclusivity(unchecked) private var command: [Bytes] = []
+    private var command: [Bytes] = []
     private var stack: LuaStack { LuaStack(state: state) }
 
     /// - Parameter execute: runs a command of `redis.call`, which has at least a name, and writes one reply.

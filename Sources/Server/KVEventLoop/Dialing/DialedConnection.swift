@@ -41,39 +41,39 @@ final class DialedConnection {
     var connectDeadline: LoopTime
     /// From this time on, requests wait for the connection to open only if they have no other way.
     var detourAt: LoopTime
-    @exclusivity(unchecked) var phase = Phase.resolving
+    var phase = Phase.resolving
     /// The host's addresses that were not tried yet, and whether all those tried so far refused the connection.
     var untried: [[UInt8]] = []
     var isRefused = true
-    @exclusivity(unchecked) var socket: Int32 = -1
-    @exclusivity(unchecked) var interest = Epoll.writable
-    @exclusivity(unchecked) var tls: TLSLayer?
-    @exclusivity(unchecked) var maxPayloadBytes = 0
+    var socket: Int32 = -1
+    var interest = Epoll.writable
+    var tls: TLSLayer?
+    var maxPayloadBytes = 0
     /// Whether the connection has stopped accepting requests, and will close after the last response.
-    @exclusivity(unchecked) var isRetired = false
+    var isRetired = false
     /// Whether the connection was retired for its silence, and takes requests again if it answers after all.
     var isSuspended = false
 
     /// Requests that wait until the connection is open.
     var waiting: [any DialedRequest] = []
-    @exclusivity(unchecked) var slots: [Slot] = []
-    @exclusivity(unchecked) var freeSlots: [Int] = []
+    var slots: [Slot] = []
+    var freeSlots: [Int] = []
     /// How many slots have a request.
-    @exclusivity(unchecked) var pendingCount = 0
+    var pendingCount = 0
     /// How many requests were put into `output`, and how many of them may have reached the peer.
-    @exclusivity(unchecked) var appendedCount = 0
-    @exclusivity(unchecked) var flushedCount = 0
+    var appendedCount = 0
+    var flushedCount = 0
     let output = OutputBuffer(capacity: 64 << 10)
     /// When a request was last sent.
-    @exclusivity(unchecked) var usedAt = Dialer.now
+    var usedAt = Dialer.now
     /// The bytes at the start of `output` that the socket has taken.
-    @exclusivity(unchecked) var sentBytes = 0
+    var sentBytes = 0
     /// The start of an incomplete frame.
-    @exclusivity(unchecked) var input = ByteQueue()
+    var input = ByteQueue()
     /// Since when the peer has owed a response or a handshake without any bytes moving. Nil if it owes nothing.
-    @exclusivity(unchecked) var silentSince: LoopTime?
+    var silentSince: LoopTime?
     /// No request times out before this time, because a large message is moving.
-    @exclusivity(unchecked) var transferEndsAt = LoopTime.zero
+    var transferEndsAt = LoopTime.zero
 
     init(to node: String, at address: NodeAddress, trafficClass: TrafficClass, token: UInt64, loop: LoopDialer) {
         self.node = node

@@ -22,24 +22,24 @@ final class LoopDialer {
     /// The read buffer that all outgoing connections of this loop share.
     let input = UnsafeMutableRawBufferPointer.allocate(byteCount: ClientSockets.bufferBytes, alignment: 64)
     private let isFirst: Bool
-    @exclusivity(unchecked) private var revision = 0
-    @exclusivity(unchecked) private var peers: [String: DialedPeer] = [:]
+    private var revision = 0
+    private var peers: [String: DialedPeer] = [:]
     /// The open connections, by their epoll tokens.
-    @exclusivity(unchecked) private var connections: [UInt64: DialedConnection] = [:]
+    private var connections: [UInt64: DialedConnection] = [:]
     private var lastToken = LoopDialer.tokenBit
     /// The connections with requests that must be written at the end of this loop iteration.
-    @exclusivity(unchecked) private var unflushed: [DialedConnection] = []
+    private var unflushed: [DialedConnection] = []
     /// Requests that have failed or are back from the first loop, and whose completions have yet to run.
-    @exclusivity(unchecked) private var ended: [EndedRequest] = []
+    private var ended: [EndedRequest] = []
     private let returned: ReturnedRequests
     /// When the spare connections are next looked after. It is `max` until this loop has sent a heartbeat.
     private var nextRenewal = LoopTime.max
     /// The last `Dialer.pingRequestedAt` that this loop has acted on.
     private var pingRequestedAt = LoopTime.zero
     /// When the next request or attempt to connect times out, by the monotonic clock.
-    @exclusivity(unchecked) private var nextTimeout = LoopTime.max
+    private var nextTimeout = LoopTime.max
     /// The connections that wait for a DNS lookup.
-    @exclusivity(unchecked) private var resolving: [DialedConnection] = []
+    private var resolving: [DialedConnection] = []
 
     /// Must be called on the loop's thread.
     init(_ shared: Dialer, mailbox: LoopMailbox, workspace: TLSWorkspace, isFirst: Bool) {

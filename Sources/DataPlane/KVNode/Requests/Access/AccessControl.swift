@@ -21,10 +21,10 @@ final class AccessControl: Authenticator {
 
     /// The state of one connection.
     private final class Entry {
-        @exclusivity(unchecked) var credentials = Credentials()
-        @exclusivity(unchecked) var name = ClientName()
-        @exclusivity(unchecked) var counter: RequestCounts.TokenCounter?
-        @exclusivity(unchecked) var caller: Caller?
+        var credentials = Credentials()
+        var name = ClientName()
+        var counter: RequestCounts.TokenCounter?
+        var caller: Caller?
     }
 
     /// The server's ACL, or nil if clients need no token.
@@ -39,7 +39,7 @@ final class AccessControl: Authenticator {
     /// Lets any connection call server-only methods. It is set only by the mutation test `Ablation.membership`.
     private let trustsNonMembers: Bool
     private var list = AccessList()
-    @exclusivity(unchecked) private(set) var revision: UInt64 = 0
+    private(set) var revision: UInt64 = 0
     /// How often the identity or the permissions of a connection have been set.
     private(set) var updateCount: UInt64 = 0
     private var entries: [UInt64: Entry] = [:]

@@ -23,12 +23,12 @@ final class FlushTracker {
     private let loop: LoopContext
     private let log: NodeLog
     /// The shards with unflushed entries, as a list and by their numbers.
-    @exclusivity(unchecked) private var shards: [Int] = []
-    @exclusivity(unchecked) private var isListed: [Bool]
+    private var shards: [Int] = []
+    private var isListed: [Bool]
     private var answers: [Answer] = []
     /// The numbers of the newest flush that is needed, and of the newest successful one that this loop has seen.
-    @exclusivity(unchecked) private var wanted: UInt64 = 0
-    @exclusivity(unchecked) private var seen: UInt64 = 0
+    private var wanted: UInt64 = 0
+    private var seen: UInt64 = 0
     /// The newest flush that an answer has not waited for.
     private var unreported: UInt64 = 0
     /// When the flush that this loop waits for stops being quick, or `.max` if it waits for none.

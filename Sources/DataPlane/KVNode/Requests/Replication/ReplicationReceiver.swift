@@ -16,7 +16,7 @@ final class ReplicationReceiver {
     private let node: Node
     private let flushes: FlushTracker?
     /// The buffer of the last response, which the next one reuses to avoid an allocation.
-    @exclusivity(unchecked) private var spareBytes: [UInt8] = []
+    private var spareBytes: [UInt8] = []
 
     init(_ loop: LoopContext, flushes: FlushTracker?) {
         self.loop = loop

@@ -65,10 +65,10 @@ final class ReplicationSender: @unchecked Sendable {
 
     private let loop: LoopContext
     private let node: Node
-    @exclusivity(unchecked) private var links: [Link] = []
+    private var links: [Link] = []
     private var linkIndex: [String: Int] = [:]
     /// No link has anything to do before this time.
-    @exclusivity(unchecked) private var dueAt = MonotonicTime.max
+    private var dueAt = MonotonicTime.max
 
     /// How long the announcement of a commit is delayed if no replica has asked for it, in milliseconds (rule S3 of
     /// docs/internals/replication.md). After the lower bound it is piggybacked on the next AppendEntries request, and

@@ -37,8 +37,8 @@ final class CommitGate {
     private let redisExecutor: RunExecutor
     private let pending = UnsafeMutablePointer<PendingResponses>.allocate(capacity: 1)
     /// The watchers whose changes are waiting for a commit, by shard.
-    @exclusivity(unchecked) private var watchers: [Int: [(number: Int, dependency: Dependency)]] = [:]
-    @exclusivity(unchecked) private var deadlineCheckAt = MonotonicTime.zero
+    private var watchers: [Int: [(number: Int, dependency: Dependency)]] = [:]
+    private var deadlineCheckAt = MonotonicTime.zero
 
     // Cached from the components above, to save each request an indirection.
     private let table: ShardTable

@@ -12,7 +12,7 @@ import KVWire
 final class CommitIndexPoller: @unchecked Sendable {
     private let loop: LoopContext
     /// The requests that have yet to be sent, one for each primary's node.
-    @exclusivity(unchecked) private var waiting: [(node: String, request: GetCommitsRequest)] = []
+    private var waiting: [(node: String, request: GetCommitsRequest)] = []
     private var asked: Set<String> = []
 
     private static let maxShards = 2048

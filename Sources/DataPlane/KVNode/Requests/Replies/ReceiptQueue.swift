@@ -22,7 +22,7 @@ final class ReceiptQueue {
     private let loop: LoopContext
     private let channel: ReplyChannel
     private var waiters: [Int: [Waiter]] = [:]
-    @exclusivity(unchecked) private(set) var count = 0
+    private(set) var count = 0
 
     init(_ loop: LoopContext, channel: ReplyChannel) {
         self.loop = loop

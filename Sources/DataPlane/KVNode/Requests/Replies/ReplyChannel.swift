@@ -29,9 +29,9 @@ final class ReplyChannel {
     let meter: CallMeter
     private let sharedMeter: CallMeter
     /// The number of requests so far whose answer was deferred.
-    @exclusivity(unchecked) var lateCount = 0
+    var lateCount = 0
     /// The expected size of the current batch's deferred answers. It counts as their connection's memory.
-    @exclusivity(unchecked) var lateBytes = 0
+    var lateBytes = 0
 
     init(sink: any DeferredResponseSink, meter: CallMeter, sharedMeter: CallMeter) {
         self.sink = sink

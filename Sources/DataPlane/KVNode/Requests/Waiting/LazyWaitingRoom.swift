@@ -3,7 +3,7 @@
 final class LazyWaitingRoom {
     private let loop: LoopContext
     /// The room, or nil if no request has needed it yet.
-    @exclusivity(unchecked) private(set) var existing: WaitingRoom?
+    private(set) var existing: WaitingRoom?
 
     init(_ loop: LoopContext) { self.loop = loop }
 

@@ -36,7 +36,7 @@ final class TakeoverQueue {
     /// Whether the write that is being executed has waited here, and so gets no more time for the view that it names.
     private var isResuming = false
     /// The number of writes that wait or are ready.
-    @exclusivity(unchecked) private(set) var count = 0
+    private(set) var count = 0
 
     init(_ loop: LoopContext, router: RequestRouter) {
         self.loop = loop
