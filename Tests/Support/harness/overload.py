@@ -40,6 +40,32 @@ class SlowCores:
             file.write(struct.pack("<q", round(1000 * share) if share < 1 else 0))
 
 
+class SlowTime:
+    """Slows the clocks of all processes that have `environment`. etcd cannot follow, so use `etcd_members=0`."""
+
+    def __init__(self, folder: Path) -> None:
+        self._file, library = folder / "slow-time", folder / "slow_time.so"
+        self._file.write_bytes(bytes(4096))
+        call("cc", "-shared", "-fPIC", "-O1", "-o", library, Path(__file__).with_name("slow_time.c"))
+        self.environment = {"LD_PRELOAD": str(library), "SLOW_TIME": str(self._file)}
+        self._changes, self._since, self._factor, self._lag = 0, 0, 1, 0
+
+    def _lag_at(self, moment: int) -> int:
+        return self._lag + (moment - self._since) * (self._factor - 1) // self._factor
+
+    def slow_by(self, factor: int) -> None:
+        with self._file.open("r+b") as file:
+            os.pwrite(file.fileno(), struct.pack("<q", factor), 16 * self._changes + 8)
+            since = time.monotonic_ns() + 100_000_000
+            os.pwrite(file.fileno(), struct.pack("<q", since), 16 * self._changes)
+        self._changes, self._since, self._factor, self._lag = self._changes + 1, since, factor, self._lag_at(since)
+        time.sleep(0.1)
+
+    @property
+    def wall_milliseconds(self) -> int:
+        return (time.time_ns() - self._lag_at(time.monotonic_ns())) // 1_000_000
+
+
 class SlowMotion:
     """Emulates a core for each thread, from the servers' next start on. etcd cannot follow, so use `etcd_members=0`.
 
@@ -48,21 +74,15 @@ class SlowMotion:
     """
 
     def __init__(self, cluster: Cluster) -> None:
-        self._cores = SlowCores(cluster)
-        self._file, library = cluster.folder / "slow-time", cluster.folder / "slow_time.so"
-        self._file.write_bytes(bytes(16))
-        call("cc", "-shared", "-fPIC", "-O1", "-o", library, Path(__file__).with_name("slow_time.c"))
-        self.environment = {"LD_PRELOAD": str(library), "SLOW_TIME": str(self._file)}
+        self._cores, self._clock = SlowCores(cluster), SlowTime(cluster.folder)
+        self.environment = self._clock.environment
         """The variables with which a client follows the servers' clocks."""
         for node in cluster.nodes.values():
-            node.environment |= self.environment | {"LD_PRELOAD": f"{library} {node.environment['LD_PRELOAD']}"}
+            libraries = f"{self.environment['LD_PRELOAD']} {node.environment['LD_PRELOAD']}"
+            node.environment |= self.environment | {"LD_PRELOAD": libraries}
 
     def begin(self, factor: int) -> None:
-        """Call it only once."""
-        with self._file.open("r+b") as file:
-            os.pwrite(file.fileno(), struct.pack("<q", factor), 8)
-            os.pwrite(file.fileno(), struct.pack("<q", time.monotonic_ns() + 100_000_000), 0)
-        time.sleep(0.1)
+        self._clock.slow_by(factor)
         self._cores.hold_to(1 / factor)
 
 

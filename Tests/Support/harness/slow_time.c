@@ -1,11 +1,12 @@
 // Preloaded into several processes to slow down their clocks and timers by a common factor. Leases, timeouts and turns
 // then keep their proportion to code that runs on a share of a core.
 //
-// SLOW_TIME names a file with two 64-bit numbers: the time of CLOCK_MONOTONIC at which the slowdown starts, in
-// nanoseconds (0 if it is not scheduled yet), and its factor.
+// SLOW_TIME names a file with pairs of 64-bit numbers: a time of CLOCK_MONOTONIC in nanoseconds, and the factor from
+// that time on. A time of 0 ends the list.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <poll.h>
 #include <pthread.h>
 #include <semaphore.h>
@@ -20,7 +21,7 @@
 #define REAL(name) ({ static typeof(name) *real; real ? real : (real = dlsym(RTLD_NEXT, #name)); })
 
 static const long SECOND = 1000000000;
-static volatile struct { long since, factor; } *slowdown;
+static volatile struct { long since, factor; } *slowdowns;
 static long factor = 1, offsets[CLOCK_BOOTTIME + 1];
 static clockid_t timer_clocks[1 << 16];
 
@@ -36,34 +37,40 @@ static long real_time(clockid_t clock) {
 __attribute__((constructor)) static void begin_slow_time(void) {
     int file = getenv("SLOW_TIME") ? open(getenv("SLOW_TIME"), O_RDONLY) : -1;
     if (file < 0) return;
-    real_time(CLOCK_MONOTONIC);  // Resolves the symbol, which would otherwise distort the first offset.
-    for (int clock = 0; clock <= CLOCK_BOOTTIME; clock++) {
-        offsets[clock] = real_time(clock) - real_time(CLOCK_MONOTONIC);
+    // The first round is distorted, because it resolves the symbol, and because Valgrind translates its code.
+    for (int round = 0; round < 2; round++) {
+        for (int clock = 0; clock <= CLOCK_BOOTTIME; clock++) {
+            offsets[clock] = real_time(clock) - real_time(CLOCK_MONOTONIC);
+        }
     }
-    slowdown = mmap(0, sizeof *slowdown, PROT_READ, MAP_SHARED, file, 0);
+    slowdowns = mmap(0, getpagesize(), PROT_READ, MAP_SHARED, file, 0);
     close(file);
 }
 
 static long slow_time(clockid_t clock) {
-    long now = real_time(CLOCK_MONOTONIC), since = slowdown->since;
-    if (!since || now < since) return now + offsets[clock];
-    factor = slowdown->factor;
-    return since + (now - since) / factor + offsets[clock];
+    long now = real_time(CLOCK_MONOTONIC), time = 0, since = 0, latest = 1;
+    for (int index = 0; slowdowns[index].since && slowdowns[index].since <= now; index++) {
+        time += (slowdowns[index].since - since) / latest;
+        since = slowdowns[index].since;
+        latest = slowdowns[index].factor;
+    }
+    factor = latest;
+    return time + (now - since) / latest + offsets[clock];
 }
 
 static struct timespec real_deadline(clockid_t clock, const struct timespec *deadline) {
-    if (!slowdown || !deadline->tv_sec || deadline->tv_sec > 4 * SECOND) return *deadline;
+    if (!slowdowns || !deadline->tv_sec || deadline->tv_sec > 4 * SECOND) return *deadline;
     long left = count(deadline) - slow_time(clock);
     return split(real_time(clock) + (left < 0 ? 0 : left > 3600 * SECOND ? left : left * factor));
 }
 
 static int real_timeout(int milliseconds) {
-    return milliseconds > 0 && milliseconds < 1000000 ? milliseconds * factor : milliseconds;
+    return milliseconds <= 0 ? milliseconds : milliseconds < INT_MAX / factor ? milliseconds * factor : INT_MAX;
 }
 
 int clock_gettime(clockid_t clock, struct timespec *time) {
     int is_cpu = clock < 0 || clock == CLOCK_PROCESS_CPUTIME_ID || clock == CLOCK_THREAD_CPUTIME_ID;
-    if (!slowdown || is_cpu || clock > CLOCK_BOOTTIME) return REAL(clock_gettime)(clock, time);
+    if (!slowdowns || is_cpu || clock > CLOCK_BOOTTIME) return REAL(clock_gettime)(clock, time);
     *time = split(slow_time(clock));
     return 0;
 }
@@ -111,4 +118,11 @@ int sem_timedwait(sem_t *semaphore, const struct timespec *deadline) {
 int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, const struct timespec *deadline) {
     struct timespec slow = real_deadline(deadline->tv_sec > SECOND ? CLOCK_REALTIME : CLOCK_MONOTONIC, deadline);
     return REAL(pthread_cond_timedwait)(condition, mutex, &slow);
+}
+
+int nanosleep(const struct timespec *pause, struct timespec *rest) {
+    struct timespec slow = split(count(pause) * factor), slow_rest = {0};
+    int result = REAL(nanosleep)(&slow, &slow_rest);
+    if (result != 0 && rest) *rest = split(count(&slow_rest) / factor);
+    return result;
 }
