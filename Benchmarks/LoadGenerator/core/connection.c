@@ -85,10 +85,10 @@ static void queue_preface(Connection *connection, const Protocol *protocol) {
     connection->output.end += protocol->preface_bytes;
 }
 
-static void authenticate(Connection *connection, const char *token) {
+static void authenticate(Connection *connection, const Protocol *protocol, const char *token) {
     uint8_t *bytes = buffer_reserve(&connection->output, strlen(token) + MAX_REQUEST_OVERHEAD);
-    connection->output.end += kv_encode_token(token, bytes);
-    if (is_answered(connection, &protocol_kv)) return;
+    connection->output.end += protocol->encode_token(token, bytes);
+    if (is_answered(connection, protocol)) return;
     fputs("load-generator: the server has refused the token\n", stderr);
     exit(2);
 }
@@ -101,7 +101,7 @@ Connection connection_open(const Options *options, uint16_t port) {
     }
     if (options->uses_tls) connection.tls = shake_hands(connection.socket);
     queue_preface(&connection, options->protocol);
-    if (options->token != NULL) authenticate(&connection, options->token);
+    if (options->token != NULL) authenticate(&connection, options->protocol, options->token);
     fcntl(connection.socket, F_SETFL, O_NONBLOCK);
     // In the open loop, what the server is behind by waits in the ring: a second's worth, within reason.
     uint32_t needed = options->depth;

@@ -279,13 +279,11 @@ static void receive(Load *load, Connection *connection) {
 
 static void measure_cpu(Load *load) {
     Result *result = load->result;
-    uint64_t sum = 0;
     for (int index = 0; index < load->options->pid_count; index++) {
         uint64_t time = cpu_nanoseconds(load->options->pids[index]);
         if (time == 0) fail("no CPU time of a server's process");
-        sum += time;
+        result->server_cpu_nanoseconds[index] = time - result->server_cpu_nanoseconds[index];
     }
-    result->server_cpu_nanoseconds = sum - result->server_cpu_nanoseconds;
     result->generator_cpu_nanoseconds = nanoseconds_of(CLOCK_PROCESS_CPUTIME_ID) - result->generator_cpu_nanoseconds;
 }
 

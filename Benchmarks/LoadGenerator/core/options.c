@@ -22,7 +22,7 @@ static const char usage[] =
     "                                   --connections is then a client that connects to every node\n"
     "  --replicas N,N,…                 with --primaries: more nodes. Gets go to any node, so all need all shards\n"
     "  --tls: speak TLS, and accept any certificate (not for wait)\n"
-    "  --token TOKEN                    each connection authenticates before the run (kv)\n"
+    "  --token TOKEN                    each connection authenticates before the run (kv, resp)\n"
     "  --get-percent N [100]            the other requests are Sets\n"
     "  --increment: all requests add 1 to a counter (kv, resp)\n"
     "  --application                    60 % get-and-touch, 20 % Sets, 10 % increments, 10 % locks. A client that\n"
@@ -219,7 +219,7 @@ Options options_parse(int count, char **arguments) {
     if (options.is_application && options.ttl_milliseconds == 0) fail("--application needs", "--ttl-ms");
     if (options.wait != WAIT_NONE && options.protocol != &protocol_resp) fail("--wait needs", "--protocol resp");
     if (options.primaries == NULL && options.port_count > 0) fail("--replicas needs", "--primaries");
-    if (options.token != NULL && options.protocol != &protocol_kv) fail("--token needs", "--protocol kv");
+    if (options.token != NULL && !options.protocol->encode_token) fail("--token needs", "--protocol kv or resp");
     if (options.port_count == 0) options.ports[options.port_count++] = options.port;
 
     if (options.command == COMMAND_LOAD || options.command == COMMAND_DELETE) {

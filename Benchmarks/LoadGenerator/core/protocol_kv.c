@@ -107,7 +107,7 @@ static size_t encode(RequestContext *context, const Request *request, uint8_t *b
     return finish_frame(bytes, end, method, request->id);
 }
 
-size_t kv_encode_token(const char *token, uint8_t *bytes) {
+static size_t encode_token(const char *token, uint8_t *bytes) {
     uint8_t *start = bytes + FRAME_HEADER_BYTES;
     *start++ = TAG(1, WIRE_BYTES);
     start += store_varint(start, strlen(token));
@@ -190,5 +190,5 @@ static const uint8_t preface[] = { 'S', 'h', 'a', 'r', 'd', 'K', 'V', 2 };
 
 const Protocol protocol_kv = {
     .name = "kv", .preface = preface, .preface_bytes = sizeof preface, .has_ids = true,
-    .encode = encode, .decode = decode,
+    .encode = encode, .decode = decode, .encode_token = encode_token,
 };

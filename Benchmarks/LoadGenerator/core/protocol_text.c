@@ -113,7 +113,14 @@ static ptrdiff_t decode_resp(const uint8_t *bytes, size_t count, Reply *reply) {
     return line + 2;
 }
 
-const Protocol protocol_resp = { .name = "resp", .encode = encode_resp, .decode = decode_resp };
+static size_t encode_token(const char *token, uint8_t *bytes) {
+    uint8_t *end = append_number(append(bytes, "*2\r\n$4\r\nAUTH\r\n$"), strlen(token));
+    return (size_t)(append(append(append(end, "\r\n"), token), "\r\n") - bytes);
+}
+
+const Protocol protocol_resp = {
+    .name = "resp", .encode = encode_resp, .decode = decode_resp, .encode_token = encode_token,
+};
 
 const Protocol *protocol_named(const char *name) {
     const Protocol *all[] = { &protocol_kv, &protocol_resp, &protocol_etcd };

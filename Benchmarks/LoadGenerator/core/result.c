@@ -11,8 +11,14 @@ void result_print(const Options *options, const Result *result) {
            (unsigned long long)result->operations, result->seconds);
     printf(",\"ops_per_second\":%.0f", result->seconds > 0 ? (double)result->operations / result->seconds : 0);
     if (options->pid_count > 0) {
-        printf(",\"server_cpu_us\":%.4f,\"server_busy\":%.3f", (double)result->server_cpu_nanoseconds / 1e3 / operations,
-               (double)result->server_cpu_nanoseconds / 1e9 / result->seconds);
+        double sum = 0, most = 0;
+        for (int index = 0; index < options->pid_count; index++) {
+            double microseconds = (double)result->server_cpu_nanoseconds[index] / 1e3;
+            sum += microseconds;
+            if (microseconds > most) most = microseconds;
+        }
+        printf(",\"server_cpu_us\":%.4f,\"busiest_cpu_us\":%.4f,\"server_busy\":%.3f", sum / operations,
+               most / operations, sum / 1e6 / result->seconds);
     }
     printf(",\"generator_busy\":%.3f", (double)result->generator_cpu_nanoseconds / 1e9 / result->seconds);
     for (int index = 0; index < 4; index++) {

@@ -15,8 +15,8 @@ typedef struct {
     /// Wrong or failed replies, of the warm-up too, and what the first of them was.
     uint64_t errors;
     char first_error[160];
-    /// CPU time within the window; the server's 0 if it was not asked for.
-    uint64_t server_cpu_nanoseconds, generator_cpu_nanoseconds;
+    /// CPU time within the window: of each process of --pid, and of the generator.
+    uint64_t server_cpu_nanoseconds[MAX_PIDS], generator_cpu_nanoseconds;
 } Result;
 
 typedef struct Load Load;

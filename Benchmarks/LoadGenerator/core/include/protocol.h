@@ -75,6 +75,9 @@ typedef struct {
     size_t (*encode)(RequestContext *context, const Request *request, uint8_t *bytes);
     /// Reads one reply; returns its length, 0 if it is incomplete, -1 if it is none.
     ptrdiff_t (*decode)(const uint8_t *bytes, size_t count, Reply *reply);
+    /// Writes the request that shows a token, of at most the token's length + MAX_REQUEST_OVERHEAD bytes; returns its
+    /// length. NULL = the protocol has none.
+    size_t (*encode_token)(const char *token, uint8_t *bytes);
 } Protocol;
 
 enum { MAX_REQUEST_OVERHEAD = 256, FRAME_HEADER_BYTES = 16 };
@@ -86,6 +89,3 @@ const Protocol *protocol_named(const char *name);
 
 /// How many commands follow a RESP request's first one. Each has a reply of its own.
 uint8_t resp_extra_commands(const RequestContext *context, Operation operation);
-
-/// Writes the Authenticate request, of at most the token's length + MAX_REQUEST_OVERHEAD bytes; returns its length.
-size_t kv_encode_token(const char *token, uint8_t *bytes);
