@@ -1,9 +1,8 @@
-"""The clusters that are measured: the reference cluster, and the bare one whose instructions are counted."""
+"""The clusters that are measured: the reference cluster, and a variant with slowed nodes."""
 
 from __future__ import annotations
 
-import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -11,9 +10,8 @@ import harness
 from harness import eventually
 from harness.overload import SlowCores
 from processes import load_core, prefer, server_core
-from programs import MeasureError, messages, shardkv
+from programs import shardkv
 from servers import Server, listed
-from wire import GET_VIEW, Connection
 
 SHARDS = (int, 256, 8, "of the cluster")
 """The option of each command that starts the reference cluster. 256 is the default of `shardkv init`."""
@@ -100,41 +98,3 @@ class SlowCluster(ReferenceCluster):
 
     def prepare(self) -> None:
         self.cores = SlowCores(self)
-
-
-class BareCluster(harness.Cluster):
-    """Nodes that follow a map file and hold all its shards, without disks, TLS and etcd. n1 is the primary."""
-
-    def __init__(self, programs: Mapping[str, Sequence[object]], shards: int, grpc: bool = False) -> None:
-        """programs: the command that runs `shardkv`, for each of n1, n2, …"""
-        bare = {"disks": False, "secure": False, "admin": False, "etcd_members": 0, "options": {"threads": 1}}
-        self._shards = shards
-        super().__init__(
-            len(programs), shard_map=[list(programs)] * shards, **bare, grpc=grpc, program=shardkv(), start=False
-        )
-        with self.starting():
-            for name, program in programs.items():
-                self.nodes[name].program = program
-                self.start(name)
-                prefer(self.nodes[name].process.id)
-            self.wait_ready()
-
-    def server(self, name: str) -> Server:
-        """Writes name no view where the node may have to forward them."""
-        node = self.nodes[name]
-        return Server(node.process, "kv", node.port, (), {"shards": self._shards, "view": int(len(self.nodes) == 1)})
-
-    def settle(self) -> None:
-        """Waits until n1 is the primary of each shard, which takes some seconds longer than `wait_ready`."""
-        for _ in range(200):
-            if all(self.view(shard)[1] == "n1" for shard in range(1, self._shards + 1)):
-                return self.wait_ready()
-            time.sleep(0.3)
-        raise MeasureError("the primaries are not those that the map lists first")
-
-    def view(self, shard: int) -> tuple[int, str]:
-        """The number of a shard's view, and its primary."""
-        with Connection(self.nodes["n1"].port, GET_VIEW) as connection:
-            request = messages().GetViewRequest(shard=shard).SerializeToString()
-            view = messages().View.FromString(connection.call([request])[0])
-        return view.epoch, view.members[0].node if view.members else ""

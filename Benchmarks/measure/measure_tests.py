@@ -9,24 +9,41 @@ import unittest
 from pathlib import Path
 
 import pause_meter
-from cluster import BareCluster
+from baseline import exceeded, renewed
+from callgrind import instructions
 from figures.applications import Cell, Recovery, count_worse_recoveries, judge
 from figures.strain import count_drops
-from harness import ROOT
+from harness import ROOT, Cluster, eventually
 from harness.results import RESULTS, read_section, save_section
 from history import History, count_second_owners
 from index import evaluate
 from processes import Process
-from programs import c_program, shardkv
+from programs import MeasureError, c_program, shardkv
 from samples import in_turns, ratios, spread
-from servers import Server, listed
+from servers import Server, listed, result
 from targets import MEASURED, Target
 
 
-def bare(nodes: int = 1, shards: int = 8) -> BareCluster:
-    """Load shedding is off, because on a busy machine any load is an overload."""
-    program = ["env", "SHARDKV_SERVER_MAX_WAIT=0", shardkv()]
-    return BareCluster({f"n{number + 1}": program for number in range(nodes)}, shards)
+class BareCluster(Cluster):
+    """Nodes that follow a map file and hold all its shards, without disks, TLS and etcd. n1 is the primary.
+
+    Load shedding is off, because on a busy machine any load is an overload.
+    """
+
+    def __init__(self, nodes: int = 1, shards: int = 8) -> None:
+        self._shards, names = shards, [f"n{number + 1}" for number in range(nodes)]
+        bare = {"disks": False, "secure": False, "admin": False, "etcd_members": 0, "options": {"max_wait": 0}}
+        super().__init__(nodes, shard_map=[names] * shards, **bare, program=shardkv())
+
+    def server(self, name: str) -> Server:
+        """Writes name no view where the node may have to forward them."""
+        node = self.nodes[name]
+        return Server(node.process, "kv", node.port, (), {"shards": self._shards, "view": int(len(self.nodes) == 1)})
+
+    def settle(self) -> None:
+        """Waits until n1 is the primary of each shard, which takes some seconds longer than `wait_ready`."""
+        eventually("n1 leads", lambda: all(shard["members"][:1] == ["n1"] for shard in self.status()["shards"]))
+        self.wait_ready()
 
 
 class GeneratorTests(unittest.TestCase):
@@ -57,7 +74,7 @@ class GeneratorTests(unittest.TestCase):
         self.expect(server, 0, '"connections":500', **load, connections=500)
 
     def test_wrong_answers_are_noticed(self) -> None:
-        with bare() as cluster:
+        with BareCluster() as cluster:
             server = cluster.server("n1")
             self.answers(server)
             self.expect(Server(server.process, "resp", server.port), 2, "load-generator:", requests=1)
@@ -70,7 +87,7 @@ class GeneratorTests(unittest.TestCase):
 
     def test_writes_find_their_primaries(self) -> None:
         """A node refuses a write that names a view, unless it is the primary."""
-        with bare(nodes=3, shards=1) as cluster:
+        with BareCluster(nodes=3, shards=1) as cluster:
             cluster.settle()
             replica, ports = cluster.server("n2"), [node.port for node in cluster.nodes.values()]
             routed = {"keys": 300, "depth": 16, "view": 1, "primaries": ports[0], "replicas": listed(ports)}
@@ -78,13 +95,23 @@ class GeneratorTests(unittest.TestCase):
             self.expect(replica, 0, '"ops":300,', **routed, get_percent=50, requests=300)
             self.expect(replica, 1, "failed", "load", keys=300, view=1)
 
+    def test_the_redis_port_gets_a_token_and_the_busiest_server_is_found(self) -> None:
+        options = {"etcd_members": 0, "policy": {"shards": 1}, "options": {"max_wait": 0}}
+        with Cluster(redis=True, **options, program=shardkv()) as cluster:
+            node, pids = cluster.nodes["n1"], listed(node.process.id for node in cluster.nodes.values())
+            server = Server(node.process, "resp", node.redis_port, routing={"tls": True})
+            self.expect(server, 2, "refused the token", token="wrong", requests=1)
+            run = result(server.start("load", token=cluster.credentials.token, keys=100, pid=pids))
+            self.assertLess(run["busiest_cpu_us"], run["server_cpu_us"])
+            self.assertGreater(3 * run["busiest_cpu_us"], run["server_cpu_us"])
+
     def test_increments_are_counted(self) -> None:
-        with bare(shards=1) as cluster:
+        with BareCluster(shards=1) as cluster:
             self.expect(cluster.server("n1"), 0, '"ops":300,', increment=True, keys=1, depth=4, requests=300)
             self.assertEqual(cluster.run("contents", 1, "--node", "n1").split()[1], '"300"')
 
     def test_mixes_read_the_keys_that_they_write(self) -> None:
-        with bare() as cluster:
+        with BareCluster() as cluster:
             server = cluster.server("n1")
             self.expect(server, 1, "not found", keys=10, get_percent=50, requests=1000)
             self.expect(server, 0, '"get_p99_us":', keys=10, get_percent=50, requests=1000)
@@ -109,11 +136,41 @@ class FigureTests(unittest.TestCase):
         ):
             with self.subTest(command), tempfile.TemporaryDirectory() as folder:
                 measure = [sys.executable, ROOT / "Benchmarks/measure", *command, "--quick", f"--save={folder}"]
-                result = subprocess.run(measure, capture_output=True, text=True, check=False)
-                self.assertEqual(result.returncode, 0, result.stderr)
+                ended = subprocess.run(measure, capture_output=True, text=True, check=False)
+                self.assertEqual(ended.returncode, 0, ended.stderr)
                 text = read_section(command[0], Path(folder))
                 values = [evaluate(target, text)[0] for target in MEASURED[command[0]]]
                 self.assertEqual(len(values) - values.count("–"), figures, text)
+
+
+class InstructionTests(unittest.TestCase):
+    FIX = "- A write could be lost. This raises the instructions\n  of `SET` from 10,000 to 12,000.\n"
+
+    def test_only_the_own_instructions_of_the_server_count(self) -> None:
+        profile = "ob=/bin/shardkv\nfn=run\n0 7\ncob=/lib/libssl.so.3\ncfn=read\ncalls=1 0\n0 500\n0 1\n"
+        profile += "ob=/lib/libssl.so.3\nfn=read\n0 500\nob=/lib/libc.so.6\nfn=syscall\n0 90\nfn=malloc\n0 20\n"
+        self.assertEqual(instructions(profile + "totals: 618\n"), 28)
+
+    def test_the_gate_fails_above_the_tolerance_and_without_a_baseline(self) -> None:
+        self.assertEqual(exceeded({"a": 1000, "b": 1000}, {"a": 1050, "b": 1051, "c": 1}), ["b", "c"])
+
+    def test_a_baseline_falls_but_does_not_creep_up(self) -> None:
+        baseline, counts = {"a": 1000, "b": 1000, "gone": 1}, {"a": 900, "b": 1050, "new": 5}
+        self.assertEqual(renewed(baseline, counts, ""), {"a": 900, "b": 1000, "new": 5})
+
+    def test_a_baseline_rises_only_for_a_fix_in_the_changelog(self) -> None:
+        changelog = f"# Changelog\n\n## Unreleased\n\n### Fixed\n\n{self.FIX}"
+        self.assertEqual(renewed({"SET": 10_000}, {"SET": 12_000}, changelog), {"SET": 12_000})
+        for case, row, old, text in (
+            ("no entry", "SET", 10_000, changelog.replace(self.FIX, "")),
+            ("not a fix", "SET", 10_000, changelog.replace(self.FIX, f"### Removed\n\n{self.FIX}")),
+            ("an earlier release", "SET", 10_000, changelog.replace("### Fixed", "## 0.1.0\n\n### Fixed")),
+            ("another row", "GET", 10_000, changelog),
+            ("a second rise", "SET", 12_000, changelog),
+            ("another count", "SET", 10, changelog),
+        ):
+            with self.subTest(case), self.assertRaisesRegex(MeasureError, f"`{row}` from {old:,} to 20,000"):
+                renewed({row: old}, {row: 20_000}, text)
 
 
 class HistoryTests(unittest.TestCase):

@@ -8,7 +8,6 @@ import shutil
 import sys
 from functools import cache
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
 from harness import ROOT, TOOLS, HarnessError, call, install
@@ -63,19 +62,6 @@ def python_package(name: str, *requirement: str) -> Path:
         note(f"fetching {name}")
         call("pip3", "install", "--quiet", "--target", folder, *requirement)
     return folder
-
-
-@cache
-def messages() -> Any:
-    """The messages of kv.proto: the Python client's generated module, without the client."""
-    try:
-        importlib.import_module("google.protobuf")
-    except ImportError:
-        sys.modules.pop("google", None)
-        sys.path.insert(0, str(python_package("protobuf", "protobuf>=4.21")))
-    sys.modules["shardkv_messages"] = package = ModuleType("shardkv_messages")
-    package.__path__ = [str(ROOT / "clients/python/src/shardkv")]
-    return importlib.import_module("shardkv_messages.kv_pb2")
 
 
 @cache

@@ -1,232 +1,214 @@
 """Instructions per request, which CI checks for regressions.
 
-Callgrind counts user-space instructions, so the results do not depend on the machine's speed. Requests use 16-byte keys
-and 32-byte values over one connection. P is the number of requests in flight.
+Callgrind counts the user-space instructions of a node of the reference cluster, with all its threads and its script
+worker. The counts exclude OpenSSL, whose code depends on the host. To make the counts independent of the machine's
+speed and load, the servers' clocks stand still, and the nodes take turns. The registry is therefore a directory instead
+of etcd, which takes no part in a request. The scripts' sandbox is off, because callgrind cannot run in it.
 
-The check fails if a request needs 5% more instructions than the baseline in `docs/results/instructions.json`. With
-three replicas the limit is 15%, because the number of replication messages per batch depends on timing. After an
-intended increase, record a new baseline with `--save` and explain the increase in the commit message.
+Sixteen connections send one request each at the same time, except in the rows for a *lone* SET. Keys have 32 bytes, and
+values have 200 bytes and a TTL. Each row names a request and the node whose instructions are counted. Requests go to
+the primary, except for the SET *via a follower*, which that follower forwards.
 
-The rows marked "as clients send it" use request ids, TTLs, 64 calls in flight and 200-byte sessions. The row for locks
-is the mean of acquiring and releasing a lock.
+- Requests use the Redis port, unless the row says *native* or *gRPC*. A native Set has a request id, as in our clients.
+- A *quota* is a transaction of INCR and PEXPIRE.
+- A *lock* is a SET with NX, and then a script that releases the lock.
+- A *bucket* is a script that implements a token bucket.
 
-With three replicas, a Set goes to the primary. The replica's row shows that node's share of the same Set.
+CI fails if a count is more than 5% above its baseline. `--save` lowers the baseline, and raises it only for
+[a correctness fix](../../CONTRIBUTING.md#instructions-per-request).
 """
 
 from __future__ import annotations
 
+import hashlib
+import itertools
 import json
-import os
-import tempfile
-import time
 from argparse import Namespace
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from pathlib import Path
+from typing import Any, NamedTuple
 
-from callgrind import counted, counting
-from cluster import BareCluster
-from harness import HarnessError
+from baseline import TOLERANCE_PERCENT, exceeded, renewed
+from callgrind import CountedCluster
+from cluster import SHARDS
+from harness import ROOT, HarnessError, eventually
+from harness.floods import field
 from harness.results import RESULTS
-from programs import MeasureError, messages, note, shardkv
+from programs import MeasureError, note
 from report import Report
-from servers import result
-from wire import DELETE, INCREMENT, LOCK, SET, TOUCH, Connection, GRPCConnection
+from wire import GRPCConnection, NativeConnection, RedisConnection, fixed_field, redis_primary, shard_of
 
-OPTIONS = {"requests": (int, 20_000, 5_000, "a base: more of cheap requests, and a quarter over gRPC")}
-RECORDED = RESULTS / "instructions.json"
-KEYS, DEPTH, GET_PERCENT = 1000, 16, {"GET": 100, "SET": 0}
-Load = Callable[[int], object]
-"""Sends so many requests."""
-Counts = Iterator[tuple[str, int]]
-Run = tuple[dict[str, int], float]
-"""The instructions of each node, and the seconds."""
-
-
-class Counter:
-    """Counts the instructions of a cluster's nodes, which run under callgrind."""
-
-    def __init__(self, cluster: BareCluster, folder: Path) -> None:
-        self.cluster, self._folder = cluster, folder
-
-    def _totals(self) -> dict[str, int]:
-        """callgrind writes down what it counted whenever a connection comes."""
-        for node in self.cluster.nodes:
-            self.cluster.server(node).wait()
-        return {node: counted(self._folder / node) for node in self.cluster.nodes}
-
-    def _during(self, action: Callable[[], object]) -> Run:
-        before, began = self._totals(), time.monotonic()
-        action()
-        return {node: total - before[node] for node, total in self._totals().items()}, time.monotonic() - began
-
-    def per_request(self, load: Load, requests: int) -> dict[str, int]:
-        """Counts each node's instructions, without the cost of connecting and without idle work.
-
-        One round of a rare timer costs as much as 2,000 Gets. So each figure is the least of several short runs.
-        They must be short enough to fit between two rounds, even on a slow machine.
-        """
-        few, many = 128, min(requests // 4, 10_000)
-        load(requests // 10)
-        pauses = [self._during(partial(time.sleep, 0.3)) for _ in range(2)]
-        short_runs = [self._during(partial(load, few)) for _ in range(2)]
-        long_runs = [self._during(partial(load, many)) for _ in range(requests // many)]
-        if not any(long_runs[0][0].values()):
-            raise MeasureError("nothing was counted: the server accepts connections without linux_accept4")
-
-        def least(node: str, runs: list[Run]) -> tuple[int, float]:
-            return min((counts[node], seconds) for counts, seconds in runs)
-
-        totals, idle = {}, {}
-        for node in self.cluster.nodes:
-            paused, paused_seconds = least(node, pauses)
-            short, short_seconds = least(node, short_runs)
-            long, long_seconds = least(node, long_runs)
-            totals[node], idle[node] = long - short, paused * (long_seconds - short_seconds) / paused_seconds
-        if max(idle.values()) > max(totals.values()) / 4:
-            raise MeasureError("the machine is too busy")
-        return {node: round((totals[node] - idle[node]) / (many - few)) for node in totals}
-
-    def steadily(self, load: Callable[[str], Load], requests: int, at: int = 0) -> list[int]:
-        """Counts at each node, primary first. The node at this index gets the load. A disturbed run is repeated."""
-        for _ in range(5):
-            self.cluster.settle()
-            view, nodes = self.cluster.view(1)[0], list(self.cluster.nodes)
-            try:
-                counts = self.per_request(load(nodes[at]), requests)
-                if self.cluster.view(1)[0] == view:
-                    return [counts[node] for node in nodes]
-                problem = "the view has changed"
-            except HarnessError as error:
-                problem = str(error)
-            note(f"once more: {problem}")
-        raise MeasureError(problem)
-
-    def native(self, operation: str, depth: int, node: str) -> Load:
-        load = {"connections": 1, "keys": KEYS, "get_percent": GET_PERCENT[operation], "depth": depth, "view": 1}
-        return lambda requests: self.cluster.server(node).run(requests=requests, **load)
+OPTIONS = {"batches": (int, 4, 1, "of requests in a run"), "shards": SHARDS}
+BASELINE = RESULTS / "instructions.json"
+CALLERS, RUNS, ATTEMPTS = 16, 3, 3
+VALUE, OWNER, HALF_HOUR = "v" * 200, "o" * 32, 1_800_000
+NATIVE_GET, NATIVE_SET = 0, 1
+RELEASE = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
+BUCKET = """
+local now, bucket = tonumber(ARGV[1]), redis.call('HMGET', KEYS[1], 'tokens', 'at')
+local tokens = math.min(100, (tonumber(bucket[1]) or 100) + now - (tonumber(bucket[2]) or now))
+redis.call('HSET', KEYS[1], 'tokens', tokens - 1, 'at', now)
+return redis.call('PEXPIRE', KEYS[1], 60000)
+"""
 
 
-@contextmanager
-def counted_cluster(nodes: list[str], shards: int, grpc: bool = False) -> Iterator[Counter]:
-    with tempfile.TemporaryDirectory(prefix="shardkv-measure.") as name:
-        folder = Path(name)
-        for node in nodes:
-            (folder / node).mkdir()
-        programs = {node: counting(shardkv(), folder / node, "--dump-before=linux_accept4") for node in nodes}
-        with BareCluster(programs, shards, grpc) as cluster:
-            cluster.settle()
-            # The first requests are slow, because valgrind translates their code. They may fail.
-            result(cluster.server("n1").start("load", connections=1, keys=DEPTH), accepts_errors=True)
-            cluster.settle()
-            cluster.server("n1").fill(connections=1, keys=KEYS, depth=DEPTH)
-            yield Counter(cluster, folder)
+class Caller:
+    """Has a connection for each kind of request. A method sends a request, and returns the connection of its reply."""
+
+    def __init__(self, cluster: CountedCluster, nodes: Sequence[str], token: str, number: int, shards: int) -> None:
+        primary, follower, _ = nodes
+        self._clock, self._shards, self._lane, self._calls = cluster.clock, shards, number << 32, [0] * (shards + 1)
+        self._times = itertools.count(1_800_000_000_000)
+        self._redis = [cluster.enter_context(RedisConnection(cluster, node, token)) for node in (primary, follower)]
+        self._native = cluster.enter_context(NativeConnection(cluster, primary, token))
+        self._grpc = {
+            method: cluster.enter_context(GRPCConnection(cluster, primary, token, method)) for method in ("Get", "Set")
+        }
+
+    def redis(self, key: str, commands: str, at: int = 0) -> RedisConnection:
+        commands = commands.format(key=key, now=next(self._times))
+        self._redis[at].send(*(command.split() for command in commands.split(";")))
+        return self._redis[at]
+
+    def native_get(self, key: str) -> NativeConnection:
+        self._native.send(NATIVE_GET, get_request(key))
+        return self._native
+
+    def native_set(self, key: str) -> NativeConnection:
+        """Adds a view, a call id and with_version, as our clients do."""
+        shard = shard_of(session(key), self._shards)
+        self._calls[shard] += 1
+        call = fixed_field(1, self._lane + shard) + field(2, self._calls[shard]) + field(3, self._calls[shard])
+        call += fixed_field(4, self._clock.wall_milliseconds) + fixed_field(5, self._lane)
+        self._native.send(NATIVE_SET, set_request(key) + fixed_field(4, 1) + field(5, call) + field(9, 1))
+        return self._native
+
+    def grpc(self, key: str, method: str) -> GRPCConnection:
+        self._grpc[method].send(get_request(key) if method == "Get" else set_request(key))
+        return self._grpc[method]
 
 
-def alone(options: Namespace) -> Counts:
-    with counted_cluster(["n1"], shards=8) as counter:
-        for operation in GET_PERCENT:
-            for depth in (1, 16, 64):
-                load = partial(counter.native, operation, depth)
-                requests = options.requests * (4 if operation == "GET" else 2)
-                yield f"{operation} P={depth}", counter.steadily(load, requests)[0]
+def session(key: str) -> bytes:
+    return f"session:{key}".encode()
 
 
-Call = tuple[int, str, dict[str, object]]
-"""A method, the type of its request, and the fields beside the key, the view and the call id."""
-SESSION, OWNER, HALF_HOUR = bytes(200), b"owner of the lock", 1_800_000
-CALLS: dict[str, tuple[bytes, list[Call]]] = {
-    "Set with its version": (b"session", [(SET, "Set", {"value": SESSION, "ttl_ms": HALF_HOUR, "with_version": True})]),
-    "Set if absent": (
-        b"session",
-        [(SET, "Set", {"value": SESSION, "ttl_ms": HALF_HOUR, "with_version": True, "condition": {"absent": True}})],
+def get_request(key: str) -> bytes:
+    return field(1, session(key))
+
+
+def set_request(key: str) -> bytes:
+    return field(1, session(key)) + field(2, VALUE.encode()) + field(3, HALF_HOUR)
+
+
+Step = Callable[[Caller, str], Any]
+
+
+def redis(commands: str, at: int = 0) -> Step:
+    return partial(Caller.redis, commands=commands, at=at)
+
+
+def evalsha(script: str) -> str:
+    return f"EVALSHA {hashlib.sha1(script.encode()).hexdigest()} 1"
+
+
+class Request(NamedTuple):
+    steps: Sequence[Step]
+    roles: Sequence[str] = ("primary",)
+    """The nodes that are counted."""
+    callers: int = CALLERS
+
+
+SET = f"SET session:{{key}} {VALUE} PX {HALF_HOUR}"
+PARTS = {
+    "GET": Request([redis("GET session:{key}")]),
+    "SET": Request([redis(SET)]),
+    "lone SET": Request([redis(SET)], ["primary", "follower"], callers=1),
+    "SET via a follower": Request([redis(SET, at=1)], ["follower"]),
+    "quota": Request([redis("MULTI; INCR counter:{key}; PEXPIRE counter:{key} 60000; EXEC")]),
+    "lock": Request(
+        [redis(f"SET locking:{{key}} {OWNER} NX PX 60000"), redis(f"{evalsha(RELEASE)} locking:{{key}} {OWNER}")]
     ),
-    "get-and-touch": (b"session", [(TOUCH, "Touch", {"with_value": True, "ttl_ms": HALF_HOUR})]),
-    "Delete": (b"session", [(DELETE, "Delete", {})]),
-    "Increment": (b"counter", [(INCREMENT, "Increment", {"amount": 1, "ttl_ms": HALF_HOUR})]),
-    "Lock and release": (
-        b"lock",
-        [
-            (LOCK, "Lock", {"owner": OWNER, "ttl_ms": HALF_HOUR, "wait_ms": 1000}),
-            (DELETE, "Delete", {"condition": {"value": OWNER}}),
-        ],
-    ),
+    "bucket": Request([redis(f"{evalsha(BUCKET)} buckets:{{key}} {{now}}")]),
+    "native Get": Request([Caller.native_get]),
+    "native Set": Request([Caller.native_set]),
+    "gRPC Get": Request([partial(Caller.grpc, method="Get")]),
+    "gRPC Set": Request([partial(Caller.grpc, method="Set")]),
 }
-"""The prefix of the keys, and the calls that each key gets in turn."""
 
 
-def as_clients(prefix: bytes, calls: list[Call], cluster: BareCluster, node: str) -> Load:
-    """Each of 64 callers has a key, and one call in flight."""
-    kv, port = messages(), cluster.nodes[node].port
-    ids = [kv.CallId(client=number, lane=number) for number in memoryview(os.urandom(8 * 64)).cast("Q")]
+class Bench:
+    """The callers of a cluster, and keys of the node that is also the primary of Redis database 0."""
 
-    def encode(name: str, fields: dict[str, object], caller: int) -> bytes:
-        call = ids[caller]
-        call.number += 1
-        call.first_open, call.began_ms = call.number, int(time.time() * 1000)
-        request = getattr(kv, f"{name}Request")(key=b"%s-%08x" % (prefix, caller), view=1, call=call, **fields)
-        return bytes(request.SerializeToString())
+    def __init__(self, cluster: CountedCluster, options: Namespace) -> None:
+        self._cluster, self._batches = cluster, options.batches
+        token, status = cluster.credentials.token, cluster.status()
+        if not cluster.is_settled(status):
+            raise MeasureError("a node was dropped before the clocks stopped")
+        primary, primaries = redis_primary(cluster), [shard["members"][0] for shard in status["shards"]]
+        self._nodes = sorted(cluster.nodes, key=lambda name: name != primary)
+        keys = (f"{number:024}" for number in itertools.count())
+        own_keys = (key for key in keys if primaries[shard_of(session(key), options.shards) - 1] == primary)
+        self._keys = list(itertools.islice(own_keys, CALLERS * options.batches))
+        self._callers = [Caller(cluster, self._nodes, token, number + 1, options.shards) for number in range(CALLERS)]
+        with RedisConnection(cluster, primary, token) as loader:
+            for script in RELEASE, BUCKET:
+                loader.call("SCRIPT", "LOAD", script)
+        eventually("a spare script worker runs", lambda: cluster.nodes[primary].metric("script_workers") == 2)
+        self._send(Request([redis(SET), Caller.native_set]))
 
-    def send(requests: int) -> None:
-        with ExitStack() as stack:
-            connections = [stack.enter_context(Connection(port, method)) for method, _, _ in calls]
-            for sent in range(0, requests // len(calls), len(ids)):
-                callers = range(min(len(ids), requests // len(calls) - sent))
-                for connection, (_, name, fields) in zip(connections, calls):
-                    connection.call([encode(name, fields, caller) for caller in callers])
+    def _send(self, request: Request) -> int:
+        """Returns the number of requests."""
+        keys = self._keys[: request.callers * self._batches]
+        for first, step in itertools.product(range(0, len(keys), request.callers), request.steps):
+            connections = [step(caller, key) for caller, key in zip(self._callers[: request.callers], keys[first:])]
+            self._cluster.run_until_idle(self._nodes)
+            for connection in connections:
+                connection.receive()
+        return len(keys)
 
-    return send
-
-
-def calls(options: Namespace) -> Counts:
-    with counted_cluster(["n1"], shards=8) as counter:
-        for name, (prefix, steps) in CALLS.items():
-            load = partial(as_clients, prefix, steps, counter.cluster)
-            yield f"{name}, as clients send it", counter.steadily(load, options.requests * 2)[0]
-
-
-def over_grpc(operation: str, cluster: BareCluster, node: str) -> Load:
-    """As a generated stub calls: without a view or a call id."""
-    message = messages().GetRequest if operation == "GET" else partial(messages().SetRequest, value=bytes(32))
-    batch = [message(key=b"key-%012x" % (KEYS - 1 - index)).SerializeToString() for index in range(DEPTH)]
-    port = int(str(cluster.nodes[node].options["grpc_listen"]).rpartition(":")[2])
-
-    def send(requests: int) -> None:
-        with GRPCConnection(port, f"/kv.Kv/{operation.title()}") as connection:
-            for sent in range(0, requests, DEPTH):
-                connection.call(batch[: requests - sent])
-
-    return send
-
-
-def replicated(options: Namespace) -> Counts:
-    with counted_cluster(["n1", "n2", "n3"], shards=1, grpc=True) as counter:
-        for place, role in enumerate(("the primary", "a replica")):
-            counts = counter.steadily(partial(counter.native, "GET", DEPTH), options.requests * 3, at=place)
-            yield f"GET P={DEPTH}, three replicas, at {role}", counts[place]
-        counts = counter.steadily(partial(counter.native, "SET", DEPTH), options.requests * 2)
-        yield f"SET P={DEPTH}, three replicas, at the primary", counts[0]
-        yield f"SET P={DEPTH}, three replicas, at a replica", sum(counts[1:]) // 2
-        for operation in GET_PERCENT:
-            counts = counter.steadily(partial(over_grpc, operation, counter.cluster), options.requests // 4)
-            yield f"{operation} P={DEPTH}, three replicas, over gRPC at the primary", counts[0]
+    def count(self, request: Request) -> dict[str, int]:
+        """The least of several runs, by role. They follow a run that warms up the caches."""
+        nodes = {role: self._cluster.counted[self._nodes[role == "follower"]] for role in request.roles}
+        runs = []
+        for _ in range(1 + RUNS):
+            requests = self._send(request)
+            runs.append({role: node.take_count() // requests for role, node in nodes.items()})
+        counts = {role: min(run[role] for run in runs[1:]) for role in nodes}
+        if not all(counts.values()):
+            raise MeasureError("callgrind has counted nothing")
+        return counts
 
 
-PARTS = {"alone": (alone, 1.05), "calls": (calls, 1.05), "replicated": (replicated, 1.15)}
-"""What is counted, and how many times the recorded number it may be."""
+def count_all(options: Namespace, parts: Mapping[str, Request]) -> dict[str, int]:
+    with CountedCluster(options.shards) as cluster:
+        bench = Bench(cluster, options)
+        return {f"{name}, {role}": count for name, part in parts.items() for role, count in bench.count(part).items()}
 
 
-def measure(report: Report, options: Namespace, parts: dict[str, tuple[Callable[[Namespace], Counts], float]]) -> None:
-    recorded = json.loads(RECORDED.read_text()) if RECORDED.exists() else {}
-    measured, failures = {}, []
-    for counts, tolerance in parts.values():
-        for name, needed in counts(options):
-            measured[name], known = needed, recorded.get(name, 0)
-            report.row({"": name, "instructions": needed} | ({} if options.save else {"recorded": known}))
-            if needed > known * tolerance:
-                failures.append(name)
+def count_undisturbed(options: Namespace, parts: Mapping[str, Request], baseline: Mapping[str, int]) -> dict[str, int]:
+    """If a node stalls just before the clocks stop, it remains in a state in which requests fail or cost more.
+
+    So another cluster must confirm a bad result. A regression shows in each cluster.
+    """
+    for _ in range(ATTEMPTS - 1):
+        try:
+            counts = count_all(options, parts)
+        except (HarnessError, OSError) as error:
+            note(f"once more: {error}")
+            continue
+        if not (rows := [row for row in exceeded(baseline, counts) if row in baseline]):
+            return counts
+        note("once more: " + "; ".join(f"{row} needs {counts[row]:,}" for row in rows))
+    return count_all(options, parts)
+
+
+def measure(report: Report, options: Namespace, parts: Mapping[str, Request]) -> None:
+    baseline = json.loads(BASELINE.read_text()) if BASELINE.exists() else {}
+    counts = count_undisturbed(options, parts, baseline)
     if options.save:
-        (options.save / RECORDED.name).write_text(json.dumps({**recorded, **measured}, indent=2) + "\n")
-    elif failures:
-        raise MeasureError(f"{'; '.join(failures)}: too far above what is recorded; if that is meant: --save")
+        baseline = renewed(baseline, counts, (ROOT / "CHANGELOG.md").read_text())
+        (options.save / BASELINE.name).write_text(json.dumps(baseline, indent=2) + "\n")
+    for row, count in counts.items():
+        report.row({"request, node": row, "instructions": f"{count:,}", "baseline": f"{baseline.get(row, 0):,}"})
+    if rows := exceeded(baseline, counts):
+        raise MeasureError(f"more than {TOLERANCE_PERCENT}% above the baseline: {'; '.join(rows)}. See CONTRIBUTING.md")

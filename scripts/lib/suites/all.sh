@@ -90,7 +90,6 @@ start_background_job "Swift tests that compute" when_idle swift_tests all --filt
 require_jobs "release build"
 
 start_background_job "simulation build" build_simulation
-# To accept a higher count, run: python3 Benchmarks/measure instructions --save
 run_job "instructions per request" python3 Benchmarks/measure instructions
 run_job "measuring tool" python3 Benchmarks/measure test
 run_job recovery scripts/test.sh recovery -m "not long" --numprocesses 6
