@@ -30,8 +30,6 @@ from programs import VERSIONS, MeasureError, c_program, note, shardkv, valkey_se
 from report import Report
 from targets import MEASURED
 
-FIGURES = [*MEASURED, "instructions"]
-"""The modules of figures/: each is a command, and has PARTS by name."""
 STEP_LIMIT_SECONDS = 15 * 60
 RECORDED = [
     "simulation",
@@ -59,7 +57,7 @@ def parser() -> argparse.ArgumentParser:
     commands = whole.add_subparsers(dest="command", required=True, metavar="COMMAND")
     everything = commands.add_parser("all", help="Measures all results in about an hour, and writes docs/results.")
     everything.add_argument("--quick", type=Path, metavar="DIR", help="only try each step, and write to this folder")
-    for name in FIGURES:
+    for name in MEASURED:
         figure = importlib.import_module(f"figures.{name.replace('-', '_')}")
         about = f"{figure.__doc__}\nParts: {', '.join(figure.PARTS)}"
         command = commands.add_parser(name, help=about.partition("\n")[0], description=about, formatter_class=style)
@@ -97,7 +95,7 @@ def measure(options: argparse.Namespace) -> None:
     is_published = options.save and options.save.resolve() == RESULTS
     if is_published:
         refuse_debug_build()
-        if options.quick or (options.only.pattern and options.command in MEASURED):
+        if options.quick or options.only.pattern:
             raise MeasureError("docs/results takes only whole measurements; name another folder after --save")
     if options.save:
         options.save.mkdir(parents=True, exist_ok=True)

@@ -5,13 +5,14 @@ from __future__ import annotations
 import re
 
 from chart import Bar, panels
-from figures.workloads import DEFAULT, EQUAL, OURS, SLOW_MILLISECONDS, WITHOUT_SLACK
+from figures.workloads import DEFAULT, EQUAL, OURS, WITHOUT_SLACK
 from harness.results import RESULTS, link, read_section
 from report import markdown
 from tables import number, rows
 from targets import LONG_RUNS, MEASURED, Target
 
 COLUMNS = ["Measurement", "Result", "Target", "Verdict", "Date", "Revision"]
+RETIRED_COLUMNS = ["Measurement", "Result", "Former target", "Date", "Revision", "Reason, and what replaces it"]
 PAGE = """# Results
 
 This page compares each measurement with its target, including the targets that ShardKV misses.
@@ -19,12 +20,21 @@ This page compares each measurement with its target, including the targets that 
 
 - Unless a page says otherwise, measurements use the *reference cluster*: three nodes with disks, etcd, TLS and tokens.
 - All servers and clients share one machine with two cores, so ratios are more reliable than absolute times.
+- Some [targets have changed](#retired-targets) since 0.4.0.
 - If a measurement covers several cases, the table shows the worst case.
 - Each result applies only to the revision in its row.
 
 ## Benchmarks
 
 {measured}
+
+## Retired targets
+
+Version 0.4.0 missed twelve benchmark targets. The three for overload keep their limits, and are now measured
+[in slow motion](overload.md), so that the load does not take the servers' CPU. The other nine were **retired without
+being met**. A tenth, for GET, was retired because it was too easy to meet. All ten are still measured:
+
+{retired}
 
 ## Long-running tests
 
@@ -41,7 +51,6 @@ The pages on [disaster recovery](drill.md), [repair](repair.md), [backups](moves
 - [Migration, backups and sharding](moves.md): duration and effect on clients.
 - [Rejoining a nearly full cluster](turnover.md): a node returns after all sessions have been replaced.
 - [Disk write volume](capacity.md#disk-writes) at three request rates.
-- [Instructions per request](instructions.md), which CI checks for regressions.
 - [Container and dashboard tests](tests.md).
 - [Design studies](design-studies.md): one-time measurements that support design decisions.
 
@@ -66,13 +75,16 @@ def evaluate(target: Target, text: str) -> list[str]:
     return [f"{value:,g}", limit, "met" if is_met else "**missed**", date[1] if date else "–", revision]
 
 
-def table(targets: dict[str, list[Target]]) -> str:
-    lines = [
-        [f"[{target.name}]({link(section)})", *evaluate(target, read_section(section))]
-        for section in targets
-        for target in targets[section]
-    ]
-    return "\n".join(map(markdown, [COLUMNS, ["---"] * len(COLUMNS), *lines]))
+def table(targets: dict[str, list[Target]], of_retired: bool = False) -> str:
+    """The table of the current targets, or that of the retired ones, which has no verdicts."""
+    columns = RETIRED_COLUMNS if of_retired else COLUMNS
+    lines = [columns, ["---"] * len(columns)]
+    for section in targets:
+        for target in (target for target in targets[section] if bool(target.retired) == of_retired):
+            value, limit, verdict, *origin = evaluate(target, read_section(section))
+            rest = [*origin, target.retired] if of_retired else [verdict, *origin]
+            lines.append([f"[{target.name}]({link(section)})", value, limit, *rest])
+    return "\n".join(map(markdown, lines))
 
 
 def loss_bars(text: str) -> list[Bar]:
@@ -88,16 +100,25 @@ def loss_bars(text: str) -> list[Bar]:
 
 
 def workload_bars(load: str, columns: list[str], unit: str = "ms") -> list[Bar]:
-    """A bar for each store under one load of `workloads`: the sum of some columns, which are in µs."""
-    labels = {EQUAL: "Valkey, fsync always and WAIT 2", DEFAULT: "Valkey, default replication"}
-    found, bars = rows(read_section("workloads"), f"^{load} "), []
-    if any(row["servers"] == WITHOUT_SLACK for row in found):
-        labels |= {OURS: "ShardKV, TTLs with a slack *", WITHOUT_SLACK: "ShardKV, exact TTLs as in Valkey"}
-    for row in found:
-        value = sum(number(row[column] or "0") for column in columns)
+    """A bar for each store under one load of `workloads`: the sum of some columns, which are in µs.
+
+    A slack is not the default, so ShardKV's bar is that of the run without one.
+    """
+    labels = {WITHOUT_SLACK: OURS, DEFAULT: "Valkey, default replication", EQUAL: "Valkey, fsync always and WAIT 2"}
+    found, bars = {row["servers"]: row for row in rows(read_section("workloads"), f"^{load} ")}, []
+    if WITHOUT_SLACK in found:
+        del found[OURS]
+    for store in sorted(found, key=lambda store: (store not in (OURS, WITHOUT_SLACK), store != DEFAULT)):
+        value = sum(number(found[store][column] or "0") for column in columns)
         caption = f"{value / 1000:.2f} ms" if unit == "ms" else f"{value:,.0f} µs"
-        bars.append(Bar(labels.get(row["servers"], row["servers"]), value, caption))
+        bars.append(Bar(labels.get(store, store), value, caption))
     return bars
+
+
+def get_bars() -> list[Bar]:
+    found = rows(read_section("redis-saturated"), "^GET ")
+    values = {store: number(row[f"{store}, µs"]) for row in found for store in ("ShardKV", "Valkey")}
+    return [Bar(store, value, f"{value:.1f} µs") for store, value in values.items()]
 
 
 def chart() -> str:
@@ -108,22 +129,20 @@ def chart() -> str:
             "the application, 2,000", median
         ),
         "Median latency of a Set, with 1 caller": workload_bars("1 caller", median),
-        f"The same with 8 callers, while one disk takes {SLOW_MILLISECONDS} ms for a flush": workload_bars(
-            "one slow disk,", median
-        ),
         "CPU time of a Set on all servers together, with 64 callers": workload_bars(
             "64 callers", ["CPU of a call, µs", "registry, µs"], unit="µs"
         ),
+        "CPU time of a Redis GET, with 64 callers": get_bars(),
     }
     title = "ShardKV, Valkey and etcd, each on three nodes with disks. Shorter bars are better."
     notes = [
-        "All on one machine. By default Valkey answers before a replica or a disk has the write; the others do not.",
-        "* Most calls read a session and renew its TTL, which is a write. With a slack of 10 %, a session of",
-        "30 minutes may live for 33. It is then renewed only every 3 minutes, and the other calls are plain reads.",
+        "All on one machine. ShardKV has its default settings. By default, Valkey replies before a replica or a disk",
+        "has the write. With fsync always and WAIT 2, it waits for both, as ShardKV and etcd do.",
     ]
     return panels(title, groups, notes)
 
 
 def write() -> None:
-    (RESULTS / "README.md").write_text(PAGE.format(measured=table(MEASURED), long_runs=table(LONG_RUNS)))
+    page = PAGE.format(measured=table(MEASURED), retired=table(MEASURED, of_retired=True), long_runs=table(LONG_RUNS))
+    (RESULTS / "README.md").write_text(page)
     (RESULTS / "comparison.svg").write_text(chart())

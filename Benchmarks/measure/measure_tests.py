@@ -16,11 +16,12 @@ from figures.strain import count_drops
 from harness import ROOT, Cluster, eventually
 from harness.results import RESULTS, read_section, save_section
 from history import History, count_second_owners
-from index import evaluate
+from index import evaluate, table
 from processes import Process
 from programs import MeasureError, c_program, shardkv
 from samples import in_turns, ratios, spread
 from servers import Server, listed, result
+from tables import number, rows
 from targets import MEASURED, Target
 
 
@@ -131,7 +132,7 @@ class FigureTests(unittest.TestCase):
         """Those that need neither Valkey nor root, in their shortest form. The index must find their figures."""
         for command, figures in (
             (["data", "--only=restart|copy"], 2),
-            (["nodes", "--only=three"], 1),
+            (["nodes", "--only=three"], 2),
             (["experiments", "--only=move", "--seconds=2"], 1),
         ):
             with self.subTest(command), tempfile.TemporaryDirectory() as folder:
@@ -232,6 +233,13 @@ class ResultTests(unittest.TestCase):
         self.assertEqual(evaluate(Target("", "^b", "ms", 5), text)[:3], ["5", "≤ 5", "met"])
         self.assertEqual(evaluate(Target("", "^a", "ms", 5, is_minimum=True), text)[:3], ["3", "≥ 5", "**missed**"])
         self.assertEqual(evaluate(Target("", "^c", "ms", 5), text)[2], "not yet measured")
+
+    def test_a_retired_target_has_a_figure_but_no_verdict(self) -> None:
+        targets = {"nodes": [Target("easy", "", "an idle node, % of a core", 100, retired="too easy")]}
+        self.assertEqual(rows(table(targets) + "\n"), [])
+        (row,) = rows(table(targets, of_retired=True) + "\n")
+        self.assertGreater(number(row["Result"]), 0)
+        self.assertNotIn("met", row.values())
 
     def test_pauses_are_summarized(self) -> None:
         def calls(set_seconds: float) -> pause_meter.Calls:

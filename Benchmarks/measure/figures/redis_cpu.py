@@ -1,4 +1,4 @@
-"""CPU cost of the Redis port.
+"""CPU cost of the Redis port under `valkey-benchmark`.
 
 The reference cluster is compared with a Valkey primary with two replicas. Both run without disks, TLS or tokens.
 ShardKV replies after all replicas have a write, whereas Valkey does not wait. CPU time covers all three servers and
@@ -7,6 +7,9 @@ their child processes, which share one core, and excludes etcd.
 `valkey-benchmark` runs on another core, connects to the primary, and uses 32-byte values. "16 × 1" means 16 clients
 with one request in flight each. Runs alternate, and each ratio is the median of all pairs of runs, with the range in
 brackets.
+
+These rows do not compare like with like. The writes have different guarantees, which favors Valkey. The light load of
+GETs favors ShardKV: see the [results under full load](#redis-saturated).
 """
 
 from __future__ import annotations

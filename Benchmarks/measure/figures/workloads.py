@@ -20,9 +20,10 @@ The workloads are:
   over its primary roles. The load generator does not follow the handover, so the slow node then forwards the writes.
 
 At a fixed rate, latency is measured from the time at which a call is due. Compare CPU only in closed loops: at 2,000
-calls per second on one core, no store can exceed 500 µs per call. The CPU of ShardKV's registry is listed separately
-and excluded from the ratios. Runs alternate, and each ratio is the median of all pairs of runs, with the range in
-brackets.
+calls per second on one core, no store can exceed 500 µs per call. *CPU* is the sum of all three servers. *Busiest*
+compares only the server that uses the most CPU, which limits a cluster on three hosts. The CPU of ShardKV's registry is
+listed separately and excluded from the ratios. Runs alternate, and each ratio is the median of all pairs of runs, with
+the range in brackets.
 """
 
 from __future__ import annotations
@@ -46,6 +47,7 @@ from valkeys import Valkeys
 
 OPTIONS = {"rounds": (int, 5, 2, "runs of each"), "seconds": (float, 1.0, 0.3, "of a run"), "shards": SHARDS}
 CPU, SLOW_MILLISECONDS = "server_cpu_us", 20
+RATIOS = {"p50, ShardKV / it": "p50_us", "CPU, ShardKV / it": CPU, "busiest, ShardKV / it": "busiest_cpu_us"}
 SESSIONS = {"keys": 10_000, "value_bytes": "200-4096", "ttl_ms": 1_800_000, "slack_ms": 180_000}
 APPLICATION = {**SESSIONS, "application": True, "connections": 200}
 AT_A_RATE = {**APPLICATION, "rate": 2000}
@@ -134,7 +136,7 @@ def add_rows(report: Report, name: str, runs: dict[str, Results]) -> None:
         columns = {"calls/s": "ops_per_second", "p50, µs": "p50_us", "p99, µs": "p99_us", "CPU of a call, µs": CPU}
         cells = {column: f"{middle(results, field):,.0f}" for column, field in columns.items()}
         cells["registry, µs"] = f"{middle(results, 'registry_us'):,.0f}" if "registry_us" in results[0] else ""
-        for column, field in ("p50, ShardKV / it", "p50_us"), ("CPU, ShardKV / it", CPU):
+        for column, field in RATIOS.items():
             cells[column] = "" if results is ours else spread(ratios(ours, results, field))
         report.row({"load": name if results is ours else "", "servers": store, **cells})
 
