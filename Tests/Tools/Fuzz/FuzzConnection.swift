@@ -39,10 +39,16 @@ final class FuzzConnection {
         return exchange([Self.frame(.introduce, 1, request.encoded())])?.first?.status == .ok
     }
 
-    static func frame(_ method: Method, _ requestID: UInt32, _ payload: [UInt8], type: FrameType = .request) -> [UInt8]
-    {
+    static func frame(
+        _ method: Method,
+        _ requestID: UInt32,
+        _ payload: [UInt8],
+        type: FrameType = .request,
+        isRouted: Bool = false
+    ) -> [UInt8] {
         let header = FrameHeader(
             type: type,
+            flags: isRouted ? FrameFlags.routed : 0,
             code: method.rawValue,
             requestID: requestID,
             payloadLength: payload.count

@@ -79,7 +79,7 @@ struct NativeLanguage: Language {
         let request = asker.request(&fuzzer)
         lastID += 1
         open[lastID] = (request.method, request.expected)
-        return FuzzConnection.frame(request.method, lastID, request.payload)
+        return FuzzConnection.frame(request.method, lastID, request.payload, isRouted: fuzzer.chance(0.5))
     }
 
     mutating func hear(_ arrived: [UInt8], _ tally: inout FuzzTally) {
