@@ -442,10 +442,14 @@ struct ClientSockets: ~Copyable {
     // MARK: Reading ahead
 
     /// Uses the connection's turn for its `ReadAhead`, if that is due. Returns whether it has done so.
+    ///
+    /// If memory runs out, connections are evicted as usual. Executing their input instead could make a late write.
     @inline(never)
     mutating func readAhead(_ connection: Connection.Pointer, stallEnd: MonotonicTime, handler: some RequestHandler)
         -> Bool
     {
+        // A client without a token may use little memory. Its requests need another turn once it has presented one.
+        if connection.pointee.isAnonymous, staysAnonymous(connection, handler) { return false }
         let now = clock.now
         if stallEnd > connection.pointee.readAhead.end { beginReadAhead(connection, stallEnd: stallEnd, now: now) }
         guard connection.pointee.readAhead.isActive else { return false }
@@ -465,7 +469,7 @@ struct ClientSockets: ~Copyable {
             return true
         }
         let expectsMore = now < connection.pointee.readAhead.end || count > 0 && connection.pointee.hasUnread
-        let isFull = connection.pointee.readAhead.bytes.count >= ReadAhead.maxBytes || budget.isHalfUsed
+        let isFull = connection.pointee.readAhead.bytes.count >= ReadAhead.maxBytes
         if !expectsMore || isFull || connection.pointee.probe.isClosed { connection.pointee.readAhead.stop(now: now) }
         rearm(connection)
         return true
@@ -475,7 +479,6 @@ struct ClientSockets: ~Copyable {
     {
         let isExempt =
             connection.pointee.isOfNode || connection.pointee.hasNodeMark == true || connection.pointee.phase != .open
-            || budget.isHalfUsed
         if !isExempt { checkUnread(of: connection) }
         let age = connection.pointee.unread.since.map { SteadyClock.stopwatch.nanoseconds(since: $0) / 1_000_000 } ?? 0
         let count = isExempt ? 0 : Int(linux_unread_bytes(connection.pointee.socket))

@@ -167,7 +167,7 @@ struct Connection: ~Copyable {
     mutating func advanceTrial() {
         switch trial {
         // Do not advance while the request still waits to be handled, or once the connection is closing.
-        case _ where awaitsTurn || hasWaitingFrames || phase != .open: break
+        case _ where awaitsTurn || hasWaitingFrames || readAhead.hasInput || phase != .open: break
         case .none, .proved, .served, .guest: break
         case .begun: trial = .greeted
         case .greeted: trial = .served

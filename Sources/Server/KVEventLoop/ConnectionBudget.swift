@@ -17,10 +17,6 @@ struct ConnectionBudget {
         gauges.heldBytes.load(ordering: .relaxed) > gauges.budgetBytes.load(ordering: .relaxed)
     }
 
-    var isHalfUsed: Bool {
-        gauges.heldBytes.load(ordering: .relaxed) > gauges.budgetBytes.load(ordering: .relaxed) / 2
-    }
-
     /// The least weight for which this loop evicts a connection at another loop's request.
     var requestedWeight: Int { gauges.leastWeight.load(ordering: .relaxed) }
 

@@ -100,6 +100,30 @@ def test_a_close_is_noticed_behind_a_pipeline_that_fills_the_socket(port: str, c
 
 
 @pytest.mark.waits
+@pytest.mark.parametrize("port", CALLERS)
+def test_closed_pipelines_that_exceed_the_connection_memory_are_not_executed(port: str) -> None:
+    names = [f"closed-{number}" for number in range(12)]
+    options = {"max_connection_memory": "4MiB"}
+    with Cluster(
+        1, policy={"shards": 1, "replicas": 1}, etcd_members=0, redis=True, grpc=True, options=options
+    ) as cluster:
+        callers = {name: cluster.enter_context(CALLERS[port](cluster, "n1")) for name in names}
+        for caller in callers.values():
+            assert caller.get("absent").code == "OK"
+        cluster.send(signal.SIGSTOP, "n1")
+        time.sleep(0.1)
+        for name, caller in callers.items():
+            for _ in range(30):
+                caller.send_set(name, "x" * 15_000)
+            caller.close()
+        time.sleep(STALL_SECONDS)
+        cluster.send(signal.SIGCONT, "n1")
+        reader = cluster.enter_context(CALLERS[port](cluster, "n1"))
+        eventually("the closed connections are gone", lambda: cluster.nodes["n1"].metric("connections") <= 2)
+        assert [name for name in names if b"xxx" in reader.get(name).content] == []
+
+
+@pytest.mark.waits
 def test_a_large_value_that_has_waited_through_a_stall_is_stored_whole() -> None:
     value = "".join(f"{number:08}" for number in range(200_000))
     with Cluster(1, policy={"shards": 1, "replicas": 1}, etcd_members=0, redis=True) as cluster:
