@@ -50,6 +50,19 @@ struct RunTests {
         #expect(send(run).response?.isConditionFailed == true)
     }
 
+    @Test(arguments: [false, true]) func aWatchOfAnExpiredKeyNoticesALaterValueThatIsDeleted(isChanged: Bool) throws {
+        _ = replies(RunRequest([["SET", "a", "1", "PX", "10"]]))
+        replicas.pass(milliseconds: 20)
+        var watch = RunRequest([["WATCH", "a"]])
+        watch.readOnly = true
+        let line = try #require(replies(watch)?.split(separator: "\r\n").last)
+        let version = Version(rawValue: UInt64(truncatingIfNeeded: try #require(Int(line.dropFirst()))))
+        for command in isChanged ? [["SET", "a", "2"], ["DEL", "a"]] : [] { _ = replies(RunRequest([command])) }
+        var run = RunRequest([["INCR", "a"]])
+        run.watched = [.init(key: Array("a".utf8), version: version)]
+        #expect(send(run).response?.isConditionFailed == isChanged)
+    }
+
     @Test func theLayoutRecordClosesTheOrdinaryDatabase() {
         var run = RunRequest([["SET", "a", "1"]])
         for (layout, reason) in [("changing", Reason.notReady), ("sharded", .shardedDatabase)] {

@@ -215,9 +215,10 @@ final class DraftKeyspace: Keyspace {
     /// watched by the complement of the version up to which it is known to be absent.
     func watchedVersion(of key: Bytes) -> UInt64 {
         guard let item = item(key, in: .key) else { return 0 }
+        if item.hasValue { return item.version.rawValue }
         // A value that has just expired still gets its tombstone, which is no change.
-        if item.hasValue || item.isWritten { return item.version.rawValue }
-        let absentAt = max(version, newestVersionRead.rawValue)
+        let tombstone = item.isWritten ? state.pointee.draft.expiryVersion.rawValue : 0
+        let absentAt = max(version, newestVersionRead.rawValue, tombstone)
         return Self.isComplement(~absentAt) ? ~absentAt : 0
     }
 

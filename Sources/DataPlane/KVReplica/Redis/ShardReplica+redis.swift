@@ -26,6 +26,7 @@ extension ShardReplica {
                 scratch: scratch,
                 now: now
             )
+            if role.isPrimary { draft.expiryVersion = nextVersion }
             let response = draft.makeResponse()
             do throws(Refusal) {
                 let newestRead = try runs.run(in: &draft, response)

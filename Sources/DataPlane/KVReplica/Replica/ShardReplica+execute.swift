@@ -429,13 +429,17 @@ extension ShardReplica {
         replicate()
     }
 
+    /// The version of the primary's next entry.
+    @inline(__always)
+    var nextVersion: Version { Version(view: view, count: last.view == view ? last.count + 1 : 1) }
+
     @inline(__always)
     private func nextHeader(call: CallID, flags: ReplicationEntry.Flags) -> ReplicationEntry.Header {
         precondition(role.isPrimary && last.view <= view, "only the primary gives versions, and they grow")
         return ReplicationEntry.Header(
             bytes: UInt32(ReplicationEntry.headerBytes),
             flags: flags,
-            version: Version(view: view, count: last.view == view ? last.count + 1 : 1),
+            version: nextVersion,
             previous: last,
             call: call
         )

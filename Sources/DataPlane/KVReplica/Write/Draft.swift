@@ -95,6 +95,8 @@ package struct Draft {
     /// Whether the call is a Run that has published a message, stored a script or a page, or deleted a key. A full
     /// node may then have to admit it although it grows (see `DatabaseBudget`).
     var mayUseAllowances = false
+    /// For a call that only reads: the version of the entry in which the primary will delete the expired values.
+    var expiryVersion = Version.none
     /// Whether the call is a Run that has executed a script.
     var hasRunScript = false
     /// Whether the write names its key events itself. Otherwise the replica derives them from the records.
