@@ -212,45 +212,40 @@ package final class NodeHandler: RequestHandler {
             if remainingSteps != nil { responseStart = .max }
             refusal = nil
         }
-        if let refusal { refuse(refusal, index, active) }
+        if let refusal { refuse(refusal, decodedRequests[index], active) }
         let decoded = decodedRequests + index
         recordMetrics(active, decoded.pointee, from: responseStart, begunAt: begunAt)
     }
 
-    /// Refuses a request of the batch. A write that lacks memory first gets another attempt if tombstones give way.
+    /// Refuses a request. A write that lacks memory first gets another attempt if tombstones give way.
     @inline(never)
-    private func refuse(_ first: Refusal, _ index: Int, _ active: ActiveRequest) {
-        var refusal: Refusal? = first
-        if case .memoryFull = first, maintenance.reclaimTombstones(now: active.now) {
-            switch decodedRequests[index] {
-            case .write(.lock(let lock), let location): refusal = locks.lock(lock.request, at: location, active)
-            case .write(.delete(let delete), let location) where delete.expectedValue != nil:
-                refusal = locks.release(delete, at: location, active)
-            case .write(let mutation, let location):
-                refusal = gate.execute(mutation, at: location.hashes, of: location.shard, active)
-            case .run: refusal = redisService.run(active)
-            default: break
-            }
-        }
-        if let refusal { router.refuse(refusal, active) }
+    private func refuse(_ refusal: Refusal, _ request: DecodedRequest, _ active: ActiveRequest) {
+        let mayRetry = if case .memoryFull = refusal { maintenance.reclaimTombstones(now: active.now) } else { false }
+        if let refusal = mayRetry ? executeWrite(request, active) : refusal { router.refuse(refusal, active) }
     }
 
     /// Executes a write that has waited for its primary to take over.
     private func resumeWrite(_ active: ActiveRequest) {
-        let refusal = loop.withStores { () -> Refusal? in
-            switch decoder.decode(authorized: active.request.pointee) {
-            case .write(.delete(let delete), let location) where delete.expectedValue != nil:
-                locks.release(delete, at: location, active)
-            case .write(let mutation, let location):
-                gate.execute(mutation, at: location.hashes, of: location.shard, active)
-            case .run: redisService.run(active)
-            case .elsewhere(_, let shard): .notHosted(shard: shard)
-            case .refused(let reason): reason
-            case .get, .replicate, .appendEntries, .denied, .layoutDenied, .cold:
-                preconditionFailure("only writes wait for takeovers")
-            }
+        loop.withStores {
+            let request = decoder.decode(authorized: active.request.pointee)
+            if let refusal = executeWrite(request, active) { refuse(refusal, request, active) }
         }
-        if let refusal { router.refuse(refusal, active) }
+    }
+
+    /// Executes a write that `dispatch` has seen before.
+    private func executeWrite(_ request: DecodedRequest, _ active: ActiveRequest) -> Refusal? {
+        switch request {
+        case .write(.lock(let lock), let location): locks.lock(lock.request, at: location, active)
+        case .write(.delete(let delete), let location) where delete.expectedValue != nil:
+            locks.release(delete, at: location, active)
+        case .write(let mutation, let location):
+            gate.execute(mutation, at: location.hashes, of: location.shard, active)
+        case .run: redisService.run(active)
+        case .elsewhere(_, let shard): .notHosted(shard: shard)
+        case .refused(let reason): reason
+        case .get, .replicate, .appendEntries, .denied, .layoutDenied, .cold:
+            preconditionFailure("only writes wait for takeovers or lack memory")
+        }
     }
 
     @inline(never)
