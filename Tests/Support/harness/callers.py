@@ -19,6 +19,18 @@ _CODE_NAMES = """OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOU
 RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS
 UNAUTHENTICATED"""
 CODES = _CODE_NAMES.split()
+_METHODS = {
+    "Get": 0x00,
+    "Set": SET,
+    "Delete": 0x02,
+    "GetShardContents": 0x03,
+    "Authenticate": AUTHENTICATE,
+    "Increment": 0x0B,
+    "Touch": 0x0C,
+    "Transact": 0x0D,
+    "Lock": 0x0E,
+    "Scan": 0x0F,
+}
 
 
 class Answer(NamedTuple):
@@ -102,7 +114,7 @@ class NativeCaller(Caller):
 
     def send_call(self, method: str, message: bytes, seconds: float) -> None:
         self._id += 1
-        number = {"Get": 0, "Set": SET, "Delete": 0x02, "Lock": 0x0E, "Authenticate": AUTHENTICATE}[method]
+        number = _METHODS[method]
         header = self._HEADER.pack(len(message), self._REQUEST, self._ROUTED, number, self._id, int(1000 * seconds))
         self.socket.sendall(header + message)
 
