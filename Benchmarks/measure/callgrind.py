@@ -59,7 +59,9 @@ class CountedNode:
         script = self._folder / "shardkv"
         options = "--quiet --tool=callgrind --instr-atstart=no --dump-line=no --compress-strings=no --vgdb=no"
         files = '--callgrind-out-file="$LOCKSTEP/counts.%p" --log-file="$LOCKSTEP/valgrind.%p"'
-        script.write_text(f'#!/bin/sh\nexec valgrind {options} {files} "{program}" "$@"\n')
+        # Valgrind fails under the huge limit on open files that some container hosts set.
+        limit = '[ "$(ulimit -H -n)" -le 1048576 ] 2>/dev/null || ulimit -n 1048576'
+        script.write_text(f'#!/bin/sh\n{limit}\nexec valgrind {options} {files} "{program}" "$@"\n')
         script.chmod(0o755)
         node.program = [script]
         node.environment |= {**variables, "LOCKSTEP": str(self._folder), "COUNTED_PROGRAM": str(script)}
