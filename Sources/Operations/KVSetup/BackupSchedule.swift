@@ -32,6 +32,15 @@ package struct BackupSchedule: Codable, Equatable {
         inventory.hosts.first { $0.node == node } ?? inventory.hosts[0]
     }
 
+    /// Tells the operator what to do if a change of hosts moves the backups. Returns nil if it does not.
+    package static func describeMove(from before: Inventory, to after: Inventory) -> String? {
+        guard let old = before.backups?.host(in: before), let new = after.backups?.host(in: after), old != new
+        else { return nil }
+        let copy = after.backups?.copy == nil ? "" : ". Make sure that the copy command works on \(new.label)"
+        return "the backups move from \(old.label) to \(new.label). The existing backups are not transferred: save "
+            + "\(directory) of \(old.label)\(copy)"
+    }
+
     /// Brings the files of the schedule up to date in all hosts' folders. Only the host that takes the backups has
     /// them. Its token is revoked when the backups move to another host, or end.
     /// - Parameter before: the hosts before the present change. A replaced host gets a new token too.

@@ -69,7 +69,10 @@ final class SetupTests: Sendable {
         #expect(command.keep == 3 && command.copyCommand == copy)
         #expect(command.follow && command.every == .seconds(6 * 3600))
 
-        try await setup("remove", "n5")
+        #expect(try await !setup("add", "10.0.0.6=b").errors.contains("the backups move"))
+        let warning = try await setup("remove", "n5").errors
+        #expect(warning.contains("the backups move from n5 (10.0.0.5) to n1 (10.0.0.1)"))
+        #expect(warning.contains("the copy command works on n1"))
         #expect(try await shell("echo hosts/*/backup.token").text == "hosts/n1/backup.token\n")
         let next = try await shell("grep scheduled-backups operator/tokens").text
         #expect(next != token && next.split(separator: "\n").count == 1)

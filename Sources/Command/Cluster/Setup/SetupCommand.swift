@@ -33,7 +33,11 @@ struct SetupCommand: ParsableCommand {
         /// Changes the folder, and prints its hosts.
         func update(days: Int = ClusterFolder.defaultDays, _ change: (inout Inventory) throws -> Void) throws {
             let cluster = try open()
+            let before = cluster.inventory
             try cluster.update(days: days, change)
+            if let move = BackupSchedule.describeMove(from: before, to: cluster.inventory) {
+                StandardStream.note("warning: \(move)")
+            }
             try show(cluster.inventory)
         }
 
