@@ -103,7 +103,11 @@ package struct Rollout {
             return .installed(status, nextStep: nil)
         }
         try folder.completeRotationStage()
-        return .installed(status, nextStep: rotation.advice)
+        let condition =
+            installer == nil
+            ? "the hosts were not checked. First run shardkv-install on every host, with the restarts that it asks "
+                + "for. Only then: " : ""
+        return .installed(status, nextStep: condition + rotation.advice)
     }
 
     private func connector() throws -> ClusterConnector {

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from harness import HarnessError, call, eventually, fetch, server_program
+from harness import HarnessError, Process, call, eventually, fetch, server_program
 from installed_hosts import Site
 
 from shardkv import Client, Options
@@ -193,6 +193,14 @@ def test_a_rotation_replaces_all_that_a_host_knew() -> None:
         intruder = ["--node", "n9", "--data-dir", site.folder / "n9", "--cluster-secret-file", leaked / "secret"]
         with pytest.raises(HarnessError, match="has another secret"):
             call(server_program(), "server", *registry, *intruder, timeout=60)
+
+
+def test_a_rotation_without_ssh_does_not_vouch_for_the_hosts() -> None:
+    with Site() as site:
+        site.setup("rotate")
+        with Process(server_program(), "setup", "install", site.cluster, "--no-ssh", "--wait", "2m") as install:
+            assert install.finish() == 0, install.errors
+            assert "the hosts were not checked" in install.errors
 
 
 @pytest.mark.long
