@@ -60,6 +60,8 @@ def parse_options() -> argparse.Namespace:
     given = parser.parse_args()
     if given.upgrade_to and given.rate:
         parser.error("an upgrade runs at half of the capacity that it measures, so leave out --rate")
+    if given.upgrade_to and given.followed:
+        parser.error("an upgrade always runs continuous backups, so leave out --followed")
     parser.set_defaults(threads=4, **(SMALL if given.small else FULL))
     options = parser.parse_args()
     if options.result and not options.result.parent.is_dir():
@@ -115,9 +117,12 @@ def run(drill: Drill) -> None:
         raise HarnessError("no write through the Redis port was acknowledged; that takes 10 clients or more")
     if drill.options.upgrade_to:
         upgrade.require_reads_at_all_ports(drill)
-        return
-    afterwards = [backups.restore_what_was_followed] if drill.options.followed else steps.AFTERWARDS
-    for action in [] if drill.options.turnover else afterwards:
+        afterwards = upgrade.AFTERWARDS
+    elif drill.options.turnover:
+        afterwards = []
+    else:
+        afterwards = [backups.restore_what_was_followed] if drill.options.followed else steps.AFTERWARDS
+    for action in afterwards:
         with step(drill, action.__doc__):
             action(drill)
 

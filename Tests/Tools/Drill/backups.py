@@ -16,7 +16,7 @@ import values
 import window
 from access import LONG_TTL_SECONDS, Access, connect_redis
 from drill import Drill
-from harness import HarnessError, eventually, export_into_redis, real_redis
+from harness import HarnessError, Process, eventually, export_into_redis, real_redis, server_program
 from ledger import Kind, Violation
 from load import READ_KEYS
 from redis_user import DATABASE
@@ -31,35 +31,71 @@ EXPIRY_TOLERANCE_SECONDS = 10
 
 def follow(drill: Drill) -> None:
     """continuous backups begin"""
-    drill.follower = drill.cluster.launch("backup", drill.series, "--follow", "--keep", 2)
+    start_service(drill, drill.cluster.program)
     eventually("a full backup", lambda: drill.cluster.status()["last_backup_at_ms"], drill.options.wait_seconds, 1)
+
+
+def catch_up(drill: Drill) -> None:
+    """the continuous backups catch up"""
+    now = 1000 * time.time()
+
+    def are_current() -> bool:
+        return not drill.follower.is_running or (drill.cluster.status()["last_backup_at_ms"] or 0) > now
+
+    # After a gap, the next full backup may be five minutes away.
+    eventually("the backups are current", are_current, 400 + drill.options.wait_seconds, 2)
+    require_service(drill)
 
 
 def stop_following(drill: Drill) -> None:
     """the continuous backups catch up, and end under load"""
-    now = 1000 * time.time()
-    # After a gap, the next full backup may be five minutes away.
-    seconds = 400 + drill.options.wait_seconds
-    try:
-        eventually(
-            "the backups are current", lambda: (drill.cluster.status()["last_backup_at_ms"] or 0) > now, seconds, 2
-        )
-        count = len(list(drill.series.glob("*.round")))
-        eventually("two more rounds", lambda: len(list(drill.series.glob("*.round"))) > count + 1)
-    finally:
-        drill.follower.kill()
-        (drill.cluster.folder / "backups.log").write_text(drill.follower.errors)
+    catch_up(drill)
+    wait_for_incrementals(drill)
+    drill.follower.kill()
+
+
+def start_service(drill: Drill, program: Path) -> None:
+    """The service's log is kept with those of the nodes."""
+    words = ["backup", drill.series, "--follow", "--keep", 2, "--url", drill.cluster.url]
+    log = drill.cluster.folder / "backups.log"
+    drill.follower = drill.cluster.enter_context(
+        Process(program, *words, log=log, environment=drill.cluster.environment)
+    )
+
+
+def require_service(drill: Drill) -> None:
+    if not drill.follower.is_running:
+        raise HarnessError(f"the backup service has exited: {drill.follower.errors[-2000:]}")
+
+
+def wait_for_incrementals(drill: Drill) -> None:
+    """Returns when an incremental backup has begun and finished since the call."""
+    known = set(drill.series.glob("*.round"))
+    eventually(
+        "two more incremental backups",
+        lambda: len(set(drill.series.glob("*.round")) - known) >= 2,
+        drill.options.wait_seconds,
+    )
 
 
 def restore_what_was_followed(drill: Drill) -> None:
     """the continuous backups are restored into a cluster with another number of shards"""
-    with drill.new_cluster("third", shards=(drill.options.shards or 256) // 2 + 3) as third:
-        restoring = third.launch("restore", drill.series)
+    restore_series(drill, "third", server_program())
+
+
+def restore_series(drill: Drill, name: str, program: Path, *options: str) -> float:
+    """Restores the continuous backups into a new cluster of this program, and checks its data.
+
+    Returns the time before which the command promises all acknowledged writes, in seconds since 1970.
+    """
+    with drill.new_cluster(name, shards=(drill.options.shards or 256) // 2 + 3, program=program) as cluster:
+        restoring = cluster.launch("restore", drill.series, *options)
         if restoring.finish(1800) != 0:
             raise HarnessError(restoring.errors)
-        (printed,) = re.findall(r"acknowledged before (\S+)Z", restoring.errors)
-        age = time.time() - datetime.fromisoformat(printed + "+00:00").timestamp()
-        drill.check(third, as_of=monotonic() - age, is_complete=True)
+        (printed,) = re.findall(r"(?:acknowledged|returned) before (\S+)Z", restoring.errors)
+        promised = datetime.fromisoformat(printed + "+00:00").timestamp()
+        drill.check(cluster, as_of=monotonic() - (time.time() - promised), is_complete=True)
+    return promised
 
 
 def restore_a_prefix(drill: Drill) -> None:

@@ -39,6 +39,16 @@ class Figure(NamedTuple):
     is_met: bool
 
 
+class RecoveryPoint(NamedTuple):
+    """The backups before `latest` must have all writes that were acknowledged before `earliest`.
+
+    Both are in seconds since 1970.
+    """
+
+    earliest: float
+    latest: float
+
+
 class Drill:
     cluster: Cluster
     load: Load
@@ -68,10 +78,12 @@ class Drill:
         self.disks: dict[str, SimulatedDisk] = {}
         self.outages: list[Outage] = []
         """Those of an upgrade, in which no other call may fail."""
+        self.recovery_points: list[RecoveryPoint] = []
+        """One from just before each power cut of an upgrade."""
         self._samples = count()
         self._loads = count()
 
-    def new_cluster(self, name: str, shards: int | None = None) -> Cluster:
+    def new_cluster(self, name: str, shards: int | None = None, program: Path | None = None) -> Cluster:
         """The reference cluster, with the departures that the command line asks for."""
         options = {"threads": self.options.threads}
         if self.options.turnover:
@@ -80,7 +92,8 @@ class Drill:
         policy = {"shards": shards} if shards else None
         self.logs = LOGS / name
         shutil.rmtree(self.logs, ignore_errors=True)
-        cluster = Cluster(options=options, policy=policy, redis=True, disks=not self.options.without_disks, start=False)
+        disks = not self.options.without_disks
+        cluster = Cluster(options=options, policy=policy, redis=True, disks=disks, program=program, start=False)
         with cluster.starting():
             cluster.callback(_keep_logs, cluster, self.logs)
             if self.options.no_flush:

@@ -1,6 +1,7 @@
 """The steps of the drill that upgrade.sh runs. docs/internals/testing.md explains them, and which calls may fail.
 
-The cluster begins with the older program, SHARDKV_BINARY, and the load with the older Python client.
+The cluster begins with the older program, SHARDKV_BINARY, and the load with the older Python client. As in the manual,
+the host of n1 also runs the backup service.
 """
 
 from __future__ import annotations
@@ -8,10 +9,12 @@ from __future__ import annotations
 import math
 import sys
 import time
+from datetime import UTC, datetime
 from pathlib import Path
 from time import monotonic
 
-from drill import Drill
+import backups
+from drill import Drill, RecoveryPoint
 from harness import HarnessError, server_program
 from ledger import Increment, Outage, Write
 from load import OWN_LIBRARY
@@ -23,6 +26,7 @@ REDIAL_SECONDS = 1
 SHARE_OF_CAPACITY = 0.5
 LEAST_SHARE, MOST_SHARE = 0.45, 0.55
 MOST_ADJUSTMENTS = 10
+BACKUP_HOST = "n1"
 
 
 def measure_capacity(drill: Drill) -> None:
@@ -101,21 +105,36 @@ def upgrade_all(drill: Drill) -> None:
     _restart(drill, drill.options.upgrade_to, *drill.cluster.nodes)
 
 
+def restore_with_the_older_program(drill: Drill) -> None:
+    """the older program restores the time before the second power cut, from a full backup of the newer one"""
+    _restore(drill, "older", server_program(), drill.recovery_points[1])
+
+
+def restore_with_the_newer_program(drill: Drill) -> None:
+    """the newer program restores the time before the third power cut, from a full backup of the older one"""
+    _restore(drill, "newer", drill.options.upgrade_to, drill.recovery_points[2])
+
+
 STEPS: list[Step] = [
+    backups.follow,
     measure_capacity,
     upgrade_clients,
     upgrade_one,
     kill_two_in_turn,
     cut_power,
+    backups.catch_up,
     upgrade_the_others,
     roll_one_back,
     kill_two_in_turn,
     cut_power_during_the_rollback,
+    backups.catch_up,
     roll_the_last_back,
     upgrade_all,
     kill_two_in_turn,
     cut_power,
 ]
+AFTERWARDS: list[Step] = [restore_with_the_older_program, restore_with_the_newer_program]
+"""Each reads incremental backups of both programs, which were taken during restarts and kills."""
 
 
 def require_reads_at_all_ports(drill: Drill) -> None:
@@ -147,6 +166,11 @@ def _writes_per_second(drill: Drill, calls_per_second: float) -> float:
 def _restart(drill: Drill, program: Path, *names: str) -> None:
     """Restarts nodes in turn with this program, as `shardkv setup install` does. The operator has that program too."""
     drill.cluster.program = program
+    if BACKUP_HOST in names:
+        backups.require_service(drill)
+        drill.follower.terminate()
+        drill.follower.finish()
+        backups.start_service(drill, program)
     for name in names:
         drill.cluster.run("node", "may-stop", name, "--wait", f"{drill.options.wait_seconds}s")
         drill.cluster.stop(name)
@@ -170,13 +194,26 @@ def _kill(drill: Drill, name: str) -> None:
 
 
 def _cut_power(drill: Drill) -> None:
+    earliest = time.time()
+    backups.wait_for_incrementals(drill)
+    drill.recovery_points.append(RecoveryPoint(earliest, time.time()))
+
     began_at = monotonic()
+    drill.follower.kill()
     drill.cut_power()
+    backups.start_service(drill, Path(str(drill.cluster.nodes[BACKUP_HOST].program[0])))
     drill.power_on(*drill.cluster.nodes)
     listening_at = max(map(drill.wait_until_loaded, drill.cluster.nodes.values()))
     drill.wait_until_shards_take_writes()
     ended_at = max(monotonic(), listening_at + REDIAL_SECONDS)
     drill.outages.append(Outage(f"a power cut; then {_versions(drill)}", began_at, ended_at))
+
+
+def _restore(drill: Drill, name: str, program: Path, point: RecoveryPoint) -> None:
+    at = datetime.fromtimestamp(point.latest, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    promised = backups.restore_series(drill, name, program, f"--at={at}")
+    if promised < point.earliest:
+        raise HarnessError(f"the restore to {at} lacks {point.earliest - promised:.1f} s that the backups should cover")
 
 
 def _versions(drill: Drill) -> str:
