@@ -24,14 +24,14 @@
 # simulate      random histories of a simulated cluster                     any       release build
 # chaos         random faults of real servers, under load                   2 a run   release build; root for all faults
 # drill         every disaster in turn, with 2 GiB of data                  3 to 50   release build, 10 GiB of memory
-# upgrade       from the last release and back, under load and faults       15        two release builds, git
+# upgrade       from the last release and back, under load and faults       35        two release builds, git
 # fuzz          malformed requests and connections                          any       release build
 # sanitizers    memory errors and data races, under load and failovers      30        two builds of its own
 # grpc-faults   generated stubs in Python, Go and C, under faults           5         release build, root
 # page          the dashboard in headless Chromium, and the alerts          4         release build
 # setup         the manual's commands, on hosts with systemd and SSH        5         release build, root
 # package       each part of a release, in a fresh root                     3         scripts/package.sh, root
-# containers    the Kubernetes guide, on a real kubelet and under load      20        scripts/package.sh, root
+# containers    the Kubernetes guide, on a real kubelet and under load      25        scripts/package.sh, root
 #
 # The suites' minutes are rough, and exclude the build. SHARDKV_BINARY=PROGRAM tests that program instead of a
 # release build, except in the tiers, simulate and sanitizers. docs/internals/testing.md explains the suites.

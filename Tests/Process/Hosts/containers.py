@@ -23,6 +23,7 @@ CHART = "packaging/helm/shardkv"
 ETCD_IMAGE = re.search(r"image: (\S+etcd\S+)", (ROOT / CHART / "values.yaml").read_text())[1]
 INSTALLED_IMAGE = re.search(r"helm install .* image=([^\s,]+)", PAGE)[1]
 NEXT_IMAGE = "registry.example/shardkv:next"
+OLDER_IMAGE = "registry.example/shardkv:older"
 NODES = ["kv-0", "kv-1", "kv-2"]
 MEMBERS = ["kv-etcd-0", "kv-etcd-1", "kv-etcd-2"]
 PATIENT = 900
@@ -380,6 +381,45 @@ def try_certificate(operator):
     operator.erase()
 
 
+def try_upgrade(operator, older_tree, older_archive):
+    """From the chart and the image of the last release, back, and forward again, with continuous backups."""
+
+    def versions():
+        """Those of the nodes and of the backup service, without their revisions."""
+        places = [*NODES, "deployment/kv-backup"]
+        printed = [operator.run(f"kubectl exec {place} -- shardkv --version") for place in places]
+        return {re.search(r"shardkv ([\d.]+)", text)[1] for text in printed}
+
+    def finish(part, version):
+        for resource in ("statefulset/kv", "statefulset/kv-etcd", "deployment/kv-backup"):
+            operator.run(f"kubectl rollout status {resource}")
+        wait(f"all pods run {version}", lambda: versions() == {version})
+        now = 1000 * time.time()
+        wait("the backups are current", lambda: (operator.status()["last_backup_at_ms"] or 0) > now)
+        operator.report(part, f"the nodes and the backups run {version}, and the backups advance; {load.check()}")
+
+    older, newer = re.search(r"shardkv_([\d.]+)_", older_archive.name)[1], operator.image.split(":")[1]
+    operator.kubernetes.load_image(older_archive, OLDER_IMAGE)
+    values = f"image={OLDER_IMAGE},shards=8,resources.requests.cpu=100m,backups.every=6h"
+    operator.run(f"helm install kv {older_tree / CHART} --set {values}; kubectl rollout status statefulset/kv")
+    authority, token = operator.secret("kv-certificate")["ca.crt"], operator.secret("kv-tokens")["app.token"]
+    with ServiceLoad(operator.kubernetes, authority, token) as load:
+        operator.run("kubectl exec kv-0 -- shardkv set color green --timeout 60s")
+        finish("the last release", older)
+        before = operator.run("date -u +%FT%T.%3NZ").strip()
+        operator.follow("Upgrade")
+        finish("upgrade", newer)
+        operator.run("helm rollback kv 1")
+        finish("rollback", older)
+        operator.follow("Upgrade")
+        finish("upgrade again", newer)
+        operator.run("kubectl exec kv-0 -- shardkv delete color --timeout 60s")
+        operator.follow("Restore from a backup", prelude=f"BEFORE={before}\n")
+        assert operator.run("kubectl exec kv-0 -- shardkv get color") == "green"
+        operator.report("older backups", f"{newer} restores a key from the backups of {older}; {load.check()}")
+    operator.erase()
+
+
 def describe_failure():
     script = """
         kubectl get pods,pvc --all-namespaces
@@ -394,8 +434,14 @@ def main():
     parser.add_argument("image", type=Path)
     parser.add_argument("--only", type=lambda text: text.split(","))
     parser.add_argument("--save", action="store_true")
+    parser.add_argument("--older", type=Path, nargs=2, metavar=("CHECKOUT", "IMAGE"))
     arguments = parser.parse_args()
-    parts = {"docker": try_docker, "chart": try_chart, "certificate": try_certificate}
+    parts = {
+        "docker": try_docker,
+        "chart": try_chart,
+        "certificate": try_certificate,
+        "upgrade": lambda operator: try_upgrade(operator, *arguments.older),
+    }
     if not set(arguments.only or []) <= set(parts):
         parser.error(f"--only takes {', '.join(parts)}")
     enter_namespaces()

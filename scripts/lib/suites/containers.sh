@@ -1,11 +1,14 @@
 # Runs the commands of docs/guides/kubernetes.md on a real Kubernetes with one kubelet, under load. Needs root, and
-# about 20 minutes. Kubernetes runs in its rootless mode, in namespaces of its own, and can change no setting of this
+# about 25 minutes. Kubernetes runs in its rootless mode, in namespaces of its own, and can change no setting of this
 # machine.
 #
 #   scripts/test.sh containers [IMAGE.tar] [--only PART,…] [--save]
 #
-# Without an image it takes the one in .build/package: run scripts/package.sh first. The parts are docker, chart
-# and certificate. --save writes docs/results/tests.md#containers.
+# Without an image it takes the one in .build/package: run scripts/package.sh first. The parts are docker, chart,
+# certificate and upgrade. --save writes docs/results/tests.md#containers.
+#
+# The upgrade begins with the chart and the image of the last release. The first run builds that release from git's
+# history in .build/upgrade, which takes another 15 minutes.
 #
 # Debian lacks Kubernetes, Helm and CoreDNS. The first run installs them from conda-forge into .build/tools, which needs
 # micromamba on the PATH.
@@ -38,6 +41,16 @@ if [ ! -d "$tools/debian" ]; then
         for package in ./*.deb; do dpkg -x "$package" .; done
     ) >&2
     mv "$tools/unpacking" "$tools/debian"
+fi
+
+# shellcheck source=scripts/lib/history.sh
+source "$repository/scripts/lib/history.sh"
+older=$repository/.build/upgrade
+older_package=$older/.build/package-$last_release
+if [[ " $* " != *" --only"* || "$*" = *upgrade* ]]; then
+    check_out "$last_release" "$older"
+    [ -f "$older_package/SHA256SUMS" ] || env -u SHARDKV_BINARY "$older/scripts/package.sh" "$older_package" >&2
+    set -- "$@" --older "$older" "$older_package"/*.image.tar
 fi
 
 cd "$caller" || exit

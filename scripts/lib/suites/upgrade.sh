@@ -1,8 +1,8 @@
 # Rolls the reference cluster from the last release to the present program, back, and forward again. The drill's load
 # uses the Python clients of both, at half of the capacity that the run measures first. Nodes are killed and lose their
 # power while their versions are mixed. It fails if a write is lost, a read is stale, or a call of those clients fails
-# outside the faults (docs/internals/testing.md). With the last release, it first runs the Redis tests that are marked
-# `upgrade`.
+# outside the faults (docs/internals/testing.md). Continuous backups run throughout, and each program restores them.
+# With the last release, it first runs the Redis tests that are marked `upgrade`.
 #
 #   scripts/test.sh upgrade [REVISION] [--programs OLD NEW] [OPTION…]
 #
@@ -10,8 +10,8 @@
 # --programs takes programs that are built already; OLD must be that of REVISION.
 # The options are --small, --size, --clients, --shards, --threads and --result of the drill.
 
-# The commit of 0.4.0.
-last_release=413b309a010722916eb4263f8215616f33458075
+# shellcheck source=scripts/lib/history.sh
+source "$repository/scripts/lib/history.sh"
 # The commit of 0.3.0, next to which the present program refuses to start.
 unsupported_release=45a7e6abc0f08c40c527c66e06d0b20a21c1c834
 
@@ -30,23 +30,9 @@ if [ "${1:-}" = --programs ]; then
     cd "$repository"
 fi
 
-[ -e .git ] || fail "the older release comes from git's history, and this folder has none; run this in a clone"
-install_missing git:git
-is_shallow=$(git rev-parse --is-shallow-repository)
-if ! commit=$(git rev-parse --verify --quiet "$revision^{commit}"); then
-    ! $is_shallow || fail "this shallow clone lacks $revision; run: git fetch --unshallow"
-    fail "git has no revision $revision"
-fi
-
-# check_out COMMIT FOLDER
-check_out() {
-    git init --quiet "$2"
-    git -C "$2" fetch --quiet --depth 1 "$repository" "$1"
-    git -C "$2" checkout --quiet --force --detach "$1"
-}
-
 tree=$repository/.build/upgrade
-check_out "$commit" "$tree"
+check_out "$revision" "$tree"
+commit=$(git -C "$tree" rev-parse HEAD)
 
 if [ -z "$old" ]; then
     step "build of ${commit:0:8}"
@@ -60,7 +46,7 @@ version=$("$old" --version)
 [[ $version = *"${commit:0:8}"* ]] || fail "the older program is $version, but the older client that of ${commit:0:8}"
 [ "$("$new" --version)" != "$version" ] || fail "both programs are $version, so there is nothing to upgrade"
 
-if [ "$commit" = $last_release ]; then
+if [ "$commit" = "$last_release" ]; then
     step "debug build of 0.3.0"
     check_out $unsupported_release .build/unsupported
     swift build --package-path .build/unsupported --product shardkv "${compiler_options[@]}"
