@@ -7,10 +7,12 @@ import signal
 import threading
 from collections import Counter
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from client_programs import GO_PROGRAMS
 from harness import ROOT, Cluster, Process, call, eventually
+from module_proxy import module_mode
 
 
 def endpoints(cluster: Cluster) -> list[str]:
@@ -63,14 +65,20 @@ def test_the_tests_of_the_module(single: Cluster) -> None:
     call(GO_PROGRAMS / "tests", environment=environment, timeout=300)
 
 
-def test_the_readme_and_the_tour(single: Cluster) -> None:
-    [address] = endpoints(single)
-    source = re.findall("```go\n(package main.*?)```", (ROOT / "clients/go/README.md").read_text(), re.DOTALL)[0]
-    (single.folder / "main.go").write_text(re.sub(r"127\.0\.0\.1:920\d", address, source))
-    output = call("go", "run", "-race", single.folder / "main.go", environment=single.environment)
-    assert re.fullmatch(r"session: ada\nfencing token: \d+\n", output)
-    output = call(GO_PROGRAMS / "tour", address, environment=single.environment, timeout=120)
-    assert re.fullmatch(r"session: ada\nvisits: 1\nfencing token: \d+\n.* still held\nwatch: logged out\n", output)
+def test_the_readme_in_a_new_module(single: Cluster, tmp_path: Path) -> None:
+    readme = re.sub(r"127\.0\.0\.1:920\d", endpoints(single)[0], (ROOT / "clients/go/README.md").read_text())
+    program, install, explore = re.findall("```(?:go|sh)\n(.*?)```", readme, re.DOTALL)[:3]
+    environment = single.environment | module_mode(tmp_path) | {"SHARDKV": str(ROOT)}
+    module = tmp_path / "hello"
+    module.mkdir()
+    (module / "main.go").write_text(program)
+
+    def run(commands: str) -> str:
+        return call("bash", "-ec", f'cd "$0"\n{commands}', module, environment=environment, timeout=600)
+
+    assert re.fullmatch(r"session: ada\nfencing token: \d+\n", run(install))
+    tour = r"session: ada\nvisits: 1\nfencing token: \d+\n.* still held\nwatch: logged out\n"
+    assert re.fullmatch(rf"(?s:package shardkv .*\nfunc New\(.*){tour}", run(explore))
 
 
 def test_credentials_come_from_the_environment(single: Cluster) -> None:

@@ -1,6 +1,6 @@
 # Tests the Go client with `go vet` and the race detector, on real servers and under faults. The Python recipe for gRPC
 # meets the same table of network faults, and those for Ruby and C++ a hung node. The Swift, Python, Go and C clients
-# run the scenarios of docs/reference/errors.md. It installs Go.
+# run the scenarios of docs/reference/errors.md. The README's commands run in a new module. It installs Go.
 #
 #   scripts/test.sh go [OPTION OF PYTEST…]
 #
@@ -16,7 +16,7 @@ provide_grpc_example
 
 step "Go: stubs, format and vet"
 check scripts/generate.sh go --check
-programs=(clients/go/examples/tour/tour.go Tests/Process/{Go/contest,Hosts/load,Recovery/clients/shell}.go)
+programs=(Tests/Process/{Go/contest,Hosts/load,Recovery/clients/shell}.go)
 unformatted=$(gofmt -l clients/go "${programs[@]}")
 [ -z "$unformatted" ] || fail "run: gofmt -w $unformatted"
 # With -race in every command, gRPC is compiled only once.
