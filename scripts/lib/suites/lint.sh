@@ -1,5 +1,6 @@
 # Checks the format of the Swift and Python code, the Python types, the shell scripts and the .proto files, and that the
-# generated sources are current. Also checks all links in the documents, and all mentions of their pages.
+# generated sources are current. Also checks all links in the documents, all mentions of their pages, and the files of
+# the publishing checklist.
 #
 #   scripts/test.sh lint
 #
