@@ -1,5 +1,5 @@
 # Push the image of scripts/package.sh to a registry of your own, and name it here.
-image: shardkv:0.4.0
+image: shardkv:0.5.0
 # The pull secrets of all pods, such as [{name: my-registry}].
 imagePullSecrets: []
 
