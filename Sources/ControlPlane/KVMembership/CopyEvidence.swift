@@ -30,10 +30,13 @@ struct CopyEvidence {
     private let isUnwritten: Bool
 
     init(_ view: ShardView, reports: [String: CopyReport], _ known: ClusterState) {
+        let lastWritable = known.keeps(.lastWritable) ? view.lastWritable : 0
+        let areCopiesEmpty = reports.values.allSatisfy { $0.copy.newest.isNone }
+        let isUnwritten = view.durableCopies > 0 && view.lastWritable == 0 && areCopiesEmpty
         func position(of replica: ShardView.Replica) -> Version? {
             guard let copy = reports[replica.node]?.copy, known.roster.hasCopy(replica), !view.hasAbandoned(copy.newest)
             else { return nil }
-            let isDamaged = copy.position.isInconsistent && copy.position.version.isNone
+            let isDamaged = copy.position.isInconsistent && copy.position.version.isNone && !isUnwritten
             // A replica flushes before it becomes a member, so a disk with less was erased or restored from a snapshot.
             let minPosition = view.holder(replica.node)?.minPosition ?? Version(view: replica.joined, count: 0)
             guard isDamaged || copy.position.version < minPosition else { return copy.position.version }
@@ -41,11 +44,9 @@ struct CopyEvidence {
             return nil
         }
         self.view = view
+        self.isUnwritten = isUnwritten
         countsHolders = known.keeps(.missingHolders)
-        let lastWritable = known.keeps(.lastWritable) ? view.lastWritable : 0
         lastCommitted = known.keeps(.lastWritable) ? view.lastCommitted : 0
-        let areCopiesEmpty = reports.values.allSatisfy { $0.copy.newest.isNone }
-        isUnwritten = view.durableCopies > 0 && view.lastWritable == 0 && areCopiesEmpty
         lastMembers = view.members + view.former.filter { $0.leftIn > lastWritable }.map(\.replica)
         holders = view.holders.map { ($0, position(of: $0.replica)) }
         vouchers = lastMembers.compactMap { replica in

@@ -92,6 +92,21 @@ import Testing
         #expect(outcome(plan(view, ahead)) == "waits n3", "the registry may have lost views")
     }
 
+    /// The shard above has been recovered from the copy of n1, which has crashed before it could begin the new log.
+    @Test mutating func aShardThatNeverAcceptedWritesResumesAgain() {
+        known.restart("n1", "n2")
+        let empty = at(0, 0, inconsistent: true)
+        var first = ShardView.make(6, ["n3"], former: ["n3": 7])
+        first.lastWritable = 0
+        var member = ShardView.Replica.first("n1")
+        member.joined = 7
+        var view = first.restarted(by: member, at: .none, leavesGap: false)
+        #expect(view.holders.count == 2)
+        #expect(outcome(plan(view, ["n1": empty, "n2": empty], without: ["n3"])) == "n1")
+        view.lastWritable = 6
+        #expect(outcome(plan(view, ["n1": empty, "n2": empty], without: ["n3"])) == "n1 everything")
+    }
+
     @Test mutating func aFormerReplicaIsAwaitedWhileItMayHaveMore() {
         known.restart("n1", "n2")
         let view = ShardView.make(5, ["n1", "n2"], former: ["n3": 5], durable: false)
