@@ -79,6 +79,15 @@ import Testing
         #expect(try replay(trace) == [])
     }
 
+    /// A new shard loses its only member. The winner of the recovery loses its power before it begins the new log.
+    @Test func aShardThatNeverAcceptedWritesSurvivesTwoPowerCuts() throws {
+        let trace = """
+            seed=103001521 until=3322 aimedFaults clocks shortStalls:0@0 badNetwork:0@0 slowCopies:0@0
+            replacedDisk:0@153 replacedDisk:1@793
+            """
+        #expect(try replay(trace) == [])
+    }
+
     /// A client reads a value that was written after its WATCH. A recovery undoes that write before its EXEC.
     @Test func aRecoveryAbortsAWatchedTransaction() throws {
         let trace = """
