@@ -88,6 +88,25 @@ import Testing
         #expect(try replay(trace) == [])
     }
 
+    /// A restarted node has heard a majority of clocks, and gets a value with a TTL before its next tick. After a power
+    /// cut, the shard continues from that node's disk.
+    @Test func aValueThatArrivesJustAfterARestartExpiresOnTime() throws {
+        let trace = """
+            seed=104000166 until=2707 counter oneMachine redis smallestClients littleMemory:0@0 slowCopies:0@0
+            idle.5:0@1 idle.2:0@1 idle.1:0@1 c1.1:0@9 c1.1:1@15 c1.1:2@28 crash:0@29 c1.1:3@32 c1.1:4@74
+            c1.1:5@87 counter.1:0@100 c1.1:6@116 c1.1:7@138 c1.1:33@609 counter.2:4@617 c1.1:34@627 c1.1:35@639
+            c1.1:36@667 c1.1:37@680 counter.1:4@683 c1.1:38@688 c1.1:39@714 c1.1:40@720 c1.1:41@741 c1.1:42@754
+            c1.1:43@773 counter.2:5@775 counter.1:5@787 c1.1:44@795 c1.1:45@812 c1.1:46@827 c1.1:47@840
+            c1.1:48@864 c1.1:49@881 c1.1:50@893 c1.1:51@911 counter.1:6@926 counter.2:6@930 c1.1:52@932
+            c1.1:53@958 c1.1:54@971 c1.1:55@975 c1.1:56@997 c1.1:57@1019 c1.1:58@1045 c1.1:59@1067 c1.1:60@1085
+            counter.2:7@1093 c1.1:61@1105 c1.1:62@1122 c1.1:63@1127 counter.2:8@1136 c1.1:64@1142
+            counter.1:7@1151 c1.1:65@1165 c1.1:66@1177 c1.1:67@1194 c1.1:68@1215 c1.1:69@1230 counter.2:9@1231
+            c1.1:70@1242 partition:0@1249 counter.1:8@1270 counter.2:10@1371 crash:1@1482 c1.1:71@1493
+            c1.1:72@1506 c1.1:73@1527 c1.1:74@1546 c1.1:75@1569 replacedDisk:0@2676
+            """
+        #expect(try replay(trace) == [])
+    }
+
     /// A client reads a value that was written after its WATCH. A recovery undoes that write before its EXEC.
     @Test func aRecoveryAbortsAWatchedTransaction() throws {
         let trace = """

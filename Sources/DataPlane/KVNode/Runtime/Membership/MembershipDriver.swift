@@ -120,6 +120,9 @@ final class MembershipDriver: Sendable {
         node.settings.take(entries)
         adoptViews(among: entries)
         step(.registry(entries))
+        // The entries name the voters. Count now, because a replica may begin before the next tick, and would write
+        // relative deadlines although a majority has answered.
+        updateClock()
     }
 
     /// Adopts the entries that are new views, and returns when all are in force. It releases the coordinator's lock
