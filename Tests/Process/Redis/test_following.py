@@ -271,6 +271,22 @@ def test_a_failing_copy_shows_and_old_backups_go_only_after_a_new_one(site: Clus
     assert "last backup:" in site.run("status")
 
 
+def test_a_shard_that_answers_late_leaves_no_gap_in_a_new_series(tmp_path: Path) -> None:
+    with Cluster(2, redis=True, etcd_members=0, policy={"shards": 4, "replicas": 1}) as cluster:
+        options = token_options(cluster, "follower", "backup")
+        cluster.kill("n2")
+        service = cluster.launch("backup", tmp_path, "--follow", "--every", "1000d", *options)
+        eventually("a round without n2", lambda: "will be retried" in service.errors)
+        cluster.start("n2")
+        eventually("a full backup", lambda: list(tmp_path.glob("2*Z")))
+        for number in range(24):
+            cluster.run("set", f"key:{number}", "new")
+        known = set(tmp_path.glob("*.round"))
+        eventually("two more rounds", lambda: len(set(tmp_path.glob("*.round")) - known) >= 2)
+        service.kill()
+        assert len(call(cluster.program, "export", tmp_path).splitlines()) == 24
+
+
 def test_restarts_leave_no_gap_and_sharding_does(own: Cluster, tmp_path: Path) -> None:
     follower = Follower(own, tmp_path, "--every", "1000d")
     connect(own).mset(dict.fromkeys([*own.nodes, "stays"], 1))

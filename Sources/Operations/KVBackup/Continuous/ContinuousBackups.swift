@@ -136,7 +136,6 @@ package final class ContinuousBackups: Sendable {
             )
         }
         await perform(.survey)
-        // The rounds need their positions before the first full backup begins.
         await perform(.incremental)
         wake(.fullBackup, .fullCopy, .report)
         // A task group would wait for a copy command, which can take hours.
@@ -310,7 +309,7 @@ package final class ContinuousBackups: Sendable {
             state.incrementals = .running
         }
         wake(.incrementalCopy)
-        if retention.needsNewChain { requestFullBackup() }
+        if retention.needsNewChain || previous?.hasAllPositions != true { requestFullBackup() }
         let gapCount = zip(previous?.pieces ?? [], incremental.pieces).count { $1.since > $0.position }
         if gapCount > 0 {
             log("warning: \(gapCount) shards have a gap in their incremental backups until the next full backup")
@@ -356,6 +355,11 @@ package final class ContinuousBackups: Sendable {
     }
 
     private func dueFullBackup() -> (kind: BackupSeries.Kind, reason: String)? {
+        // The first incremental backup of a shard only records its position, so it continues no earlier full backup.
+        // If it is blocked, an attempt reports how much space is needed.
+        guard state.withLock({ $0.lastIncremental?.hasAllPositions == true || $0.incrementals == .blocked }) else {
+            return nil
+        }
         let entries = retention.entries
         let period = UInt64(options.every / .milliseconds(1))
         // The last scheduled backup may have been deleted for lack of space.

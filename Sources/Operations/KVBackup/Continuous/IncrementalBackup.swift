@@ -30,6 +30,9 @@ package struct IncrementalBackup: Sendable {
     /// One for each shard, from shard 1 on.
     package internal(set) var pieces: [Piece]
 
+    /// Whether every shard has answered at least once.
+    var hasAllPositions: Bool { pieces.allSatisfy { !$0.position.isNone } }
+
     var encoded: [UInt8] {
         NodeLogMetadata.bytes(
             [began, ended, previous, bytes, deleteCount] + pieces.flatMap { [$0.since.rawValue, $0.position.rawValue] }
