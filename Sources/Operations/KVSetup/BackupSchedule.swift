@@ -34,7 +34,8 @@ package struct BackupSchedule: Codable, Equatable {
 
     /// Tells the operator what to do if a change of hosts moves the backups. Returns nil if it does not.
     package static func describeMove(from before: Inventory, to after: Inventory) -> String? {
-        guard let old = before.backups?.host(in: before), let new = after.backups?.host(in: after), old != new
+        guard let old = before.backups?.host(in: before), let new = after.backups?.host(in: after),
+            old.address != new.address
         else { return nil }
         let copy = after.backups?.copy == nil ? "" : ". Make sure that the copy command works on \(new.label)"
         return "the backups move from \(old.label) to \(new.label). The existing backups are not transferred: save "
@@ -74,12 +75,18 @@ package struct BackupSchedule: Codable, Equatable {
     ) throws {
         var tokens = try TokenFile(path: path)
         if tokens.replace(olderPermissions, with: .backup, for: tokenName) { try tokens.write() }
+        let listed = tokens.credentials.filter { $0.name == tokenName }.map(\.proof)
         let wasListed = tokens.revokeAll(of: tokenName)
         guard let folder else {
             if wasListed { try tokens.write() }
             return
         }
-        if wasListed, folder.has(token), !renews { return }
+        // The name may be listed only with another token, as after a rotation by hand.
+        if !renews, folder.has(token), let text = try folder.read(token).split(whereSeparator: \.isWhitespace).first,
+            listed.contains(.token(TokenDigest(of: Array(text.utf8))))
+        {
+            return
+        }
         // Remove the old token first, so that after an interruption the next run makes another one.
         unlink(folder[token])
         let new = AccessToken.random()

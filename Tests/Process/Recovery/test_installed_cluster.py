@@ -195,6 +195,16 @@ def test_a_rotation_replaces_all_that_a_host_knew() -> None:
             call(server_program(), "server", *registry, *intruder, timeout=60)
 
 
+def test_only_another_address_counts_as_a_move_of_the_backups() -> None:
+    with Site() as site:
+        site.setup("backups")
+        for new, moves in ((site.hosts[0], False), (site.spare_hosts[0], True)):
+            folder = shutil.copytree(site.cluster, site.folder / f"copy-{new}", symlinks=True)
+            with Process(server_program(), "setup", "replace", folder, site.hosts[0], new) as replace:
+                assert replace.finish() == 0, replace.errors
+                assert ("the backups move" in replace.errors) == moves
+
+
 def test_a_rotation_without_ssh_does_not_vouch_for_the_hosts() -> None:
     with Site() as site:
         site.setup("rotate")

@@ -80,6 +80,22 @@ final class SetupTests: Sendable {
         #expect(try await shell("find hosts -name 'backup*'; cat operator/tokens").text == tokens)
     }
 
+    @Test func theBackupsGetANewTokenWhenTheirsIsRevoked() async throws {
+        try await setup("create", hosts)
+        try await setup("backups")
+        let file = ["--file", "\(folder)/operator/tokens"]
+        let old = try await shell("cat hosts/n1/backup.token").text
+        for words in [["token", "scheduled-backups"], ["token", "revoke", "scheduled-backups", "--older"]] {
+            try await setup("backups")
+            #expect(try await shell("cat hosts/n1/backup.token").text == old)
+            try #require(try await RunningProcess(words + file).finish().exitCode == 0)
+        }
+        try await setup("backups")
+        #expect(try await shell("cat hosts/n1/backup.token").text != old)
+        let digest = "$(tr -d '\\n' <hosts/n1/backup.token | sha256sum | cut -c 1-64)"
+        #expect(try await shell("grep scheduled-backups operator/tokens | grep -c \(digest)").text == "1\n")
+    }
+
     @Test func anOlderScheduleBecomesContinuousOnlyWithConsent() async throws {
         try await setup("create", hosts)
         try await setup("backups", "--keep 3")
