@@ -16,10 +16,11 @@ import Testing
         let cancels: AsyncStream<UInt32>
         private let scripted: ScriptedServer
 
-        init() async throws {
+        /// - Parameter hello: nil if the test sends the HELLO itself, with `sendHello`.
+        init(hello: Hello? = ScriptedServer.defaultHello) async throws {
             let (requests, requested) = AsyncStream.makeStream(of: (FrameHeader, ScriptedServer.Peer).self)
             let (cancels, cancelled) = AsyncStream.makeStream(of: UInt32.self)
-            scripted = try await ScriptedServer.start { header, _, peer in
+            scripted = try await ScriptedServer.start(hello: hello) { header, _, peer in
                 if header.type == FrameType.request.rawValue { requested.yield((header, peer)) }
                 if header.type == FrameType.cancel.rawValue { cancelled.yield(header.requestID) }
             }
@@ -31,6 +32,11 @@ import Testing
         }
 
         func connect() async throws { try await connections.connect(to: "n1", timeoutMilliseconds: 30_000) }
+
+        func sendHello() async throws {
+            while scripted.peers.isEmpty { try await Task.sleep(for: .milliseconds(5)) }
+            for peer in scripted.peers { peer.send(frame(.hello, payload: ScriptedServer.defaultHello.encoded())) }
+        }
 
         func attempt(lateAfter: UInt32, timeout: UInt32 = 30_000) async throws -> Attempt<GetResponse> {
             try await connections.attempt(
@@ -144,13 +150,14 @@ import Testing
     }
 
     @Test func beforeHelloTheAnswerIsLateAtOnce() async throws {
-        let server = try await Server()
+        let server = try await Server(hello: nil)
         guard case .late(let follow) = try await server.attempt(lateAfter: lateAfter) else {
             Issue.record("answered")
             return
         }
         let (answers, answered) = AsyncStream.makeStream(of: Answer.self)
         _ = follow { answered.yield($0) }
+        try await server.sendHello()
         let (request, peer) = try #require(await server.requests.first { _ in true })
         peer.answer(request, value)
         #expect(try await answers.first { _ in true }?.get().value == [7])

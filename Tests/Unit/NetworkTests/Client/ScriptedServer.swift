@@ -42,6 +42,9 @@ final class ScriptedServer: Sendable {
 
     var port: Int { channel.localAddress!.port! }
 
+    /// The connections that the server has accepted so far.
+    var peers: [Peer] { accepted.all.enumerated().map { Peer(channel: $1, number: $0 + 1) } }
+
     /// - Parameter hello: the HELLO to send, or nil to send none.
     static func start(hello: Hello? = defaultHello, port: Int = 0, _ script: @escaping Script) async throws
         -> ScriptedServer
