@@ -110,6 +110,8 @@ struct LinkMonitor: Sendable {
         var isRefused = false
         var accusedSince: MonotonicTime?
         var isLost = false
+        /// When the peer was logged as lost, or nil if it has since been logged as back.
+        var reportedLostAt: MonotonicTime?
         var quality = LinkQuality()
 
         /// The time from which the peer's silence is measured.
@@ -205,14 +207,16 @@ struct LinkMonitor: Sendable {
             // failover, so that a short stall is not logged.
             let hasEnded = roster.hasExited(link.process)
             let wasExpected = link.contactAt > .zero || now > link.knownSince + 5 * times.lease
-            let isLost = wasExpected && (hasEnded || clock.running(since: link.heardAt) > 2 * times.lease)
-            guard exchange(&link.isLost, with: isLost) != isLost else { continue }
-            let silence = now.milliseconds(since: max(link.contactAt, link.knownSince))
-            events.append(
-                isLost
-                    ? .peerLost(node: link.node, silentMilliseconds: silence, hasEnded: hasEnded)
-                    : .peerBack(node: link.node)
-            )
+            link.isLost = wasExpected && (hasEnded || clock.running(since: link.heardAt) > 2 * times.lease)
+            if link.isLost, link.reportedLostAt == nil {
+                link.reportedLostAt = now
+                let silence = now.milliseconds(since: max(link.contactAt, link.knownSince))
+                events.append(.peerLost(node: link.node, silentMilliseconds: silence, hasEnded: hasEnded))
+            } else if !link.isLost, let lostAt = link.reportedLostAt, link.contactAt >= lostAt {
+                // A restarted peer sends heartbeats before it answers one, and is back only once it has answered.
+                link.reportedLostAt = nil
+                events.append(.peerBack(node: link.node))
+            }
         }
         return events
     }

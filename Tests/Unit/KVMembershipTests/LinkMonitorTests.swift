@@ -75,6 +75,16 @@ import Testing
         #expect(known.links.row.accused == [])
     }
 
+    @Test mutating func aRestartedPeerIsLoggedAsBackOnlyAfterItHasAnswered() {
+        known.roster.noteEnded([known.roster.incarnation(of: "n3")])
+        known.pass(100, heard: ["n2": []])
+        #expect(known.links.isLost("n3"))
+        _ = known.links.heartbeatReceived(HeartbeatRequest(node: "n3", process: 13))
+        #expect(known.links.tick(known.roster, TopologySummary()) == [])
+        _ = known.links.heartbeatAnswered("n3", sentAt: known.now, HeartbeatResponse(process: 13, hasRoom: true))
+        #expect(known.links.tick(known.roster, TopologySummary()) == [.peerBack(node: "n3")])
+    }
+
     /// The answer of n2 has waited for the end of n1's pause. That of n3 comes later.
     @Test mutating func aPauseExcusesOnlyAnAnswerThatWaitedForIt() {
         known.pass(50)
