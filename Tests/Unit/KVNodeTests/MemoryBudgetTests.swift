@@ -72,6 +72,24 @@ import Testing
         #expect(!server.node.budget.hasCrowdedTombstones)
     }
 
+    /// The waiter's owner is larger than the holder's, so its Lock needs new memory.
+    @Test func tombstonesGiveWayToALockWaiter() throws {
+        let server = Server(shardCount: 1)
+        for number in 0..<3000 {
+            let key = Array("\(number) \(String(repeating: "k", count: 90))".utf8)
+            _ = try server.call(SetRequest(key: key, value: [1]))
+            _ = try server.call(DeleteRequest(key: key))
+        }
+        var lock = LockRequest(key: [1], owner: [1], ttlMilliseconds: 60_000, waitMilliseconds: 10_000)
+        _ = try server.call(lock)
+        lock.owner = [UInt8](repeating: 2, count: 200)
+        let waiter = server.submit(lock)
+        server.now += 1000
+        server.node.pool.limitBytes = server.node.pool.allocatedBytes
+        _ = try server.call(DeleteRequest(key: [1]))
+        #expect(waiter.response?.isConditionFailed == false)
+    }
+
     @Test func tombstonesOfTheFirstSecondsGo() {
         let server = Server(shardCount: 1)
         for key: UInt8 in 1...100 {

@@ -54,6 +54,15 @@ import Testing
         #expect(SimulatedHistory(Scenario(seed: 99_201_775)).run().findings.isEmpty)
     }
 
+    /// A burst of deletes fragments a follower's memory, and the primary's heartbeat arrives before the next sweep.
+    @Test func aFollowerCompactsItsMemoryBeforeItReportsThatItIsFull() throws {
+        let trace = """
+            seed=105003209 until=17780 counter lastPowerCut lastingLimit loops oneLargeShard recordSizes
+            reordering sizes replacedDisk:4@17436 nearLimit.1:5@18332
+            """
+        #expect(try replay(trace) == [])
+    }
+
     /// Only a listing sees a delete, and then the cluster's only disk is replaced by an earlier snapshot.
     @Test func aRolledBackDiskExplainsADeleteThatOnlyAListingHasSeen() throws {
         let trace = """

@@ -37,7 +37,7 @@ package final class NodeHandler: RequestHandler {
     /// Replicates the node's writes. It is nil on all event loops but the first.
     private let sender: ReplicationSender?
     private let commitIndexPoller: CommitIndexPoller
-    private let maintenance: LoopMaintenance
+    let maintenance: LoopMaintenance
     private var observer: LoadObserver
     private var lastPassAt: MonotonicTime
 
@@ -68,13 +68,13 @@ package final class NodeHandler: RequestHandler {
         decodedRequests = decoder.decodedRequests
         identifiedRequests = decoder.identifiedRequests
         reads = ReadService(gate: gate, locator: KeyLocator(loop.table))
-        locks = LockService(loop, gate: gate, router: router, waiting: waiting)
+        maintenance = LoopMaintenance(loop, gate: gate)
+        locks = LockService(loop, gate: gate, router: router, waiting: waiting, maintenance: maintenance)
         redisService = RunService(loop, executor: redisExecutor, gate: gate)
         flushes = FlushTracker(loop)
         receiver = ReplicationReceiver(loop, flushes: flushes)
         sender = loop.index == 0 ? ReplicationSender(loop) : nil
         commitIndexPoller = CommitIndexPoller(loop)
-        maintenance = LoopMaintenance(loop, gate: gate)
         let seed = node.context.secretNumber(for: "samples of loop \(loop.index)")
         observer = LoadObserver(loop, runs: redisExecutor, seed: seed)
     }
@@ -217,10 +217,10 @@ package final class NodeHandler: RequestHandler {
         recordMetrics(active, decoded.pointee, from: responseStart, begunAt: begunAt)
     }
 
-    /// Refuses a request. A write that lacks memory first gets another attempt if tombstones give way.
+    /// Refuses a request. A write that lacks memory first gets another attempt if a short sweep frees some.
     @inline(never)
     private func refuse(_ refusal: Refusal, _ request: DecodedRequest, _ active: ActiveRequest) {
-        let mayRetry = if case .memoryFull = refusal { maintenance.reclaimTombstones(now: active.now) } else { false }
+        let mayRetry = if case .memoryFull = refusal { maintenance.reclaimMemory(now: active.now) } else { false }
         if let refusal = mayRetry ? executeWrite(request, active) : refusal { router.refuse(refusal, active) }
     }
 

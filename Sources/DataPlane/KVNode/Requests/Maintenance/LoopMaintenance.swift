@@ -51,23 +51,38 @@ final class LoopMaintenance {
         return isReleased ? pause : min(pause, 1)
     }
 
-    /// Removes tombstones at once, for a write that lacks memory because its burst has outrun the sweep (R11). Returns
-    /// whether it has freed any. The caller must be inside a batch, and hold no shard's lock.
-    func reclaimTombstones(now: MonotonicTime) -> Bool {
+    /// Removes tombstones and compacts slabs at once, for a write that lacks memory because its burst has outrun the
+    /// sweep (R11). Returns whether it has freed any. The caller must be inside a batch, and hold no shard's lock.
+    func reclaimMemory(now: MonotonicTime) -> Bool {
+        guard now >= reclaimAt else { return false }
+        let pool = loop.pool
+        let allocatedBytes = pool.allocatedBytes
         // A short sweep finds tombstones only if there are many.
-        guard now >= reclaimAt, loop.pool.tombstoneBytes > loop.pool.limitBytes / 64 else { return false }
+        let hasManyTombstones = pool.tombstoneBytes > pool.limitBytes / 64
         var budget = Self.reclaimBudget
         var droppedCount = 0
-        // Each shard has two turns, because its sweep resumes in the middle of a pass.
-        for _ in 0..<2 * node.shardCount where budget > 0 && node.budget.hasCrowdedTombstones {
-            let shard = exchange(&reclaimShard, with: reclaimShard % node.shardCount + 1)
-            guard loop.table.hasReplica(shard) else { continue }
-            let result = loop.withReplica(shard) { [budget] in $0.sweep(lag: 0, budget: budget, now: now) }
-            budget -= result?.cost ?? 0
-            droppedCount += result?.dropped ?? 0
+        // The first turn completes each shard's current pass, and the last one compacts what the second has freed.
+        turns: for _ in 0..<3 {
+            pool.planCompaction()
+            for _ in 0..<node.shardCount {
+                let hasWork = pool.isCompacting || hasManyTombstones && node.budget.hasCrowdedTombstones
+                guard hasWork, budget > 0 else { break turns }
+                let shard = exchange(&reclaimShard, with: reclaimShard % node.shardCount + 1)
+                guard loop.table.hasReplica(shard) else { continue }
+                let result = loop.withReplica(shard) { [budget] in $0.sweep(lag: 0, budget: budget, now: now) }
+                budget -= result?.cost ?? 0
+                droppedCount += result?.dropped ?? 0
+            }
         }
-        if droppedCount == 0 { reclaimAt = now + Self.reclaimPause }
-        return droppedCount > 0
+        let hasFreedMemory = droppedCount > 0 || pool.allocatedBytes < allocatedBytes
+        let hasSwept = budget < Self.reclaimBudget
+        if !hasFreedMemory { reclaimAt = now + (hasSwept ? Self.reclaimPause : 1) }
+        return hasFreedMemory
+    }
+
+    /// Like `reclaimMemory`, but only if the node is full. Call it before a decision that is not attempted again.
+    func reclaimMemoryIfFull(now: MonotonicTime) {
+        if !node.budget.hasRoomForRecords { _ = reclaimMemory(now: now) }
     }
 
     private func sweepIfDue(now: MonotonicTime) -> Int {

@@ -64,6 +64,8 @@ struct ColdService {
             guard !node.membership.waitsForRegistry else {
                 throw RPCError(.unavailable, "\(node.name) is waiting for the registry", reason: .notReady)
             }
+            // If the response reports full memory, the peer refuses writes until its next heartbeat (R13).
+            handler.maintenance.reclaimMemoryIfFull(now: now)
             var response = node.membership.heartbeat(request)
             response.mastersHash = node.redisMasters.hash
             respond(response)

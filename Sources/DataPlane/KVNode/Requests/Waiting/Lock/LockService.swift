@@ -13,14 +13,22 @@ final class LockService {
     private let gate: CommitGate
     private let router: RequestRouter
     private let waiting: LazyWaitingRoom
+    private let maintenance: LoopMaintenance
     private let queues: LockQueues
     private let withdrawals: LockWithdrawals
 
-    init(_ loop: LoopContext, gate: CommitGate, router: RequestRouter, waiting: LazyWaitingRoom) {
+    init(
+        _ loop: LoopContext,
+        gate: CommitGate,
+        router: RequestRouter,
+        waiting: LazyWaitingRoom,
+        maintenance: LoopMaintenance
+    ) {
         self.loop = loop
         self.gate = gate
         self.router = router
         self.waiting = waiting
+        self.maintenance = maintenance
         queues = loop.node.lockQueues
         withdrawals = loop.node.lockWithdrawals
     }
@@ -63,6 +71,7 @@ final class LockService {
                     loop.withStores { () -> Refusal? in
                         if isAbandoned { return .expired(shard: shard) }
                         guard loop.table.hasReplica(shard) else { return .notHosted(shard: shard) }
+                        maintenance.reclaimMemoryIfFull(now: now)
                         let request = LockRequest.Borrowed(unpacked)
                         return execute(request, at: KeyHashes(request.key, loop.pool), of: shard, active) {
                             if queues.standing(of: place, for: lock.key) == .withdrawn { return .withdrawn }
