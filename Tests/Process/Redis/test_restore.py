@@ -253,6 +253,8 @@ def test_the_choice_of_a_backup_and_of_the_files_to_download(tmp_path: Path) -> 
     assert (exported(folder), exported(doubtful)) == ("good", "doubtful")
     warning = subprocess.run([site.program, "export", folder], capture_output=True, text=True).stderr
     assert exported(folder, "--at", *re.findall(r"--at (\S+) selects it", warning)) == "doubtful"
+    warning = subprocess.run([site.program, "export", doubtful], capture_output=True, text=True).stderr
+    assert "may lack acknowledged writes" in warning
 
     needed = {each.name for each in folder.glob("2*")} - {doubtful.name}
     shutil.copytree(follower.full_backups()[0], folder / "2020-01-01T00-00-00Z")

@@ -16,7 +16,8 @@ check swift format lint --strict --parallel -r --configuration .swift-format Pac
 
 step "shell scripts"
 if install_optional shellcheck:shellcheck; then
-    check shellcheck -x scripts/*.sh scripts/lib/{,suites/}*.sh .ci/run packaging/shardkv-install Sources/Build/*/*.sh
+    check shellcheck -x scripts/*.sh scripts/lib/{,suites/}*.sh .ci/run Sources/Build/*/*.sh \
+        packaging/shardkv-install packaging/{pre,post}{inst,rm}
 fi
 
 step "proto files and generated sources"

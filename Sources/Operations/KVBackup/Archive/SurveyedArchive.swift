@@ -56,6 +56,11 @@ package struct SurveyedArchive: Sendable {
         }
         if allowsDamage { archive.onDamage = warn }
         survey = try archive.read()
+        if archive.incrementals == nil {
+            for (path, label) in survey.backups where label.isDoubtful {
+                warn("\(path) may lack acknowledged writes, because it was taken after a loss or with --stale")
+            }
+        }
         faults += survey.faults
         if let fault = faults.first, !allowsDamage {
             throw CommandFailure("\(fault); add --allow-damage to use what is left\(alternative)")

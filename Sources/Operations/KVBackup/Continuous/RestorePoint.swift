@@ -27,6 +27,13 @@ struct RestorePoint {
         do { incrementals = IncrementalBackupFolder(try FileDisk(reading: path)) } catch {
             throw CommandFailure("\(error)")
         }
+        if isRepair, entries.allSatisfy(\.isDoubtful) {
+            throw CommandFailure(
+                "\(path) has no good backup from before the loss: restore from the off-site copy, or from the backups "
+                    + "of the previous backup host. To use a backup that you took with --stale before the loss, pass "
+                    + "that backup's own directory"
+            )
+        }
         var skipped: String?
         if time == nil {
             try Self.requireOneCluster(entries, in: path, incrementals)
