@@ -27,6 +27,9 @@ extension SimulatedCluster {
         func finish(_ result: Result<Request.Response, RPCError>) {
             if isDone { return }
             isDone = true
+            if case .failure(let error) = result, Self.writes.contains(Request.method) {
+                log("\(Self.summary(of: request)) of \(sender) fails at \(name): \(error)")
+            }
             steps.within(context) { done(result) }
         }
         func fail(_ reason: Reason, _ message: String) {

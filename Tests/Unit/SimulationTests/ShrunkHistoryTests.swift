@@ -63,6 +63,16 @@ import Testing
         #expect(try replay(trace) == [])
     }
 
+    /// After a power cut, a write's id is below the cutoff. The primary hands over its role while a follower forwards
+    /// the write, and only the former primary's answer shows that the write was not executed.
+    @Test func aHandoverLeavesNoForwardedWriteInDoubt() throws {
+        let trace = """
+            seed=107000255 timing=1 until=2634 newAddress shortStalls sizes slowCopies smallPages badNetwork:0@0
+            crash:0@17 c1.1:1@63 rolledBackDisk:0@512 lostRegistry:0@530 lostHost:0@2634 c1.1:3@2668
+            """
+        #expect(try replay(trace) == [])
+    }
+
     /// Only a listing sees a delete, and then the cluster's only disk is replaced by an earlier snapshot.
     @Test func aRolledBackDiskExplainsADeleteThatOnlyAListingHasSeen() throws {
         let trace = """

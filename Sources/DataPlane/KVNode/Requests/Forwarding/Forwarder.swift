@@ -43,6 +43,7 @@ final class Forwarder: Sendable {
     private struct Attempt {
         let call: ForwardedCall
         let node: String
+        let sentAt: MonotonicTime
         /// From this time on, the attempt is given up if `node` is no longer the shard's primary.
         let overdueAt: MonotonicTime
     }
@@ -173,7 +174,9 @@ final class Forwarder: Sendable {
         // A Lock waits in short stretches, so that it leaves the primary's queue soon after its caller has left.
         let lostAt = now + (call.method == .lock ? times.silence : times.forwarding) + transfer
         let end = call.isBulk ? call.origin.deadline : min(lostAt, call.origin.deadline)
-        let number = shards.withLock { $0[shard].add(Attempt(call: call, node: primary, overdueAt: overdueAt)) }
+        let number = shards.withLock {
+            $0[shard].add(Attempt(call: call, node: primary, sentAt: now, overdueAt: overdueAt))
+        }
         let timeout = UInt32(clamping: max(1, end.milliseconds(since: now)))
         environment.send(request, to: primary, timeoutMilliseconds: timeout) { [self] result in
             guard let call = endAttempt(number, of: shard) else { return }
@@ -254,13 +257,19 @@ final class Forwarder: Sendable {
     }
 
     /// Gives up the overdue attempts whose node has lost its place as the primary, so that they go on at the next one.
+    ///
+    /// That leaves a write in doubt, which the next primary cannot resolve if the write's id is too old, as after a
+    /// power cut. So a node that has only handed over its role gets one heartbeat interval to answer.
     private func leaveFormerPrimaries(of shard: Int) {
         let now = environment.now
         let primary = directory.route(of: shard).primary
         let overdue = shards.withLock { shards in
-            shards[shard].attempts.filter { $0.value.overdueAt <= now && $0.value.node != primary }.keys.sorted()
+            shards[shard].attempts.filter { $0.value.overdueAt <= now && $0.value.node != primary }
+                .mapValues { (node: $0.node, isRecent: now < $0.sentAt + times.heartbeat) }
         }
-        for number in overdue {
+        let members = directory.view(of: shard)?.members ?? []
+        for (number, attempt) in overdue.sorted(by: { $0.key < $1.key }) {
+            if attempt.isRecent, members.contains(where: { $0.node == attempt.node }) { continue }
             guard let call = endAttempt(number, of: shard) else { continue }
             handle(RPCError(.deadlineExceeded, "no answer in time", reason: .indeterminate), of: call)
         }
