@@ -25,8 +25,9 @@ package final class Interpreter {
 
     /// The command that has taken the most time in the last Run, until the owner resets it.
     package var costliest: CommandSubject?
-    /// Whether a script has run since the caller last reset this.
-    package var hasRunScript = false
+    /// Whether a script, HINCRBY, ZADD or ZINCRBY has run since the caller last reset this. Libraries use those to
+    /// release and renew locks that are stored in a collection.
+    package var mayUpdateLock = false
 
     let scripts: (any ScriptRunner)?
     package let budget: WorkBudget

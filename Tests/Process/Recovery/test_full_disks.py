@@ -134,6 +134,7 @@ def test_nearly_full_disks_admit_the_releases_of_locks() -> None:
             for key in (*scripts, "transaction"):
                 assert client.ask("SET", key, "me", "EX", 600).code == "OK"
             assert client.ask("HSET", "reentrant", "me", 2, *readers).code == "OK"
+            assert client.ask("ZADD", "leases", 1, "me", *readers[:40][::-1]).code == "OK"
             assert client.set("session", "a" * 500).code == "OK"
             assert waiter.ask("SUBSCRIBE", "waiters").code == "OK"
             for disk in disks:
@@ -150,10 +151,13 @@ def test_nearly_full_disks_admit_the_releases_of_locks() -> None:
             assert client.ask("EXEC").content == [1, 1]
             sha = client.ask("SCRIPT", "LOAD", "return redis.call('hincrby', KEYS[1], 'me', -1)").content.decode()
             assert client.ask("EVALSHA", sha, 1, "reentrant").content == 1
+            assert client.ask("HINCRBY", "reentrant", "me", -1).content == 0
+            assert client.ask("ZADD", "leases", "XX", "CH", 2, "me").content == 1
 
             for words in (
                 ["SET", "new", "me", "EX", 600],
                 ["SET", "session", "b" * 500],
+                ["HSET", "reentrant", "me", 7],
                 ["EVAL", publish_much, 0],
                 ["PUBLISH", "waiters", "b" * 2000],
                 ["EVAL", f"{publish} redis.call('set', KEYS[1], 'me')", 1, "new"],

@@ -76,7 +76,7 @@ package final class RunExecutor {
     package func decode(_ content: RequestContent, from caller: Caller) throws(Refusal) {
         current = nil
         interpreter.costliest = nil
-        interpreter.hasRunScript = false
+        interpreter.mayUpdateLock = false
         guard let request = unpack(content) else { throw .malformed }
         guard table.settings.routing.hashTags || table.shardCount == 1 else {
             throw .invalid("Redis commands need a cluster with hashTags, or with one shard")
@@ -151,7 +151,7 @@ package final class RunExecutor {
             }
         }
         draft = try keyspace.result()
-        draft.hasRunScript = interpreter.hasRunScript
+        draft.mayUpdateLock = interpreter.mayUpdateLock
         draft.returnBytes(replies.bytes, in: response)
         // A follower may not know yet that a new log has committed anything.
         if request.withVersion { response.version = max(draft.version, logStart) }

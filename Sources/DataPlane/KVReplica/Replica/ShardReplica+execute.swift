@@ -71,8 +71,9 @@ extension ShardReplica {
     /// How many bytes of values a write that frees nothing may add to the log of a nearly full disk. This is enough
     /// for a lock's owner, a counter or a notification.
     private static var maxRewrittenBytes: Int { 256 }
-    /// The same for a script. Releasing a shared or reentrant lock rewrites a collection, or some of its pages.
-    private static var maxBytesRewrittenByScript: Int { 16 << 10 }
+    /// The same for a call that may release or renew a shared or reentrant lock, which rewrites a collection or some of
+    /// its pages.
+    private static var maxBytesRewrittenByLock: Int { 16 << 10 }
     /// How many version numbers at the end of each view are not available to writes.
     private static var reservedVersionCount: UInt32 { 1 << 24 }
 
@@ -314,7 +315,7 @@ extension ShardReplica {
     private func fitsNearlyFullDisks(_ draft: borrowing Draft, growth: Int) -> Bool {
         if growth != 0 { return growth < 0 }
         if draft.deletesValue { return true }
-        let limit = draft.hasRunScript ? Self.maxBytesRewrittenByScript : Self.maxRewrittenBytes
+        let limit = draft.mayUpdateLock ? Self.maxBytesRewrittenByLock : Self.maxRewrittenBytes
         return draft.rewrittenBytes <= limit
     }
 

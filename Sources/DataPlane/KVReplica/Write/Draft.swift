@@ -97,8 +97,8 @@ package struct Draft {
     var mayUseAllowances = false
     /// For a call that only reads: the version of the entry in which the primary will delete the expired values.
     var expiryVersion = Version.none
-    /// Whether the call is a Run that has executed a script.
-    var hasRunScript = false
+    /// Whether the call is a Run that has set `Interpreter.mayUpdateLock`.
+    var mayUpdateLock = false
     /// Whether the write names its key events itself. Otherwise the replica derives them from the records.
     var namesEvents = false
 

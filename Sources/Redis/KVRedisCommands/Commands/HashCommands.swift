@@ -54,6 +54,7 @@ enum HashCommands {
     }
 
     static func increment(_ call: Call) throws {
+        call.interpreter.mayUpdateLock = true
         let amount = try call.integer(3)
         var hash = try call.collection(.hash)
         guard let number = try number(in: &hash, call).integer else {

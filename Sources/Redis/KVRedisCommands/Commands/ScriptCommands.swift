@@ -109,7 +109,7 @@ enum ScriptCommands {
         // The script reads and writes records, so no page may stay in the cache.
         try call.interpreter.flushPages(to: call.keyspace)
         let runner = try runner(call)
-        call.interpreter.hasRunScript = true
+        call.interpreter.mayUpdateLock = true
         do { try runner.run(script, in: call.keyspace, reply: call.reply) } catch {
             if case .limit(let limit) = error { call.keyspace.noteFailure(of: script, at: limit.kind) }
             throw error

@@ -52,6 +52,7 @@ enum SortedSetCommands {
     }
 
     static func add(_ call: Call, increments: Bool) throws {
+        call.interpreter.mayUpdateLock = true
         let options = try AddOptions(call, increments: increments)
         let given = try stride(from: options.end, to: call.count, by: 2).map { index in
             try call.budget.spend(WorkBudget.floatSteps + call[index].count)
