@@ -17,6 +17,8 @@ package final class ScriptWorkers: ScriptRunner {
     private static var startNanoseconds: UInt64 { 50_000_000 }
     /// A worker that misses the deadline with less CPU time than this was held up by the machine, not by its script.
     private static var starvedNanoseconds: UInt64 { 20_000_000 }
+    /// A caller is not put on probation for a starved worker in which its scripts have used less CPU time than this.
+    private static var blamelessNanoseconds: UInt64 { 2_000_000 }
     /// For how long after its last loss a caller needs a spare worker.
     private static var probationNanoseconds: UInt64 { 10_000_000_000 }
 
@@ -105,7 +107,9 @@ package final class ScriptWorkers: ScriptRunner {
             let loss = loss(of: source, after: error, cpuNanoseconds: cpuTime)
             self.worker = nil
             cpuSample.at = .zero
-            probations[caller] = start.later(byNanoseconds: Self.probationNanoseconds)
+            if loss != .unavailable || cpuTime >= Self.blamelessNanoseconds {
+                probations[caller] = start.later(byNanoseconds: Self.probationNanoseconds)
+            }
             supervisor.discard(worker, because: loss)
             throw failure(after: loss)
         }

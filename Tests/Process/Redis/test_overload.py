@@ -79,29 +79,30 @@ def test_an_abandoned_handshake_is_not_answered(cluster: Cluster, port: str) -> 
     assert first_answer(hangs_up=True) == b""
 
 
-@contextlib.contextmanager
-def slowly_starting_workers(server: int) -> Iterator[None]:
-    """Each new child of the server stands still for 0.2 s, as on a host that is short of CPU."""
-    end = threading.Event()
-
-    def children() -> set[int]:
-        return {int(child) for path in Path(f"/proc/{server}").glob("task/*/children") for child in words(path)}
-
-    def words(path: Path) -> list[str]:
+def children(process: int) -> list[int]:
+    """The children of each thread are in the order of their starts."""
+    found: list[int] = []
+    for path in Path(f"/proc/{process}").glob("task/*/children"):
         with contextlib.suppress(OSError):
-            return path.read_text().split()
-        return []
+            found += map(int, path.read_text().split())
+    return found
+
+
+@contextlib.contextmanager
+def slowly_starting_workers(server: int, seconds: float = 0.2) -> Iterator[None]:
+    """Each new child of the server stalls, as on a host that is short of CPU."""
+    end = threading.Event()
 
     def hold_up(known: set[int]) -> None:
         while not end.wait(0.001):
-            for child in children() - known:
+            for child in set(children(server)) - known:
                 known.add(child)
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(child, signal.SIGSTOP)
-                    time.sleep(0.2)
+                    end.wait(seconds)
                     os.kill(child, signal.SIGCONT)
 
-    thread = threading.Thread(target=hold_up, args=(children(),))
+    thread = threading.Thread(target=hold_up, args=(set(children(server)),))
     thread.start()
     try:
         yield
@@ -119,6 +120,17 @@ def test_endless_scripts_leave_a_worker_for_other_tokens(cluster: Cluster, heavy
         for client in clients * 15:
             assert client.eval(RELEASE, 1, "absent", "owner") == 0
             time.sleep(0.1)
+
+
+def test_a_token_is_not_blamed_for_a_worker_that_got_no_cpu() -> None:
+    """A blamed token's scripts would wait for a spare worker, and no new worker starts here."""
+    with Cluster(1, redis=True, etcd_members=0, policy={"shards": 1, "replicas": 1}) as cluster:
+        client, server = connect(cluster), cluster.nodes["n1"].process.id
+        assert client.eval(RELEASE, 1, "absent", "owner") == 0
+        eventually("there is a spare worker", lambda: len(children(server)) == 2)
+        with slowly_starting_workers(server, seconds=60):
+            os.kill(children(server)[0], signal.SIGSTOP)
+            assert client.eval(RELEASE, 1, "absent", "owner") == 0
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
