@@ -86,8 +86,10 @@ import Testing
         let waiter = server.submit(lock)
         server.now += 1000
         server.node.pool.limitBytes = server.node.pool.allocatedBytes
-        _ = try server.call(DeleteRequest(key: [1]))
+        let tombstoneBytes = server.node.pool.tombstoneBytes
+        _ = server.submit(DeleteRequest(key: [1]))
         #expect(waiter.response?.isConditionFailed == false)
+        #expect(server.node.pool.tombstoneBytes < tombstoneBytes)
     }
 
     @Test func tombstonesOfTheFirstSecondsGo() {
