@@ -92,7 +92,8 @@ class Incidents:
             for _ in range(12):
                 wire.socket.sendall(command("EVAL", "while true do end", "1", SECRET))
                 assert wire.read().startswith("-")
-        return self.shown(".is-slow_call .text", "EVAL in database 2 blocked an event loop")
+        # A node counts its slow calls periodically, and the alert needs ten of them.
+        return self.shown(".is-slow_call .text", "EVAL in database 2 blocked an event loop", "12 times")
 
     def shutdown(self) -> str:
         self.cluster.stop("n3")
