@@ -315,6 +315,10 @@ package struct MembershipStatus: Sendable {
     /// connection is heard.
     package var isCutOff: Bool { 2 * links.silentNodes.count { !$0.isRefused } > links.calledNodes.count && !canServe }
 
+    /// Whether the network may be holding up the requests of this node's clients. Unlike `isCutOff`, it counts a
+    /// refused connection as silence, because a firewall that rejects packets looks like a stopped process.
+    package var mayMissRequests: Bool { 2 * links.silentNodes.count > links.calledNodes.count && !canServe }
+
     /// The assigned shards that this node does not serve yet, and can copy from a running member.
     package var shardsToCopy: [Int] {
         replicas.filter { replica in

@@ -122,13 +122,18 @@ def test_a_deposed_primary_does_not_repeat_the_write_of_a_client_that_has_left(n
 
 
 @pytest.mark.waits
-@pytest.mark.parametrize("place", [pytest.param(0, marks=pytest.mark.long), 1], ids=["primary", "follower"])
-def test_a_node_that_was_cut_off_executes_no_old_packet(network: Network, place: int) -> None:
+@pytest.mark.parametrize(
+    ("place", "is_rejected"),
+    [pytest.param(0, False, marks=pytest.mark.long), (1, False), (1, True)],
+    ids=["primary", "follower", "rejected"],
+)
+def test_a_node_that_was_cut_off_executes_no_old_packet(network: Network, place: int, is_rejected: bool) -> None:
     with three_ports(network=network) as cluster:
         members = settled_members(cluster)
         absent, other = members[place], members[2]
         orders = Orders(cluster, absent)
-        network.cut(absent, [*network.addresses.values(), Network.OWN_ADDRESS])
+        isolate = network.reject if is_rejected else network.cut
+        isolate(absent, [*network.addresses.values(), Network.OWN_ADDRESS])
         orders.send()
         time.sleep(ABSENCE_SECONDS)
         orders.pay(other)

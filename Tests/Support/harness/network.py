@@ -77,6 +77,20 @@ class Network(Resources):
         """
         call(*self.on(host), "nft", "-f", "-", given=rules)
 
+    def reject(self, host: str, addresses: Iterable[str]) -> None:
+        """Like `cut`, but refuses the host's new connections to these addresses, as a REJECT rule does."""
+        others = f"{{ {', '.join(addresses)} }}"
+        rules = f"""table ip reject_new {{
+            chain in {{ type filter hook input priority 0; iif != lo ip saddr {others} drop; }}
+            chain out {{
+                type filter hook output priority 0;
+                ip daddr {others} tcp flags == syn reject with tcp reset;
+                oif != lo ip daddr {others} drop;
+            }}
+        }}
+        """
+        call(*self.on(host), "nft", "-f", "-", given=rules)
+
     def mend(self, host: str) -> None:
         """Undoes all cuts of this host."""
         call(*self.on(host), "nft", "flush", "ruleset")

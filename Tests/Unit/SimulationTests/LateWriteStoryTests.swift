@@ -133,6 +133,28 @@ import Testing
             expectTrust(in: writer, story)
         }
 
+        /// A firewall rejects n3's connections, so the other hosts seem to be reachable. It holds the client's packets.
+        @Test(arguments: [nil, Ablation.absences], [false, true])
+        func aNodeBehindARejectingFirewallDiscardsHeldWrites(without rule: Ablation?, reachesRegistry: Bool) throws {
+            let story = try Story(all, without: rule)
+            let cluster = story.cluster
+            let writer = LateWriter(cluster)
+            #expect(executedKinds(of: writer, at: "n3", in: story) == kinds)
+            cluster.registry.cutOff = reachesRegistry ? [] : ["n3"]
+            cluster.network.refused = Set(["n1", "n2"].flatMap { [Link("n3", $0), Link($0, "n3")] })
+            cut("n3", from: [LateWriter.machine], in: cluster)
+            let late = executedKinds(of: writer, at: "n3", in: story) {
+                cluster.run(milliseconds: absenceMilliseconds)
+                cluster.registry.cutOff = []
+                cluster.tellNodes()
+                cluster.network.refused = []
+                cluster.run(milliseconds: 3000)
+                cluster.mendAll()
+            }
+            #expect(late == (rule == nil ? [] : kinds), story.log)
+            expectTrust(in: writer, story)
+        }
+
         /// n3 forwards the writes just after it was cut off. The primary itself is never absent.
         @Test(arguments: [nil, Ablation.absences])
         func aPrimaryDiscardsHeldForwardedWrites(without rule: Ablation?) throws {
