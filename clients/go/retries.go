@@ -144,9 +144,14 @@ func (c *call) run(ctx context.Context) *Error {
 			last = failure
 		}
 		switch {
+		case failure.isTooOld() && c.inDoubt:
+			// This is not an outage: the shard is serving, but cannot tell whether the earlier attempt was applied.
+			failure.Code = codes.Unknown
+			failure.Message = "the shard has forgotten the write's id, for example in a restart of all replicas"
+			return failure
 		case failure.isTooOld():
 			failure.Message = "the shard refuses the write's id; if this lasts for over 10 s, check the client's clock"
-			if c.inDoubt || c.write == nil {
+			if c.write == nil {
 				return failure
 			}
 			if failure.times == nil {

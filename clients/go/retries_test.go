@@ -122,6 +122,7 @@ func TestRetriesKeepTheIDAndTheDoubt(t *testing.T) {
 		{lost, full, ErrMemoryFull, true},
 		{lost, refusal(codes.FailedPrecondition, "STEP_REFUSED"), ErrConditionFailed, false},
 		{lost, refusal(codes.Unknown, "TOO_OLD"), ErrOutcomeUnknown, true},
+		{lost, refusal(codes.FailedPrecondition, "TOO_OLD"), ErrOutcomeUnknown, true},
 		{refusal(codes.ResourceExhausted, "OVERLOADED"), full, ErrMemoryFull, false},
 	} {
 		answers, ids := []error{row.first, row.second}, make(chan string, 3)
@@ -132,6 +133,7 @@ func TestRetriesKeepTheIDAndTheDoubt(t *testing.T) {
 		_, err := client.Increment(background, "k", 1)
 		expectError(t, err, row.expected)
 		expect(t, errors.Is(err, ErrOutcomeUnknown), row.inDoubt)
+		expect(t, errors.Is(err, ErrUnavailable), false)
 		expect(t, <-ids, <-ids)
 	}
 }
