@@ -19,6 +19,8 @@ from steps import MIB, Step
 DATABASE, BATCH, SHARE = 1, 200, 0.85
 TOMBSTONE_SECONDS = 75
 """After so long, the members have forgotten which keys were deleted."""
+RECORDS_BEFORE_RETURN, RECORDS_BEFORE_GROWTH = 0.82, 0.7
+"""The share of the limit that keys and values may use. Tables and free blocks add about 10%."""
 
 
 def _sessions(generation: str, batch: int, percent: int = 100) -> dict[bytes, bytes]:
@@ -39,6 +41,22 @@ def _share(node: Node) -> float:
     return node.metric("memory_limited_bytes") / node.metric("memory_limit_bytes")
 
 
+def _make_room(drill: Drill, share: float) -> int:
+    """Deletes the last batches until keys and values use at most this share of the limit. Returns how many remain.
+
+    The drill's own clients add about 4% of the limit each minute, so the number depends on the machine's speed.
+    """
+    node, count = drill.cluster.nodes["n1"], drill.batch_count
+    most_bytes = share * node.metric("memory_limit_bytes")
+    with connect_redis(drill.cluster, DATABASE) as client:
+        while node.metric('memory_bytes{use="records"}') > most_bytes:
+            if count <= drill.batch_count // 2:
+                raise HarnessError(f"half of the sessions are deleted, but the records still use over {share:.0%}")
+            count -= 1
+            client.delete(*_sessions("new", count))
+    return count
+
+
 def fill(drill: Drill) -> None:
     """sessions of one Redis database fill the records' share to 85 %"""
     with connect_redis(drill.cluster, DATABASE) as client:
@@ -55,25 +73,23 @@ def return_after_a_turnover(drill: Drill) -> None:
             client.delete(*_sessions("old", batch))
             _store(client, _sessions("new", batch))
     time.sleep(TOMBSTONE_SECONDS)
+    count = _make_room(drill, RECORDS_BEFORE_RETURN)
     _return(drill, "after the turnover", "n3")
-    _check(drill, "new", range(drill.batch_count))
+    _check(drill, count)
 
 
 def restart_after_growth(drill: Drill) -> None:
     """the sessions grow by 9 %, and a node is killed"""
-    # The drill's own clients keep adding sessions, so a quarter of these make way.
-    count = drill.batch_count * 3 // 4
+    count = _make_room(drill, RECORDS_BEFORE_GROWTH)
+    # A node that has copied the sessions has them in another order, so only compaction frees its memory.
+    nodes = drill.cluster.nodes.values()
+    eventually("the deletes have made room", lambda: max(map(_share, nodes)) < SHARE, drill.options.wait_seconds)
     with connect_redis(drill.cluster, DATABASE) as client:
-        for batch in range(count, drill.batch_count):
-            client.delete(*_sessions("new", batch))
-        # A node that has copied the sessions has them in another order, so only compaction frees its memory.
-        nodes = drill.cluster.nodes.values()
-        eventually("the deletes have made room", lambda: max(map(_share, nodes)) < SHARE, drill.options.wait_seconds)
         for batch in range(count):
             _store(client, _sessions("new", batch, 109))
     drill.cluster.kill("n3")
     _return(drill, "after the growth", "n3")
-    _check(drill, "new", range(count), 109)
+    _check(drill, count, 109)
 
 
 def _failures(drill: Drill) -> Counter[str]:
@@ -120,11 +136,12 @@ def _return(drill: Drill, when: str, name: str) -> None:
         raise HarnessError(f"{refused} writes were refused for lack of memory: {refusals[:1]}")
 
 
-def _check(drill: Drill, generation: str, batches: range, percent: int = 100) -> None:
-    """The drill's own check then finds out from `status` whether the replicas differ."""
+def _check(drill: Drill, count: int, percent: int = 100) -> None:
+    """Only the first `count` new batches may exist. The drill's own check then compares the replicas."""
     with connect_redis(drill.cluster, DATABASE) as client:
-        for batch in batches:
-            expected = dict.fromkeys(_sessions("old", batch)) | _sessions(generation, batch, percent)
+        for batch in range(drill.batch_count):
+            new = _sessions("new", batch, percent)
+            expected = dict.fromkeys([*_sessions("old", batch), *new]) | (new if batch < count else {})
             found = zip(expected.items(), client.mget(expected), strict=True)
             drill.note(Violation(Kind.LOST_WRITE, key, "differs") for (key, value), got in found if got != value)
 
