@@ -15,7 +15,7 @@ steps=(
     "fuzz                  scripts/test.sh fuzz --seconds 300"
     "fuzz-costs            scripts/test.sh fuzz --costs"
     "swift                 all_swift_tests"
-    "chaos                 scripts/test.sh chaos --runs 30 --jobs 2"
+    "chaos                 scripts/test.sh chaos --runs 30"
     "c-valgrind            c_client_under_valgrind"
     "recovery              scripts/test.sh recovery -m long"
     "redis                 env SHARDKV_TEST_KEYS=1000000 scripts/test.sh redis -m long"
