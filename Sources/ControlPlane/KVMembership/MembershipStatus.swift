@@ -315,9 +315,16 @@ package struct MembershipStatus: Sendable {
     /// connection is heard.
     package var isCutOff: Bool { 2 * links.silentNodes.count { !$0.isRefused } > links.calledNodes.count && !canServe }
 
-    /// Whether the network may be holding up the requests of this node's clients. Unlike `isCutOff`, it counts a
-    /// refused connection as silence, because a firewall that rejects packets looks like a stopped process.
-    package var mayMissRequests: Bool { 2 * links.silentNodes.count > links.calledNodes.count && !canServe }
+    /// Whether the network may be holding up the requests of this node's clients.
+    ///
+    /// A firewall that rejects packets looks like a stopped process. So unlike `isCutOff`, this counts a refused
+    /// connection as silence, unless the registry confirms that no shard has continued without this node.
+    package var mayMissRequests: Bool {
+        guard 2 * links.silentNodes.count > links.calledNodes.count, !canServe else { return false }
+        let own = replicas.filter { roster.owners(of: $0.shard).contains(known.node) }
+        let isInAllViews = own.allSatisfy { $0.view?.members.contains { $0.node == known.node } == true }
+        return isCutOff || own.isEmpty || !isInAllViews || !known.registry.hasAnsweredRecently(now: known.now)
+    }
 
     /// The assigned shards that this node does not serve yet, and can copy from a running member.
     package var shardsToCopy: [Int] {
