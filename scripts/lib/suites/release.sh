@@ -56,7 +56,10 @@ redis_tests_with_valkey() {
     local folder=$PWD/.build/tools/valkey
     [ -x "$folder/bin/valkey-server" ] ||
         micromamba create --quiet --yes --prefix "$folder" --channel conda-forge valkey-server=9.1
-    PATH=$PATH:$folder/bin scripts/test.sh redis -m "not long" --numprocesses 2 --dist loadfile
+    # The package also installs Valkey as redis-server, which would replace Redis in the tests that need Redis itself.
+    mkdir -p "$folder/valkey-only"
+    ln -sf "$folder"/bin/valkey-* "$folder/valkey-only"
+    PATH=$PATH:$folder/valkey-only scripts/test.sh redis -m "not long" --numprocesses 2 --dist loadfile
 }
 
 logs=.build/release-tier/$(seed_of_sources)
