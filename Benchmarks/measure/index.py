@@ -47,6 +47,7 @@ The pages on [disaster recovery](drill.md), [repair](repair.md), [backups](moves
 
 ## Other results
 
+- [Release tier](release.md): which of its steps have passed for 0.5.0.
 - [Redis compatibility](redis.md): tested libraries, random commands and third-party test suites.
 - [Migration, backups and sharding](moves.md): duration and effect on clients.
 - [Rejoining a nearly full cluster](turnover.md): a node returns after all sessions have been replaced.
