@@ -23,7 +23,7 @@ import window
 from access import Access, connect_redis
 from drill import Drill
 from harness import HarnessError
-from ledger import REDIS_WRITES
+from ledger import REDIS_WRITES, summarize_failures
 from load import OWN_LIBRARY
 
 FULL = {"size": 2 << 30, "clients": 200, "rate": 1000, "seconds": 3.0, "wait_seconds": 300, "window_size": 100_000}
@@ -73,16 +73,19 @@ def parse_options() -> argparse.Namespace:
 
 @contextlib.contextmanager
 def step(drill: Drill, title: str | None) -> Iterator[None]:
-    """Times a step, and prints the violations that it has brought to light."""
+    """Times a step, and prints the violations that it has found and the reasons of its failed calls."""
     print(f"{title} …", file=sys.stderr, flush=True)
     began_at, known, known_problems = monotonic(), len(drill.violations), len(drill.reported_problems)
+    known_failures = len(drill.ledger.failures)
     drill.current_step = str(title)
     yield
     new = len(drill.violations) - known
     drill.steps.append((str(title), monotonic() - began_at, new))
     lines = [f"{key!r}: {detail}" for _, key, detail in islice(drill.violations.values(), known, known + 5)]
     lines += [f"status reports: {summary}" for summary in drill.reported_problems[known_problems:]]
-    print(f"  {monotonic() - began_at:.1f} s, {new} violations", *lines, sep="\n  ", file=sys.stderr, flush=True)
+    summary = f"  {monotonic() - began_at:.1f} s, {new} violations"
+    failures = summarize_failures(drill.ledger.failures[known_failures:])
+    print(summary, *failures, *lines, sep="\n  ", file=sys.stderr, flush=True)
     drill.findings += [f"after {title}: {line}" for line in lines]
 
 

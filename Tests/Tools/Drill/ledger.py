@@ -9,6 +9,7 @@ import bisect
 import enum
 import itertools
 import math
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
@@ -104,6 +105,15 @@ class Failure(NamedTuple):
     def describe(self) -> str:
         caller = "the older client" if self.has_older_client else "a client"
         return f"{caller}, after {self.ended_at - self.began_at:.2f} s: {self.reason}"
+
+
+def summarize_failures(failures: Iterable[Failure], limit: int = 3) -> list[str]:
+    """Describes the `limit` most common reasons, each by its first call. Reasons that differ in numbers are alike."""
+    groups: defaultdict[str, list[Failure]] = defaultdict(list)
+    for failure in failures:
+        groups[re.sub(r"\d+", "", failure.reason)].append(failure)
+    largest = sorted(groups.values(), key=len, reverse=True)[:limit]
+    return [f"{len(group):,} × failed call of {group[0].describe()[:300]}" for group in largest]
 
 
 class Outage(NamedTuple):

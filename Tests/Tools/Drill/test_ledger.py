@@ -3,7 +3,21 @@
 from __future__ import annotations
 
 import pytest
-from ledger import IN_DOUBT, Audit, Event, Failure, Increment, Kind, Ledger, Lookup, Outage, Read, Tenure, Write
+from ledger import (
+    IN_DOUBT,
+    Audit,
+    Event,
+    Failure,
+    Increment,
+    Kind,
+    Ledger,
+    Lookup,
+    Outage,
+    Read,
+    Tenure,
+    Write,
+    summarize_failures,
+)
 from values import LEAST_BYTES, MOST_BYTES, value
 
 KEY, NOW = b"key", 100.0
@@ -123,6 +137,14 @@ def test_a_call_may_fail_only_while_all_its_nodes_are_down(
     violations = ledger.check_failures([Outage("a kill", 10, 20, "n1"), Outage("a power cut", 30, 40)])
     kind = Kind.FAILED_CALL if node is None else Kind.FAILED_REDIS_CALL
     assert [violation.kind for violation in violations] == ([] if is_explained else [kind])
+
+
+def test_failed_calls_are_summarized_by_their_most_common_reasons() -> None:
+    reasons = ["out of memory", "no token", "shard 7 is down", "no token", "shard 12 is down", "shard 9 is down"]
+    assert summarize_failures([Failure(reason, 1, 3) for reason in reasons], limit=2) == [
+        "3 × failed call of a client, after 2.00 s: shard 7 is down",
+        "2 × failed call of a client, after 2.00 s: no token",
+    ]
 
 
 def test_balances_add_up() -> None:
