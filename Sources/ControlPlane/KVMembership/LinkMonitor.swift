@@ -112,6 +112,8 @@ struct LinkMonitor: Sendable {
         var isLost = false
         /// When the peer was logged as lost, or nil if it has since been logged as back.
         var reportedLostAt: MonotonicTime?
+        /// When the peer was last known to be shut down, or not to have started yet.
+        var stoppedAt: MonotonicTime?
         var quality = LinkQuality()
 
         /// The time from which the peer's silence is measured.
@@ -202,6 +204,8 @@ struct LinkMonitor: Sendable {
             if isCalled && !link.isCalled { link.knownSince = now }
             link.isCalled = isCalled
             guard isCalled else { continue }
+            let registered = roster.registrations[link.node]?.node.process
+            if registered == nil || registered == link.process && link.condition.isLeaving { link.stoppedAt = now }
 
             // Report a peer as lost once its process has exited, or after two leases of silence. That is later than the
             // failover, so that a short stall is not logged.
@@ -556,6 +560,23 @@ struct LinkMonitor: Sendable {
             .map { ($0.node, max($0.contactAt, $0.knownSince), $0.isRefused) }
     }
 
+    /// The nodes that report that they cannot reach this one, and whose heartbeats do not arrive, each with the time of
+    /// its last heartbeat. They may still answer this node, for example if a firewall blocks only this node's ports.
+    var unheardNodes: [(node: String, since: MonotonicTime)] {
+        links.filter { $0.isCalled && $0.isUnreached && now > nextHeartbeatDeadline(of: $0) }
+            .map { ($0.node, max($0.requestReceivedAt, $0.knownSince)) }
+    }
+
+    /// The time by which the peer's next heartbeat arrives, unless there is a fault.
+    private func nextHeartbeatDeadline(of link: Link) -> MonotonicTime {
+        link.requestReceivedAt + times.silence + (link.isPartner ? 0 : times.rareHeartbeat)
+    }
+
+    /// Whether the peer has announced its shutdown or has never started, or did not run until a moment ago.
+    func isStoppedOrJustStarted(_ node: String) -> Bool {
+        self[node]?.stoppedAt.map { now < $0 + times.isolation } ?? false
+    }
+
     /// The nodes that no longer get heartbeats, but whose old requests may still arrive, each with the time of its last
     /// answer. For example, the planner removes a node from the shard map while it is cut off.
     var departedNodes: [(node: String, since: MonotonicTime)] {
@@ -587,11 +608,10 @@ struct LinkMonitor: Sendable {
     func statuses(_ roster: Roster, of isChosen: (String) -> Bool) -> [PeerStatus] {
         links.filter { isChosen($0.node) }.map { link in
             let hasEnded = roster.registrations[link.node].map { roster.hasExited($0.node.process) } ?? false
-            let heardUntil = link.requestReceivedAt + times.silence + (link.isPartner ? 0 : times.rareHeartbeat)
             return PeerStatus(
                 node: link.node,
                 isReached: !hasEnded && !link.quality.isFailing && isAnswering(link),
-                isHeard: !hasEnded && link.requestReceivedAt > .zero && now <= heardUntil,
+                isHeard: !hasEnded && link.requestReceivedAt > .zero && now <= nextHeartbeatDeadline(of: link),
                 isLost: link.isLost,
                 isUnstable: link.quality.isUnstable(now: now),
                 hasEnded: hasEnded || link.quality.isRefused,

@@ -305,25 +305,30 @@ package struct MembershipStatus: Sendable {
         return 2 * all.usable >= all.count || own.count > 0 && 2 * own.usable >= own.count
     }
 
-    /// The other nodes whose requests may be held up, each with the time of its last answer.
-    package var silentNodes: [String: MonotonicTime] {
-        let silent = links.silentNodes.filter { !links.getsAnswers($0.node, from: known.node) }
-        return Dictionary(uniqueKeysWithValues: silent.map { ($0.node, $0.since) } + links.departedNodes)
-    }
-
     /// Whether this node's own network may be at fault: it hears no majority, and cannot serve. A host that refuses a
     /// connection is heard.
     package var isCutOff: Bool { 2 * links.silentNodes.count { !$0.isRefused } > links.calledNodes.count && !canServe }
 
-    /// Whether the network may be holding up the requests of this node's clients.
-    ///
-    /// A firewall that rejects packets looks like a stopped process. So unlike `isCutOff`, this counts a refused
-    /// connection as silence, unless the registry confirms that no shard has continued without this node.
-    package var mayMissRequests: Bool {
-        guard 2 * links.silentNodes.count > links.calledNodes.count, !canServe else { return false }
-        let own = replicas.filter { roster.owners(of: $0.shard).contains(known.node) }
-        let isInAllViews = own.allSatisfy { $0.view?.members.contains { $0.node == known.node } == true }
-        return isCutOff || own.isEmpty || !isInAllViews || !known.registry.hasAnsweredRecently(now: known.now)
+    /// Which requests the network may be holding up on their way to this node.
+    package var connectivity: Connectivity {
+        let unanswered = links.silentNodes.filter { !links.getsAnswers($0.node, from: known.node) }
+        let silent = Dictionary(unanswered.map { ($0.node, $0.since) } + links.unheardNodes, uniquingKeysWith: min)
+        return Connectivity(
+            silentPeers: silent.merging(links.departedNodes, uniquingKeysWith: min),
+            isolation: isolation(from: Set(silent.keys))
+        )
+    }
+
+    /// Unlike `isCutOff`, this counts a refused connection as silence, because a firewall that rejects packets looks
+    /// like a stopped process.
+    private func isolation(from silent: Set<String>) -> Connectivity.Isolation {
+        guard 2 * silent.count > links.calledNodes.count else { return .none }
+        let acceptsWrites = replicas.contains { replica in
+            guard replica.member != nil, let view = replica.view else { return false }
+            return !view.hasTooFewMembers && !view.members.contains { silent.contains($0.node) }
+        }
+        guard acceptsWrites, canServe else { return .cutOff }
+        return silent.allSatisfy(links.isStoppedOrJustStarted) ? .none : .acceptingWrites
     }
 
     /// The assigned shards that this node does not serve yet, and can copy from a running member.

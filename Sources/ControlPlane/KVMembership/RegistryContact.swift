@@ -29,9 +29,6 @@ struct RegistryContact: Sendable {
 
     mutating func failed() { answers = nil }
 
-    /// Whether the registry has answered within two lease periods, which tolerates one slow response.
-    func hasAnsweredRecently(now: MonotonicTime) -> Bool { answers.map { now <= $0.last + 2 * times.lease } ?? false }
-
     /// Returns since when the registry has been answering, or nil if it is not answering now.
     func since(now: MonotonicTime) -> MonotonicTime? {
         answers.flatMap { now <= $0.last + times.lease ? $0.first : nil }

@@ -146,6 +146,43 @@ def test_a_node_that_was_cut_off_executes_no_old_packet(network: Network, place:
 
 
 @pytest.mark.waits
+def test_a_node_with_blocked_ports_executes_no_old_packet(network: Network) -> None:
+    """The other nodes answer its heartbeats throughout."""
+    with three_ports(network=network) as cluster:
+        _, blocked, other = settled_members(cluster)
+        orders, node = Orders(cluster, blocked), cluster.nodes[blocked]
+        sources = [*network.addresses.values(), Network.OWN_ADDRESS]
+        network.block_ports(blocked, [node.port, node.grpc_port, node.redis_port], sources)
+        orders.send()
+        time.sleep(ABSENCE_SECONDS)
+        orders.pay(other)
+        network.mend(blocked)
+        codes = orders.answers()
+        settled_members(cluster)
+        assert orders.undone(other) == []
+        assert "OK" not in codes.values()
+        orders.go_on()
+
+
+@pytest.mark.waits
+def test_the_last_member_executes_no_old_packet(network: Network) -> None:
+    """Only the node that is cut off reaches etcd, so it drops the others. TCP's next attempt comes after 25 s."""
+    with three_ports(network=network) as cluster:
+        *others, last = settled_members(cluster)
+        orders, addresses = Orders(cluster, last), [network.addresses[name] for name in others]
+        network.cut("e1", addresses)
+        network.cut(last, [*addresses, Network.OWN_ADDRESS])
+        orders.send()
+        time.sleep(1.5 * ABSENCE_SECONDS)
+        for host in (last, "e1"):
+            network.mend(host)
+        orders.pay(others[0])
+        codes = orders.answers()
+        assert orders.undone(others[0]) == []
+        assert "OK" not in codes.values()
+
+
+@pytest.mark.waits
 def test_a_node_that_is_cut_off_sends_sentinel_clients_to_another(network: Network) -> None:
     with three_ports(network=network) as cluster:
         asked = settled_members(cluster)[0]
@@ -217,9 +254,11 @@ def test_a_stall_ages_large_writes_on_new_connections_but_no_waiting_worker() ->
 def test_a_caller_hears_the_refusal_and_the_metrics_count_it() -> None:
     with three_ports() as cluster:
         *dead, last = settled_members(cluster)
-        callers = {port: cluster.enter_context(kind(cluster, last)) for port, kind in CALLERS.items()}
         cluster.kill(*dead)
-        eventually("the node refuses", lambda: callers["redis"].set("order", "1").code == "TRYAGAIN")
+        with RedisCaller(cluster, last) as first:
+            eventually("the node refuses", lambda: first.set("order", "1").code == "TRYAGAIN")
+        # The node may be cut off, so on an idle connection it would refuse a write at once as possibly late.
+        callers = {port: cluster.enter_context(kind(cluster, last)) for port, kind in CALLERS.items()}
         growth = MetricGrowth(cluster, last)
         for caller in callers.values():
             caller.send_set("order", "1", seconds=2, request_id=new_request_id())

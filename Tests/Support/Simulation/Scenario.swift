@@ -55,6 +55,8 @@ package struct Scenario: Sendable {
         case hang
         /// All its links are cut, and deliver their packets afterwards.
         case cutOff
+        /// A firewall holds the requests to it, and delivers them afterwards. Its own requests are answered.
+        case blockedPorts
     }
 
     /// All machines lose their power, and one node then stays away for longer than a durable cluster waits.

@@ -91,6 +91,15 @@ class Network(Resources):
         """
         call(*self.on(host), "nft", "-f", "-", given=rules)
 
+    def block_ports(self, host: str, ports: Iterable[int], addresses: Iterable[str]) -> None:
+        """Drops the packets from these addresses to these ports of a host. The host's own connections keep working."""
+        sources, targets = (f"{{ {', '.join(map(str, each))} }}" for each in (addresses, ports))
+        rules = f"""table ip block_ports {{
+            chain in {{ type filter hook input priority 0; iif != lo ip saddr {sources} tcp dport {targets} drop; }}
+        }}
+        """
+        call(*self.on(host), "nft", "-f", "-", given=rules)
+
     def mend(self, host: str) -> None:
         """Undoes all cuts of this host."""
         call(*self.on(host), "nft", "flush", "ruleset")

@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import Testing
 
 @testable import KVNode
@@ -41,12 +42,23 @@ struct OutageHistoryTests {
 
     @Test func aNodeIsCutOffSinceItLastHeardAnybody() {
         let log = OutageRecorder(noticeMilliseconds: 3000)
-        log.update(silent: ["n2": at(100)], isCutOff: false, now: at(101))
+        log.update(Connectivity(silentPeers: ["n2": at(100)], isolation: .none), now: at(101))
         #expect(log.contents.own.isEmpty)
-        log.update(silent: ["n2": at(100), "n3": at(110)], isCutOff: true, now: at(111))
+        log.update(Connectivity(silentPeers: ["n2": at(100), "n3": at(110)], isolation: .cutOff), now: at(111))
         #expect(delay(log.contents.own, now: 115) == 5)
         #expect(log.contents.peers.mapValues { delay($0, now: 115) } == ["n2": 15, "n3": 5])
-        for now: UInt64 in [115, 131] { log.update(silent: [:], isCutOff: false, now: at(now)) }
+        for now: UInt64 in [115, 131] { log.update(Connectivity(silentPeers: [:], isolation: .none), now: at(now)) }
         #expect(log.contents == OutageRecorder.Contents())
+    }
+
+    @Test func theTimeInWhichANodeAcceptsWritesAloneCountsOnceItsPeersReturn() {
+        let log = OutageRecorder(noticeMilliseconds: 3000)
+        log.update(Connectivity(silentPeers: ["n2": at(100)], isolation: .cutOff), now: at(101))
+        for now: UInt64 in [110, 120, 130] {
+            log.update(Connectivity(silentPeers: ["n2": at(100)], isolation: .acceptingWrites), now: at(now))
+            #expect(delay(log.contents.own, now: now) == (now <= 120 ? now - 100 : 0))
+        }
+        log.update(Connectivity(silentPeers: [:], isolation: .none), now: at(140))
+        #expect([145, 180, 181].map { delay(log.contents.own, now: $0) } == [45, 80, 0])
     }
 }

@@ -1,5 +1,6 @@
 import KVCore
 import KVMembership
+import KVNode
 import KVShardMap
 import KVWire
 import Simulation
@@ -153,6 +154,97 @@ import Testing
             }
             #expect(late == (rule == nil ? [] : kinds), story.log)
             expectTrust(in: writer, story)
+        }
+
+        /// The heartbeats of n3 are answered throughout. The client's packets arrive before or after those of its peers.
+        @Test(arguments: [nil, Ablation.absences], [false, true])
+        func aNodeWithBlockedPortsDiscardsHeldWrites(without rule: Ablation?, isClientFirst: Bool) throws {
+            let story = try Story(all, without: rule)
+            let cluster = story.cluster
+            let writer = LateWriter(cluster)
+            #expect(executedKinds(of: writer, at: "n3", in: story) == kinds)
+            cluster.network.holds = { !$0.isAnswer && $0.link.to == "n3" }
+            let late = executedKinds(of: writer, at: "n3", in: story) {
+                cluster.run(milliseconds: absenceMilliseconds)
+                cluster.release {
+                    !$0.isAnswer && $0.link.to == "n3" && ($0.link.from == LateWriter.machine) != isClientFirst
+                }
+                cluster.run(milliseconds: 3000)
+                cluster.release()
+            }
+            #expect(rule == nil ? late.isEmpty : late.contains(.routed) && late.contains(.redis), story.log)
+            expectTrust(in: writer, story)
+        }
+
+        /// n1 is dropped, and is the primary again when the write arrives. n2 has answered its heartbeats throughout.
+        @Test(arguments: [nil, Ablation.absences])
+        func aPrimaryWithBlockedPortsDiscardsHeldForwardedWrites(without rule: Ablation?) throws {
+            let story = try Story(all, without: rule)
+            let cluster = story.cluster
+            func forward(_ value: String) {
+                let request = SetRequest(key: Array("order".utf8), value: Array(value.utf8))
+                cluster.send(request, from: "client", to: "n2", isRouted: true, timeoutMilliseconds: 400) { _ in }
+            }
+            forward("new")
+            cluster.run(milliseconds: 500)
+            cluster.network.holds = { !$0.isAnswer && $0.link.to == "n1" }
+            forward("pending")
+            cluster.run(milliseconds: absenceMilliseconds)
+            #expect(cluster.set("order", "paid", on: story.members[0]) == "done", story.log)
+            cluster.release { !$0.isAnswer && $0.link.to == "n1" && $0.method == .set }
+            story.waitForMembers(all)
+            cluster.release()
+            cluster.run(milliseconds: 1500)
+            #expect(cluster.get("order", on: "n1") == (rule == nil ? "paid" : "pending"), story.log)
+        }
+
+        /// Only n3 reaches the registry, so it drops its peers, and can serve throughout the partition.
+        @Test(arguments: [nil, Ablation.absences], [1, 2])
+        func theLastMemberDiscardsHeldWrites(without rule: Ablation?, minMembers: Int) throws {
+            let story = try Story(all, without: rule)
+            let cluster = story.cluster
+            let writer = LateWriter(cluster)
+            try setMinMembers(minMembers, in: story)
+            #expect(executedKinds(of: writer, at: "n3", in: story) == kinds)
+            cluster.registry.cutOff = ["n1", "n2"]
+            cut("n3", from: ["n1", "n2", LateWriter.machine], in: cluster)
+            let late = executedKinds(of: writer, at: "n3", in: story) {
+                story.waitForMembers(["n3"])
+                cluster.run(milliseconds: absenceMilliseconds)
+                cluster.registry.cutOff = []
+                cluster.tellNodes()
+                for link in ["n1", "n2"].flatMap({ [Link("n3", $0), Link($0, "n3")] }) { cluster.mend(link) }
+                cluster.run(milliseconds: 5000)
+                cluster.mendAll()
+            }
+            #expect(rule == nil ? late.isEmpty : late.contains(.routed) && late.contains(.redis), story.log)
+        }
+
+        /// A crash looks like a partition, so it costs one refusal on each idle connection when the peer returns.
+        @Test(arguments: [false, true]) func aNodeThatAcceptsWritesAloneTrustsIdleConnections(isPlanned: Bool) throws {
+            let story = try Story(["n1", "n2"])
+            let cluster = story.cluster
+            let writer = LateWriter(cluster)
+            try setMinMembers(1, in: story)
+            #expect(executedKinds(of: writer, at: "n1", in: story) == kinds)
+            if isPlanned { cluster.processes["n2"]?.node.beginDraining() }
+            cluster.run(milliseconds: 1000)
+            cluster.crash("n2")
+            cluster.run(milliseconds: absenceMilliseconds)
+            #expect(executedKinds(of: writer, at: "n1", in: story) == kinds, story.log)
+            cluster.run(milliseconds: absenceMilliseconds)
+            cluster.start("n2")
+            story.waitForMembers(["n1", "n2"])
+            cluster.run(milliseconds: 3000)
+            #expect(executedKinds(of: writer, at: "n1", in: story) == (isPlanned ? kinds : []), story.log)
+        }
+
+        private func setMinMembers(_ count: Int, in story: Story) throws {
+            let owners = [1: story.map.members(of: 1)]
+            story.cluster.publish(
+                try ShardMap(numShards: 1, minMembers: count, nodes: story.map.nodes, members: owners)
+            )
+            story.cluster.run(milliseconds: 500)
         }
 
         /// n3 forwards the writes just after it was cut off. The primary itself is never absent.

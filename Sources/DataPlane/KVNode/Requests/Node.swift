@@ -175,8 +175,7 @@ package final class Node: Sendable {
         stalls.tick(now: environment.now)
         membership.updateClock()
         membership.step(.tick(memoryPercent: context.memoryPercent))
-        let (silent, isCutOff) = membership.read { ($0.silentNodes, $0.mayMissRequests) }
-        outages.update(silent: silent, isCutOff: isCutOff, now: environment.now)
+        outages.update(membership.read { $0.connectivity }, now: environment.now)
         membership.read(redisMasters.update)
         forwarder.tick()
         subscriberReporter.advance()

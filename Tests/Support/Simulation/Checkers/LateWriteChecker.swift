@@ -23,7 +23,7 @@ final class LateWriteChecker {
         fileprivate let link: Link
     }
 
-    /// A time in which a link is cut, or all links of a node.
+    /// A time in which no request passes a link, or any of the links to a node.
     fileprivate final class Outage {
         var end: UInt64?
     }
@@ -64,24 +64,22 @@ final class LateWriteChecker {
     func noteCut(of link: Link) {
         guard isBetweenNodes(link), cutLinks[link] == nil else { return }
         cutLinks[link] = Outage()
-        for node in [link.from, link.to] where isCutOff(node) { cutOffNodes[node] = Outage() }
+        if isCutOff(link.to) { cutOffNodes[link.to] = Outage() }
     }
 
     func noteMending(of link: Link) {
         guard let outage = cutLinks.removeValue(forKey: link) else { return }
         outage.end = cluster.now
-        for node in [link.from, link.to] { cutOffNodes.removeValue(forKey: node)?.end = cluster.now }
+        cutOffNodes.removeValue(forKey: link.to)?.end = cluster.now
     }
 
     private func isBetweenNodes(_ link: Link) -> Bool { nodes.contains(link.from) && nodes.contains(link.to) }
 
-    private func isCutOff(_ node: String) -> Bool {
-        nodes.allSatisfy { $0 == node || cutLinks[Link(node, $0)] != nil && cutLinks[Link($0, node)] != nil }
-    }
+    private func isCutOff(_ node: String) -> Bool { nodes.allSatisfy { $0 == node || cutLinks[Link($0, node)] != nil } }
 
-    /// Such a node is not cut off in the sense of S11. It cannot tell its isolation from the death of the others.
-    private func servesAlone(_ node: String) -> Bool {
-        cluster.views.values.contains { $0.members.map(\.node) == [node] }
+    /// Until it hears its peers again, such a node cannot tell its isolation from the death of the others (S11).
+    private func acceptsWritesAlone(_ node: String) -> Bool {
+        cluster.views.values.contains { $0.members.map(\.node) == [node] && !$0.hasTooFewMembers }
     }
 
     // MARK: Requests
@@ -130,7 +128,7 @@ final class LateWriteChecker {
 
     private func start(of transit: Transit, arrivedAt: UInt64) -> UInt64 {
         guard let outage = transit.outage else { return arrivedAt }
-        if !isBetweenNodes(transit.link), servesAlone(transit.link.to) { return arrivedAt }
+        if !isBetweenNodes(transit.link), acceptsWritesAlone(transit.link.to) { return arrivedAt }
         return arrivedAt <= (outage.end ?? arrivedAt) + Self.deliveryMilliseconds ? transit.sentAt : arrivedAt
     }
 

@@ -156,6 +156,9 @@ final class Faults {
         case .cutOff:
             schedule.ledger.count(.cutOff)
             network.cutOffAndHoldPackets()
+        case .blockedPorts:
+            schedule.ledger.count(.cannotBeDialled)
+            network.blockPorts()
         }
     }
 

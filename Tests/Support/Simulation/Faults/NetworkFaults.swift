@@ -47,6 +47,14 @@ final class NetworkFaults {
         cutFromRegistry(node)
     }
 
+    /// No request reaches a node until the fault ends, whether from its peers or its clients.
+    func blockPorts() {
+        let node = schedule.target()
+        let others = scenario.nodes.filter { $0 != node } + scenario.clients + [LateWriter.machine]
+        cluster.log("the ports of \(node) are blocked")
+        schedule.hold([.node(node)], mend: holdRequests(on: others.map { Link($0, node) }))
+    }
+
     /// This link heals at its own time, so a node may reach its peers again before it hears from the registry.
     private func cutFromRegistry(_ node: String) {
         cluster.log("\(node) does not reach the registry")
@@ -63,8 +71,18 @@ final class NetworkFaults {
         let node = schedule.target()
         let links = links(of: node, outgoing, !outgoing)
         let isRefused = schedule.random.chance(0.5)
-        let mend = isRefused ? apply(.refusal, to: links) : filter { !$0.isAnswer && links.contains($0.link) }
+        let mend = isRefused ? apply(.refusal, to: links) : holdRequests(on: links)
         schedule.hold([.node(node)], mend: mend)
+    }
+
+    /// Holds up the requests on these links, but no responses, until the returned function is called.
+    private func holdRequests(on links: [Link]) -> () -> Void {
+        let release = filter { !$0.isAnswer && links.contains($0.link) }
+        for link in links { cluster.checkers?.lateWrites.noteCut(of: link) }
+        return { [cluster] in
+            for link in links { cluster.checkers?.lateWrites.noteMending(of: link) }
+            release()
+        }
     }
 
     func blockNewConnections() {

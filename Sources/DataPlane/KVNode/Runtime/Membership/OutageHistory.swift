@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import Synchronization
 
 /// The recent periods in which packets did not get through on some path (rule S11 of docs/internals/replication.md).
@@ -9,6 +10,8 @@ struct OutageHistory: Equatable {
     private struct Period: Equatable {
         let start: MonotonicTime
         var end: MonotonicTime?
+        /// Until the outage ends, it counts as if it had ended at this time.
+        var suspendedAt: MonotonicTime?
 
         var settledAt: MonotonicTime { end.map { OutageHistory.settledAt(start: start, end: $0) } ?? .max }
     }
@@ -25,10 +28,16 @@ struct OutageHistory: Equatable {
     /// When the last outage ended. It is zero while that is ongoing, and once it has settled.
     var lastEnd: MonotonicTime { periods.last?.end ?? .zero }
 
-    /// - Parameter start: since when the path has been silent, or nil if it works.
-    mutating func update(silentSince start: MonotonicTime?, now: MonotonicTime) {
+    /// - Parameters:
+    ///   - start: since when the path has been silent, or nil if it works.
+    ///   - isSuspended: whether the further silence counts only once it has ended.
+    mutating func update(silentSince start: MonotonicTime?, isSuspended: Bool = false, now: MonotonicTime) {
         if let start, !isOngoing { periods.append(Period(start: start)) }
-        if start == nil, isOngoing { periods[periods.count - 1].end = now }
+        if isOngoing {
+            let last = periods.count - 1
+            periods[last].suspendedAt = isSuspended ? periods[last].suspendedAt ?? now : nil
+            if start == nil { periods[last].end = now }
+        }
         periods.removeAll { $0.settledAt <= now }
     }
 
@@ -38,6 +47,7 @@ struct OutageHistory: Equatable {
     ///   - arrivedAt: when it reached this machine.
     func delay(sentAfter: MonotonicTime, arrivedAt: MonotonicTime, now: MonotonicTime) -> UInt64 {
         periods.reduce(0) { longest, period in
+            let period = Period(start: period.start, end: period.end ?? period.suspendedAt)
             guard sentAfter < period.end ?? .max, now < period.settledAt else { return longest }
             return max(longest, max(arrivedAt, period.end ?? now).milliseconds(since: max(period.start, sentAfter)))
         }
@@ -63,12 +73,16 @@ final class OutageRecorder: Sendable {
     var revision: Int { changes.load(ordering: .acquiring) }
 
     /// Call it on every tick.
-    /// - Parameter silent: the nodes that are out of contact, each with the time of its last answer.
-    func update(silent: [String: MonotonicTime], isCutOff: Bool, now: MonotonicTime) {
-        let starts = silent.mapValues { max($0, now.earlier(by: noticeMilliseconds)) }
+    func update(_ connectivity: Connectivity, now: MonotonicTime) {
+        let starts = connectivity.silentPeers.mapValues { max($0, now.earlier(by: noticeMilliseconds)) }
         storage.withLock { contents in
             let before = contents
-            contents.own.update(silentSince: isCutOff ? starts.values.max() : nil, now: now)
+            // A node may accept writes without its peers for days, and must not distrust idle connections for so long.
+            contents.own.update(
+                silentSince: connectivity.isolation == .none ? nil : starts.values.max(),
+                isSuspended: connectivity.isolation == .acceptingWrites,
+                now: now
+            )
             for node in Set(starts.keys).union(contents.peers.keys) {
                 contents.peers[node, default: OutageHistory()].update(silentSince: starts[node], now: now)
                 if contents.peers[node]?.isEmpty == true { contents.peers[node] = nil }
