@@ -136,6 +136,11 @@ import Testing
         #expect(try replay(trace) == [])
     }
 
+    /// The only member restarts between the WATCH and the EXEC of one pipeline. The recovery loses nothing.
+    @Test func theRedisModelExpectsARecoveryToAbortAWatchedTransaction() {
+        #expect(SimulatedHistory(Scenario(seed: 110_000_462)).run().findings.isEmpty)
+    }
+
     #if ABLATIONS
         /// A Set has succeeded, and a different one with its id follows at another node.
         @Test func aUsedIDIsRefused() throws {

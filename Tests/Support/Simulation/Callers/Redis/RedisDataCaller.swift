@@ -157,7 +157,7 @@ final class RedisDataCaller {
         queued = (clients.random.chance(0.1) ? [Self.select] : []) + queued.filter(\.isAllowedInMulti)
         let before = prelude()
         let ending = [[["DISCARD"]], [["NOSUCH"], ["EXEC"]], [["EXEC"]]][min(2, clients.random.number(0...11))]
-        let calm = clients.cluster.checkers?.calmPeriod
+        let (calm, recoveries) = (clients.cluster.checkers?.calmPeriod, recoveryCount)
         return Part(commands: before.map(\.words) + [["MULTI"]] + queued.map(\.words) + ending) { [self] replies in
             var watch = RedisWatch()
             for (step, reply) in zip(before, replies) {
@@ -180,6 +180,9 @@ final class RedisDataCaller {
                 expected += ["-CROSSSLOT"]
             } else if watch.aborts, last == .null || !watch.needsTombstone(model) || keepsTombstones(since: calm) {
                 expected += ["_"]
+            } else if last == .null, !watch.keys.isEmpty, recoveryCount > recoveries {
+                // The shard was recovered during this pipeline, and cannot tell whether that has undone a change.
+                expected += ["_"]
             } else if queued.contains(where: \.exceedsLimit) {
                 expected += ["-ERR"]
             } else {
@@ -189,6 +192,12 @@ final class RedisDataCaller {
             let found = replies[before.count...].flatMap(\.words)
             return found == expected ? nil : "\(queued.map(\.words)) after \(before.map(\.words)) give \(found)"
         }
+    }
+
+    /// How often the shards of this database have lost all their members.
+    private var recoveryCount: Int {
+        let shard = clients.cluster.shard(of: Array("{db\(Self.database)}".utf8))
+        return clients.cluster.losses.count { clients.isSharded || $0.shard == shard }
     }
 
     /// The commands before a MULTI.
