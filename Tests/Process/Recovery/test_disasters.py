@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import shutil
+import socket
+import time
 from pathlib import Path
 
 import pytest
@@ -58,6 +60,26 @@ def test_a_cluster_outlives_its_registry() -> None:
         cluster.kill("n2")
         assert client.get("order") == b"paid"
         client.set("order", "shipped")
+
+
+@pytest.mark.waits
+@pytest.mark.parametrize("delay", [0, 0.33, 0.67])
+def test_a_waiting_node_is_not_left_out_of_its_own_rebuild(delay: float) -> None:
+    """The nodes wait for the silent n1 in half of each second. The delays move the rebuild into that half."""
+    with Cluster(policy=SHARDS, etcd_members=1) as cluster:
+        assert cluster.etcd
+        cluster.etcd.take_snapshot()
+        restart(cluster, "n3")
+        cluster.run("set", "order", "paid")
+        cluster.kill()
+        cluster.etcd.lose_data(restores_snapshot=True)
+        with socket.create_server((cluster.nodes["n1"].host, cluster.nodes["n1"].port)):
+            cluster.start("n2", "n3")
+            wait_until_listening(cluster, "n2", "n3")
+            time.sleep(delay)
+            cluster.run("registry", "rebuild", "--without", "n1", "--yes")
+            assert cluster.run("get", "order", "--timeout", "60s").strip() == "paid"
+            cluster.run("set", "order", "shipped", "--timeout", "60s")
 
 
 @pytest.mark.long

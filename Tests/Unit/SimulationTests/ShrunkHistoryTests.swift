@@ -141,6 +141,11 @@ import Testing
         #expect(SimulatedHistory(Scenario(seed: 110_000_462)).run().findings.isEmpty)
     }
 
+    /// A node promises the next generation, and the rebuild ends, while the node's start is reading the registry.
+    @Test func aWaitingNodeIsNotLeftOutOfItsOwnRebuild() {
+        #expect(SimulatedHistory(Scenario(seed: 112_002_206)).run().findings.isEmpty)
+    }
+
     #if ABLATIONS
         /// A Set has succeeded, and a different one with its id follows at another node.
         @Test func aUsedIDIsRefused() throws {

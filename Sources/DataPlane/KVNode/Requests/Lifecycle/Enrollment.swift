@@ -78,14 +78,17 @@ package struct Enrollment: Sendable {
     }
 
     /// Checks the registry against the running servers and the disk's copy. It writes nothing.
+    /// - Parameter copy: the disk's copy. It is evaluated after the registry has answered, because the node may take
+    ///   part in a rebuild meanwhile. By an older copy, that rebuild would seem to have left it out.
     /// - Throws: an objection, unless a rebuild would end it and this node can take part in that.
-    package func seekAdmission(_ remembered: RegistryCopy) async throws -> Ticket {
+    package func seekAdmission(_ copy: @autoclosure () -> RegistryCopy) async throws -> Ticket {
         let hellos = await greet(try await addressesInUse()).filter { $0.process != process }
         let admission = RegistrationCheck(
             node: name,
             registry: registry.location,
             entries: try await registry.read().entries
         )
+        let remembered = copy()
         let ofServers = hellos.compactMap { admission.objection(of: $0) }
         let objections = ofServers.filter { !$0.needsRebuild } + ofServers + [admission.objection(of: remembered)]
         guard let objection = objections.compactMap(\.self).first(where: isHeeded) else {
