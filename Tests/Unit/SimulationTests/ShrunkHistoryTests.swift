@@ -146,6 +146,11 @@ import Testing
         #expect(SimulatedHistory(Scenario(seed: 112_002_206)).run().findings.isEmpty)
     }
 
+    /// A joining replica applies a delete, and then wins a recovery with an empty copy.
+    @Test func anIncompleteCopyMayResembleAnEarlyStateOfItsShard() {
+        #expect(SimulatedHistory(Scenario(seed: 112_001_487)).run().findings.isEmpty)
+    }
+
     #if ABLATIONS
         /// A Set has succeeded, and a different one with its id follows at another node.
         @Test func aUsedIDIsRefused() throws {

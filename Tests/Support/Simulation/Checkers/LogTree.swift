@@ -43,7 +43,7 @@ struct LogTree {
         /// The lowest value to which a replica may correct that cutoff.
         var lastingCutoff: UInt64 = 0
         var call = CallID.none
-        /// Only for a root without a previous entry: the newest version that may have removed each key by then.
+        /// Only for a root whose copy may be inconsistent: the newest version that may have removed each key by then.
         var removals = State()
     }
 
@@ -131,8 +131,16 @@ struct LogTree {
     }
 
     /// A replication log begins with the given state.
-    mutating func addRoot(_ version: Version, logStart: UInt64, state: State, after previous: Version?) {
-        let removals = previous == nil ? removals : State()
+    /// - Parameter mayBeInconsistent: whether the state may equal that of `previous` by chance. For example, a copy
+    ///   that has applied a later delete may be empty, as the shard was at its beginning.
+    mutating func addRoot(
+        _ version: Version,
+        logStart: UInt64,
+        state: State,
+        after previous: Version?,
+        mayBeInconsistent: Bool = false
+    ) {
+        let removals = previous == nil || mayBeInconsistent ? removals : State()
         add(Entry(previous: previous ?? .none, logStart: logStart, state: state, removals: removals), as: version)
     }
 
@@ -248,6 +256,12 @@ struct LogTree {
             return false
         }
         return entry.keys.allSatisfy { (root.state[$0].isNone ? root.removals[$0] : root.state[$0]) >= version }
+    }
+
+    /// Whether a root that may be inconsistent lacks the keys of an entry only because they were removed afterwards.
+    func wasRemoved(_ version: Version, before root: Version) -> Bool {
+        guard let root = entries[root], let entry = entries[version], !entry.keys.isEmpty else { return false }
+        return entry.keys.allSatisfy { root.state[$0].isNone && root.removals[$0] >= version }
     }
 
     func names(of keys: [Int]) -> [String] { keys.map { String(decoding: self.keys[$0], as: UTF8.self) } }

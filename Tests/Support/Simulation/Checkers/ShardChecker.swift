@@ -258,7 +258,9 @@ final class ShardChecker {
 
     private func begin(_ logStart: UInt64, at root: Version, with copy: LogTree.State, on node: String) {
         let (oldTip, prefix) = (tree.tip, tree.newestEntry(with: copy, now: expiryTime))
-        tree.addRoot(root, logStart: logStart, state: copy, after: prefix)
+        let mayBeInconsistent =
+            pending.reported >= .inconsistentCopy && !pending.forbidsLoss && holders.isCatchingUp(node, in: cluster)
+        tree.addRoot(root, logStart: logStart, state: copy, after: prefix, mayBeInconsistent: mayBeInconsistent)
         guard logStart > openStream else { return }
         if !oldTip.isNone {
             cluster.log("shard \(shard) goes on from \(prefix?.place ?? "an inconsistent copy"), of \(oldTip.place)")
@@ -406,6 +408,7 @@ final class ShardChecker {
                 guard write.logStart < recovery.logStart, !tree.contains(write.version, in: branch) else {
                     return false
                 }
+                if !recovery.isInconsistent, tree.wasRemoved(write.version, before: recovery.root) { return true }
                 guard let (symptom, reason) = objection(toLossOf: write, circumstances) else { return true }
                 if let rollback = circumstances.rollback, rollback.explains(lossOf: write.version) {
                     checkSaved(write, by: rollback.absentHolders(of: write.version, in: cluster), after: recovery)
