@@ -163,7 +163,7 @@ import Testing
         let cluster = story.cluster
         #expect(cluster.set("key", "old", on: "n1") == "done")
         for name in ["n2", "n3"] { drop(name, story) }
-        let isDone = cluster.set("key", "new", on: "n1") == "done"
+        let isDone = cluster.setOnNewConnection("key", "new", on: "n1") == "done"
         cluster.crash("n1", isDark: true)
         for name in ["n2", "n3"] { cluster.resume(name) }
         cluster.run(milliseconds: 5000)

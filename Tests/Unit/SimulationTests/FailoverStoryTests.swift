@@ -34,7 +34,7 @@ import Testing
     /// Whether the node answers with the old value after a new one was acknowledged.
     private func isStale(_ name: String, in story: Story) -> Bool {
         story.cluster.run(milliseconds: 10)
-        #expect(story.cluster.set("key", "new", on: "n1") == "done", story.log)
+        #expect(story.cluster.setOnNewConnection("key", "new", on: "n1") == "done", story.log)
         return story.peek("key", on: name) == "old"
     }
 

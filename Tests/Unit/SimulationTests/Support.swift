@@ -38,15 +38,21 @@ extension SimulatedCluster {
         write(SetRequest(key: Array(key.utf8), value: Array(value.utf8), ttlMilliseconds: ttlMilliseconds), on: node)
     }
 
+    /// Writes with the whole timeout, which a node shortens on a connection that was idle during an outage (S11).
+    func setOnNewConnection(_ key: String, _ value: String, on node: String) -> String {
+        write(SetRequest(key: Array(key.utf8), value: Array(value.utf8)), from: "client-\(now)", on: node)
+    }
+
     func delete(_ key: String, on node: String) -> String { write(DeleteRequest(key: Array(key.utf8)), on: node) }
 
     func write<Request: RequestMessage>(
         _ request: Request,
+        from client: String = "client",
         on node: String
     ) -> String where Request.Response == MutationResponse {
         func attempt() -> String {
             var outcome: String?
-            send(request, from: "client", to: node, timeoutMilliseconds: 3000) { result in
+            send(request, from: client, to: node, timeoutMilliseconds: 3000) { result in
                 switch result {
                 case .success(let response): outcome = response.isConditionFailed ? "condition failed" : "done"
                 case .failure(let error): outcome = "\(error)"
