@@ -156,7 +156,7 @@ import Testing
             expectTrust(in: writer, story)
         }
 
-        /// The heartbeats of n3 are answered throughout. The client's packets arrive before or after those of its peers.
+        /// n3's heartbeats are answered throughout. The client's packets arrive before or after those of its peers.
         @Test(arguments: [nil, Ablation.absences], [false, true])
         func aNodeWithBlockedPortsDiscardsHeldWrites(without rule: Ablation?, isClientFirst: Bool) throws {
             let story = try Story(all, without: rule)
