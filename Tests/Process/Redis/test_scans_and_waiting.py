@@ -67,15 +67,18 @@ def test_dbsize_does_not_scan(cluster: Cluster, client: redis.Redis, database: i
 @pytest.mark.long
 @pytest.mark.parametrize("database", ["ordinary"], indirect=True)
 def test_listing_a_million_keys_drops_no_node(cluster: Cluster, client: redis.Redis) -> None:
-    def views() -> list[int]:
-        return [shard["view"] for shard in cluster.status()["shards"]]
+    def failovers() -> list[object]:
+        # A dropped node is missing from its shards at first. By the time that it has rejoined them, there is an event.
+        status = cluster.status()
+        assert all(set(shard["members"]) == set(cluster.nodes) for shard in status["shards"]), status["events"]
+        return [event for event in status["events"] if event["kind"] == "failover"]
 
     for start in range(0, 1_500_000, 2000):
         client.mset({f"session:{number:032}": 1 for number in range(start, start + 2000)})
-    before = views()
+    before = failovers()
     for node in cluster.nodes:
         assert len(connect(cluster, node).keys()) == 1_500_000
-    assert views() == before
+    assert failovers() == before
     client.flushdb()
 
 
