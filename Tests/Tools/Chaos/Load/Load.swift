@@ -23,6 +23,7 @@ struct Load {
         let others = try (0..<2).map { try cluster.makeClient($0 + 2, seconds: timeoutSeconds) }
         let prober = try cluster.makeClient(seconds: timeoutSeconds)
         let replicas = try cluster.nodes.map { try prober.replica($0) }
+        await passSkippedDays(for: clients + others)
         var seeds = SeededRandom.stream(UInt64(100 + round), of: scenario.seed)
         var contents = Contents(keyCount: scenario.keyCount)
         contents.valueBytesMax = scenario.valueBytesMax
@@ -68,6 +69,15 @@ struct Load {
             start { [store = store(0, "scan")] _ in await observer.scanRepeatedly(writingTo: store) }
         }
         for client in clients + others + [prober] { await client.close() }
+    }
+
+    /// Brings new clients up to date with the days that have passed, because this process's clock does not skip them.
+    /// A client learns the time from a shard that refuses its write as too old.
+    private func passSkippedDays(for clients: [ShardKVClient]) async {
+        guard cluster.calendar.skippedSeconds > 0, let map = cluster.views.map else { return }
+        let absentKeys = (0...).lazy.map { Array("absent\($0)".utf8) }
+        let keys = (1...map.numShards).compactMap { shard in absentKeys.first { map.shard(ofKey: $0) == shard } }
+        for client in clients { _ = await client.deleteMany(keys) }
     }
 }
 
