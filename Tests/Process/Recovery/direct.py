@@ -26,6 +26,7 @@ CALLS: dict[type, tuple[int, Any]] = {
     kv.DeleteRequest: (Method.DELETE, kv.DeleteResponse),
     kv.IncrementRequest: (Method.INCREMENT, kv.WriteResponse),
     kv.TransactRequest: (Method.TRANSACT, kv.WriteResponse),
+    kv.GetShardContentsRequest: (Method.GET_SHARD_CONTENTS, kv.GetShardContentsResponse),
     kv.GetViewRequest: (Method.GET_VIEW, kv.View),
     kv.ReplicateRequest: (Method.REPLICATE, kv.Receipt),
     admin.GetStatusRequest: (Method.GET_STATUS, admin.GetStatusResponse),

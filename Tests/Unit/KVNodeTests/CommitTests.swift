@@ -2,6 +2,7 @@ import KVCore
 import KVHistory
 import KVMembership
 import KVWire
+import Synchronization
 import Testing
 
 @testable import KVNode
@@ -165,6 +166,59 @@ import Testing
         replicas.settle()
         replicas.flush(replicas.all)
         #expect(replicas.n2.submit(GetRequest(key: [1])).response?.wasFound == (rule != nil))
+    }
+
+    @Test(arguments: [nil, Ablation.pageExpires], [1, 300])
+    func aFollowersPageWaitsForThePrimaryToExpireItsValues(without rule: Ablation?, keyCount: Int) {
+        let replicas = Replicas(hasDisks: true, ablations: Ablations(only: rule))
+        let keys = (0..<keyCount).map { Array("k\($0)".utf8) }
+        for key in keys + [[1]] {
+            _ = replicas.n1.submit(replicas.set(key, [1], ttl: key == [1] ? 0 : 10_000))
+            replicas.settle()
+            replicas.flush(replicas.all)
+        }
+        replicas.settleCommits()
+        replicas.pass(milliseconds: 10_000)
+        let page = replicas.n2.submit(GetShardContentsRequest(shard: 1))
+        replicas.settle()
+        #expect(page.isWaiting == (rule == nil))
+        for _ in 0..<20 where page.isWaiting {
+            replicas.flush(replicas.all)
+            replicas.settleCommits()
+        }
+        #expect(page.response?.values.map(\.key) == [[1]])
+        #expect(keys.allSatisfy { (replicas.n3.record($0)?.value == nil) == (rule == nil) })
+        #expect(replicas.n2.node.budget.forwarded.load(ordering: .relaxed) == 0)
+    }
+
+    @Test func aFollowersPageHasAValueThatThePrimaryRenewsBeforeItsOwnDeadline() {
+        commit([1], ttl: 1000)
+        replicas.n2.now += 1000
+        let page = replicas.n2.submit(GetShardContentsRequest(shard: 1, maxPageBytes: 1000))
+        replicas.settleCommits()
+        #expect(page.isWaiting)
+        _ = n1.submit(TouchRequest(key: [1], ttlMilliseconds: 60_000))
+        replicas.settle()
+        replicas.pass(milliseconds: n1.node.times.heartbeat)
+        replicas.settle()
+        #expect(page.isWaiting)
+        replicas.flush(replicas.all)
+        replicas.settleCommits()
+        #expect(page.response?.values.map(\.value) == [[1]])
+    }
+
+    @Test func aFollowersPageFailsIfThePrimaryDoesNotAnswer() {
+        commit([1], ttl: 1000)
+        replicas.settleCommits()
+        replicas.pass(milliseconds: 1000)
+        var request = GetShardContentsRequest(shard: 1)
+        let page = replicas.n2.submit(request)
+        request.staleAllowed = true
+        #expect(replicas.n2.submit(request).response?.values.isEmpty == true)
+        #expect(page.isWaiting)
+        replicas.n2.now += NodeRequest.defaultTimeout
+        replicas.n2.run()
+        #expect(page.error?.reason == .notReady && replicas.n2.node.budget.forwarded.load(ordering: .relaxed) == 0)
     }
 
     @Test(arguments: [true, false]) func aLoneSurvivorCountsKeysIfTheyAreCommitted(areCommitted: Bool) {

@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import KVReplica
 import KVServerProtocol
 import KVStorage
@@ -11,7 +12,7 @@ import Synchronization
 final class ContentsPageBuilder: ShardPage {
     static let maxPageBytes = 4 << 20
     /// An upper bound on a record's encoding overhead, in addition to its key and value.
-    private static let recordOverheadBytes = 48
+    static let recordOverheadBytes = 48
     /// The room that is reserved for the response's other fields, such as the page token.
     private static let responseOverheadBytes = 128
     /// The number of steps after which a page ends: for a client, for a joining replica, and after a restart.
@@ -29,9 +30,11 @@ final class ContentsPageBuilder: ShardPage {
     /// The commit that the page must wait for. It covers every record that the scan has examined.
     private(set) var dependency: Dependency
     private let startCursor: ScanCursor
-    /// Deletes the expired values that the scan finds. Nil if the page only reports this replica's local state, as on a
-    /// follower or for a stale read.
+    /// Deletes the expired values that the scan finds. Nil on a follower, and for a stale read.
     private var expiry: PageExpiry?
+    /// The keys of the expired values that a follower has left out. Only the primary can delete them, so the page must
+    /// wait for it as a `FollowerPage`.
+    private(set) var overdueKeys: [[UInt8]] = []
     /// The position at which the scan continues, or nil at the end of the shard.
     private var cursor: ScanCursor?
     private var bytesLeft: Int
@@ -47,7 +50,7 @@ final class ContentsPageBuilder: ShardPage {
         store: ShardRecords,
         dependency: Dependency,
         from cursor: ScanCursor,
-        expiresValues: Bool
+        isPrimary: Bool
     ) {
         self.loop = loop
         self.request = request
@@ -55,7 +58,9 @@ final class ContentsPageBuilder: ShardPage {
         copyFilter = request.copy.map(CopyRecordFilter.init)
         self.dependency = dependency
         let isWholeShard = request.maxPageBytes == 0
-        if expiresValues { expiry = isWholeShard ? PageExpiry(loop, maxKeyBytes: .max) : PageExpiry(loop) }
+        if isPrimary, !request.staleAllowed {
+            expiry = isWholeShard ? PageExpiry(loop, maxKeyBytes: .max) : PageExpiry(loop)
+        }
         startCursor = cursor
         self.cursor = cursor
         let pageSteps = request.copy == nil ? Self.clientPageSteps : Self.copyPageSteps
@@ -72,7 +77,7 @@ final class ContentsPageBuilder: ShardPage {
         max(loop.settings.maxResponseBytes, request.maxPageBytes == 0 ? loop.node.budget.maxWholeShardBytes : 0)
     }
 
-    private var maxBytes: Int { Self.maxBytes(for: request, loop) }
+    var maxBytes: Int { Self.maxBytes(for: request, loop) }
 
     /// Adds the next records to the response. Returns true when the page is complete.
     func step(now: MonotonicTime, _ parts: borrowing ResponseParts<GetShardContentsResponse>) throws(RPCError) -> Bool {
@@ -108,7 +113,7 @@ final class ContentsPageBuilder: ShardPage {
                     return bytes > 0
                 }
                 if !record.hasValue(at: now) {
-                    if expiry != nil, record.kind == .live { expiredKeys.append(Array(record.key)) }
+                    if !request.staleAllowed, record.kind == .live { expiredKeys.append(Array(record.key)) }
                     return false
                 }
                 part.values.append(ShardValue(record, now: now))
@@ -118,6 +123,7 @@ final class ContentsPageBuilder: ShardPage {
             return true
         }
         guard didScan else { throw .stalePage(of: request.shard) }
+        if expiry == nil, !loop.node.ablations.contains(.pageExpires) { overdueKeys += expiredKeys }
         let didExpireAll = try expiry?.expire(expiredKeys, for: &dependency, now: now)
         if didExpireAll == false {
             // End the page before this step, so that the next page scans these records again.
@@ -144,6 +150,7 @@ final class ContentsPageBuilder: ShardPage {
         }
         pageBytes = max(1, min(pageBytes, maxBytes) / 4)
         cursor = startCursor
+        overdueKeys = []
         bytesLeft = pageBytes
         stepsLeft = Self.restartedPageSteps
     }

@@ -12,12 +12,14 @@ struct ContentsService {
     private let loop: LoopContext
     private let gate: CommitGate
     private let router: RequestRouter
+    private let waiting: LazyWaitingRoom
     private var node: Node { loop.node }
 
-    init(_ loop: LoopContext, gate: CommitGate, router: RequestRouter) {
+    init(_ loop: LoopContext, gate: CommitGate, router: RequestRouter, waiting: LazyWaitingRoom) {
         self.gate = gate
         self.loop = loop
         self.router = router
+        self.waiting = waiting
     }
 
     /// Validates the request, checks that this replica may serve it, and starts building the page.
@@ -65,9 +67,12 @@ struct ContentsService {
             store: store,
             dependency: dependency,
             from: cursor,
-            expiresValues: role.isPrimary && !request.staleAllowed
+            isPrimary: role.isPrimary
         )
-        return gate.begin(page, active)
+        return gate.begin(page, active, postponeIf: { !page.overdueKeys.isEmpty }) { encoded, active in
+            let waiter = FollowerPage(encoded, from: page, to: active, in: waiting.room, gate: gate)
+            if waiter == nil { router.refuse(.overloaded, active) }
+        }
     }
 
     /// Throws if the shard does not exist, or if the request has options that are invalid or forbidden to the caller.

@@ -219,6 +219,34 @@ final class CommitGate {
         }
     }
 
+    /// Like `begin`, but if `isIncomplete` holds after the last step, `postpone` gets the page and must answer.
+    func begin(
+        _ page: some ShardPage,
+        _ active: ActiveRequest,
+        postponeIf isIncomplete: @escaping () -> Bool,
+        _ postpone: @escaping (EncodedPage, ActiveRequest) -> Void
+    ) -> LongReply {
+        LongReply(page, to: active.request.pointee, on: channel) { [self] active, start in
+            guard isIncomplete() else { return finish(from: start, after: page.dependency, active) }
+            let output = channel.output(of: active)
+            let encoded = EncodedPage(frame: Array(output.bytes.dropFirst(start)))
+            output.truncate(to: start)
+            channel.lateBytes += encoded.byteCount
+            postpone(encoded, active)
+        }
+    }
+
+    /// Answers with a postponed page, to which it appends the fields of `rest`.
+    func send(_ page: EncodedPage, followedBy rest: some Message, after dependency: Dependency, _ active: ActiveRequest)
+    {
+        let output = channel.output(of: active)
+        let start = output.count
+        page.frame.withUnsafeBytes { output.append($0) }
+        rest.append(to: output)
+        channel.frames.endFrame(active.id, from: start, in: output)
+        finish(from: start, after: dependency, active)
+    }
+
     /// Holds the frame that begins at `start` if it must wait. The caller does not hold the shard's lock.
     private func finish(from start: Int, after dependency: Dependency, _ active: ActiveRequest) {
         guard mustWait(for: dependency) else { return }
@@ -406,6 +434,13 @@ final class CommitGate {
         call.isInDoubt = true
         node.forwarder.forward(call)
     }
+}
+
+/// A postponed page, which only the `CommitGate` can send.
+struct EncodedPage {
+    fileprivate let frame: [UInt8]
+
+    var byteCount: Int { frame.count }
 }
 
 /// Changes for a watcher, which cannot be read before the `CommitGate` has released them.

@@ -25,7 +25,8 @@ struct ColdService {
         switch request {
         // Applications
         case .getShardContents(let request):
-            return try ContentsService(loop, gate: gate, router: handler.router).contents(request, active)
+            let service = ContentsService(loop, gate: gate, router: handler.router, waiting: handler.waiting)
+            return try service.contents(request, active)
         case .scan(let request):
             let page = try ScanService(loop, router: handler.router).scan(request, frame, now: now)
             return page.map { gate.begin($0, active) }

@@ -1,5 +1,5 @@
-/// Creates an event loop's `WaitingRoom` for the first Watch or Lock that waits. A loop that never gets such a request
-/// avoids the overhead.
+/// Creates an event loop's `WaitingRoom` for the first request that waits. A loop that never gets such a request avoids
+/// the overhead.
 final class LazyWaitingRoom {
     private let loop: LoopContext
     /// The room, or nil if no request has needed it yet.

@@ -1,8 +1,7 @@
 import KVCore
 import KVReplica
 
-/// The base class for a waiting Watch or Lock request, and for a watch's state between requests. One event loop owns
-/// it.
+/// The base class for a waiting Watch, Lock or page, and for a watch's state between requests. One event loop owns it.
 class Waiter {
     /// Why a request stops waiting early.
     enum Interruption {
