@@ -191,20 +191,54 @@ import Testing
         #expect(replicas.n2.node.budget.forwarded.load(ordering: .relaxed) == 0)
     }
 
-    @Test func aFollowersPageHasAValueThatThePrimaryRenewsBeforeItsOwnDeadline() {
-        commit([1], ttl: 1000)
-        replicas.n2.now += 1000
-        let page = replicas.n2.submit(GetShardContentsRequest(shard: 1, maxPageBytes: 1000))
+    @Test func aFollowersPageHasAValueThatHasNotExpiredAtThePrimary() {
+        commit([1], ttl: 60_000)
         replicas.settleCommits()
+        replicas.n2.now += 60_000
+        let page = replicas.n2.submit(GetShardContentsRequest(shard: 1, maxPageBytes: 1000))
         #expect(page.isWaiting)
-        _ = n1.submit(TouchRequest(key: [1], ttlMilliseconds: 60_000))
         replicas.settle()
-        replicas.pass(milliseconds: n1.node.times.heartbeat)
+        #expect(page.response?.values.map { $0.value == [1] && $0.ttlMillisecondsRemaining > 50_000 } == [true])
+    }
+
+    @Test func aFollowersPageHasAValueThatReplacesAnExpiredOne() {
+        commit([1], ttl: 1000)
+        replicas.settleCommits()
+        replicas.pass(milliseconds: 1000)
+        let page = replicas.n2.submit(GetShardContentsRequest(shard: 1))
+        _ = n1.submit(replicas.set([1], [2]))
         replicas.settle()
         #expect(page.isWaiting)
         replicas.flush(replicas.all)
         replicas.settleCommits()
-        #expect(page.response?.values.map(\.value) == [[1]])
+        #expect(page.response?.values.map(\.value) == [[2]])
+    }
+
+    @Test func aFollowersPageHasOneBatchInFlightAndEndsWithItsConnection() {
+        let n2 = replicas.n2
+        for key in UInt8(1)...200 { commit([key], ttl: 60_000) }
+        replicas.settleCommits()
+        replicas.pass(milliseconds: 60_000)
+        _ = n2.submit(GetShardContentsRequest(shard: 1))
+        for _ in 0..<3 {
+            n2.now += 500
+            n2.run()
+        }
+        #expect(n2.world.takeSent(to: ["n1"]).count { $0.method == .get } == 128)
+        #expect(n2.node.budget.forwarded.load(ordering: .relaxed) > 0)
+        n2.handler.ended(connection: 1)
+        n2.run()
+        #expect(n2.node.budget.forwarded.load(ordering: .relaxed) == 0)
+    }
+
+    @Test func aFollowerRefusesAPageWhoseExpiredKeysExceedItsMemory() {
+        commit([1], ttl: 1000)
+        replicas.settleCommits()
+        replicas.pass(milliseconds: 1000)
+        let budget = replicas.n2.node.budget
+        budget.forwarded.add(2 * budget.maxForwardedBytes, ordering: .relaxed)
+        #expect(replicas.n2.submit(GetShardContentsRequest(shard: 1)).error?.reason == .overloaded)
+        #expect(budget.forwarded.load(ordering: .relaxed) == 2 * budget.maxForwardedBytes)
     }
 
     @Test func aFollowersPageFailsIfThePrimaryDoesNotAnswer() {

@@ -34,7 +34,7 @@ final class ContentsPageBuilder: ShardPage {
     private var expiry: PageExpiry?
     /// The keys of the expired values that a follower has left out. Only the primary can delete them, so the page must
     /// wait for it as a `FollowerPage`.
-    private(set) var overdueKeys: [[UInt8]] = []
+    let overdueKeys: OverdueKeys
     /// The position at which the scan continues, or nil at the end of the shard.
     private var cursor: ScanCursor?
     private var bytesLeft: Int
@@ -47,6 +47,7 @@ final class ContentsPageBuilder: ShardPage {
     init(
         _ loop: LoopContext,
         _ request: GetShardContentsRequest,
+        for caller: Caller,
         store: ShardRecords,
         dependency: Dependency,
         from cursor: ScanCursor,
@@ -57,6 +58,7 @@ final class ContentsPageBuilder: ShardPage {
         self.store = store
         copyFilter = request.copy.map(CopyRecordFilter.init)
         self.dependency = dependency
+        overdueKeys = OverdueKeys(of: caller, forwarder: loop.node.forwarder)
         let isWholeShard = request.maxPageBytes == 0
         if isPrimary, !request.staleAllowed {
             expiry = isWholeShard ? PageExpiry(loop, maxKeyBytes: .max) : PageExpiry(loop)
@@ -113,17 +115,20 @@ final class ContentsPageBuilder: ShardPage {
                     return bytes > 0
                 }
                 if !record.hasValue(at: now) {
-                    if !request.staleAllowed, record.kind == .live { expiredKeys.append(Array(record.key)) }
-                    return false
+                    guard !request.staleAllowed, record.kind == .live else { return false }
+                    expiredKeys.append(Array(record.key))
+                    // A follower keeps room for the value, which may not have expired at the primary.
+                    if expiry != nil { return false }
+                } else {
+                    part.values.append(ShardValue(record, now: now))
                 }
-                part.values.append(ShardValue(record, now: now))
                 bytesLeft -= record.key.count + record.value.count
                 return true
             }
             return true
         }
         guard didScan else { throw .stalePage(of: request.shard) }
-        if expiry == nil, !loop.node.ablations.contains(.pageExpires) { overdueKeys += expiredKeys }
+        if expiry == nil, !loop.node.ablations.contains(.pageExpires) { try overdueKeys.add(expiredKeys) }
         let didExpireAll = try expiry?.expire(expiredKeys, for: &dependency, now: now)
         if didExpireAll == false {
             // End the page before this step, so that the next page scans these records again.
@@ -150,7 +155,7 @@ final class ContentsPageBuilder: ShardPage {
         }
         pageBytes = max(1, min(pageBytes, maxBytes) / 4)
         cursor = startCursor
-        overdueKeys = []
+        overdueKeys.removeAll()
         bytesLeft = pageBytes
         stepsLeft = Self.restartedPageSteps
     }

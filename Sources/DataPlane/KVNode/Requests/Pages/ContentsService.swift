@@ -64,14 +64,19 @@ struct ContentsService {
         let page = ContentsPageBuilder(
             loop,
             request,
+            for: frame.caller,
             store: store,
             dependency: dependency,
             from: cursor,
             isPrimary: role.isPrimary
         )
         return gate.begin(page, active, postponeIf: { !page.overdueKeys.isEmpty }) { encoded, active in
-            let waiter = FollowerPage(encoded, from: page, to: active, in: waiting.room, gate: gate)
-            if waiter == nil { router.refuse(.overloaded, active) }
+            let connection = router.liveness(of: active.request.pointee.connection)
+            do throws(RPCError) {
+                try FollowerPage(encoded, from: page, to: active, on: connection, in: waiting.room, gate: gate)
+            } catch {
+                loop.responder.fail(error, active)
+            }
         }
     }
 
