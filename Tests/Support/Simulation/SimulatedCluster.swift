@@ -29,6 +29,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     package private(set) var now: UInt64
     /// The processes that seek admission. They have loaded no records and opened no port, and are not in `processes`.
     private(set) var starting: [String: SimulatedProcess] = [:]
+    /// The nodes whose last attempt to load their disk has failed.
+    var nodesThatFailedToLoad: Set<String> = []
     package internal(set) var processes: [String: SimulatedProcess] = [:] {
         didSet { indexProcesses() }
     }
@@ -400,7 +402,9 @@ package final class SimulatedCluster: @unchecked Sendable {
                     now: process.now
                 )
                 volumes[number] = disk
+                nodesThatFailedToLoad.remove(name)
             } catch {
+                nodesThatFailedToLoad.insert(name)
                 failStart(of: name, "\(error)")
                 return false
             }

@@ -121,9 +121,13 @@ final class SimulatedOperator {
 
     /// All faults are over. Replaces the damaged disks from which no node starts, and ends the waits of shards.
     func repair() {
-        for name in schedule.ledger.harmedDisks.sorted() where cluster.isDown(name) {
+        for name in schedule.ledger.harmedDisks.sorted() {
+            // A node in a crash loop may be in the middle of another start.
+            if cluster.nodesThatFailedToLoad.contains(name) { cluster.crash(name) }
+            guard cluster.isDown(name) else { continue }
             cluster.log("\(name) gets a new disk")
             cluster.replaceDisk(name)
+            cluster.nodesThatFailedToLoad.remove(name)
             cluster.start(name)
             lastOwnRepair = cluster.now
         }
