@@ -102,6 +102,8 @@ def test_restarts_of_a_copy_are_reported_and_lose_no_id() -> None:
             cluster.send(signal.SIGSTOP, "n3")
             eventually("n3 is dropped", lambda: attempt(cluster, "n1", kv.SetRequest(key=b"without n3")))
             cluster.send(signal.SIGCONT, "n3")
+            # Until n3 learns that it was dropped, its previous attempt can receive more pages.
+            eventually("n3 joins again", lambda: shard_at(cluster, "n1").joining, 30)
         wait_for_pages()
         cluster.kill(eventually("n3 has a source", lambda: shard_at(cluster, "n3").source))
         eventually("n3 reports it", lambda: "copy_stalled" in str(call(cluster, "n3", admin.GetStatusRequest())), 30)
