@@ -13,7 +13,8 @@ public enum Ablation: String, Sendable, CaseIterable {
     case lease
     /// R7: a grant is timed from its arrival, instead of from its request.
     case sentAt = "sent-at"
-    /// R7: a grant counts even if it comes from a different process of the node than the one that the view names.
+    /// R7: a grant counts even if it comes from a different process of the node than the one that the view names,
+    /// and the heartbeats of a replaced process count for its node's link.
     case twins
     /// R7: the members of a durable shard below its minimum answer reads without the registry.
     case registryLease = "registry-lease"

@@ -425,8 +425,18 @@ package struct ReplicationCoordinator: Sendable {
         }
     }
 
+    /// Whether a later process of the node has registered. The heartbeats of the earlier one then say nothing about the
+    /// link to that node. An incarnation of 0 is a process that has not registered yet.
+    private func isReplaced(_ name: String, incarnation: UInt64) -> Bool {
+        incarnation > 0 && incarnation < known.roster.incarnation(of: name) && known.keeps(.twins)
+    }
+
     private mutating func take(_ answer: HeartbeatResponse, from name: String, sentAt: MonotonicTime) {
         let now = now
+        if isReplaced(name, incarnation: answer.incarnation) {
+            _ = known.links.heartbeatFailed(name, sentAt: sentAt, isRefused: false)
+            return
+        }
         let news = known.links.heartbeatAnswered(name, sentAt: sentAt, answer)
         if news.isFirstContact { markAll() } else if news.isNewProcess || news.hasNewCondition { markShards(of: name) }
         if news.isReturn { cancelWriteOffs(of: name) }
@@ -465,7 +475,9 @@ package struct ReplicationCoordinator: Sendable {
         response.memoryPercent = known.capacity.memoryPercent
         // Keep no state for unknown nodes.
         guard roster.incarnation > 0, known.links.isKnown(request.node) else { return response }
-        if known.links.heartbeatReceived(request) { markShards(of: request.node) }
+        if !isReplaced(request.node, incarnation: request.incarnation), known.links.heartbeatReceived(request) {
+            markShards(of: request.node)
+        }
         let row = known.links.row
         response.down = row.down
         response.late = row.late

@@ -57,6 +57,18 @@ import Testing
         #expect((cluster.get("key", on: "n2") == "old") == isRuleOff, "\(cluster.events.joined(separator: "\n"))")
     }
 
+    /// S7: n2 needs the tail of n3's second process, which is joining, but reaches only the first.
+    @Test(arguments: [false, true]) func aReplacedProcessDoesNotBlockATakeover(isRuleOff: Bool) throws {
+        let (cluster, _) = try makeCluster([["n1", "n2", "n3"]]) { $0.ablations = isRuleOff ? [.twins] : [] }
+        cluster.run(milliseconds: 5000)
+        cluster.startTwin("n3", callers: ["n1", "n2"])
+        #expect(cluster.run(atMost: 1000) { cluster.view(of: 1)?.joining.isEmpty == false })
+        cluster.crash("n1", isDark: true)
+        #expect(cluster.run(atMost: 25_000) { cluster.view(of: 1)?.members.map(\.node) == ["n2"] })
+        let isDropped = cluster.run(atMost: 10_000) { cluster.view(of: 1)?.joining == [] }
+        #expect(isDropped != isRuleOff, "\(cluster.events.joined(separator: "\n"))")
+    }
+
     /// R1
     @Test(arguments: [nil, Ablation.membership]) func aStrangerCallsNoMethodForServers(without rule: Ablation?) throws {
         let story = try Story(["n1"], without: rule)
