@@ -777,7 +777,9 @@ package struct ReplicationCoordinator: Sendable {
             return
         }
         let earlier = self[shard].interruptedRecovery
-        var recovery = self[shard].recovery ?? ShardRecovery(view, of: shard, continuing: earlier, known)
+        var recovery =
+            self[shard].recovery
+            ?? ShardRecovery(view, of: shard, learnedAt: self[shard].learnedAt, continuing: earlier, known)
         for name in recovery.advance(known) { output.questions[name, default: []].append(shard) }
         self[shard].recovery = recovery
         if self[shard].outsider?.copy == .beingReloaded { return }

@@ -13,7 +13,7 @@ import KVShardMap
 struct ShardRecovery: Sendable {
     let view: ShardView
     private let shard: Int
-    /// Since when no member has been in reach.
+    /// Since when no member has been in reach. If all have restarted, it is when this node learned of the view.
     private var beganAt: MonotonicTime
     /// The plan computed from the nodes' reports at the last `advance`.
     private(set) var plan: RecoveryPlan
@@ -29,11 +29,19 @@ struct ShardRecovery: Sendable {
 
     private static let retryMilliseconds: UInt64 = 100
 
-    /// - Parameter earlier: an interrupted recovery from the loss of the same members, whose write-offs still hold.
-    init(_ view: ShardView, of shard: Int, continuing earlier: ShardRecovery? = nil, _ known: ClusterState) {
+    /// - Parameters:
+    ///   - learnedAt: when this node learned of the view. That may be long before the shard map assigned it the shard.
+    ///   - earlier: an interrupted recovery from the loss of the same members, whose write-offs still hold.
+    init(
+        _ view: ShardView,
+        of shard: Int,
+        learnedAt: MonotonicTime,
+        continuing earlier: ShardRecovery? = nil,
+        _ known: ClusterState
+    ) {
         self.view = view
         self.shard = shard
-        beganAt = known.now
+        beganAt = view.members.allSatisfy(known.roster.hasRestarted) ? learnedAt : known.now
         if let earlier, earlier.view.members == view.members {
             writeOffs = earlier.writeOffs
             beganAt = earlier.beganAt

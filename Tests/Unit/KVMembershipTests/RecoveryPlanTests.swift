@@ -168,7 +168,7 @@ import Testing
 
     @Test mutating func anOperatorAcceptsOnlyTheLossThatWasShown() {
         known.restart("n1", "n2", "n3")
-        var recovery = ShardRecovery(.make(5, all), of: 1, known)
+        var recovery = ShardRecovery(.make(5, all), of: 1, learnedAt: known.now, known)
         func report(_ copy: CopyReport, from name: String) {
             var copy = copy
             copy.incarnation = known.roster.incarnation(of: name)
@@ -185,7 +185,7 @@ import Testing
 
     @Test mutating func theAbsentNodeGetsItsTime() {
         known.restart("n1", "n2")
-        var recovery = ShardRecovery(.make(5, all), of: 1, known)
+        var recovery = ShardRecovery(.make(5, all), of: 1, learnedAt: known.now, known)
         #expect(recovery.advance(known) == ["n1", "n2"] && recovery.advance(known).isEmpty)
         for name in ["n1", "n2"] {
             var report = at(5, 7)

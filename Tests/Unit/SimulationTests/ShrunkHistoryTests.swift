@@ -151,6 +151,14 @@ import Testing
         #expect(SimulatedHistory(Scenario(seed: 112_001_487)).run().findings.isEmpty)
     }
 
+    /// Both members restart. While the owner waits for their leases, the shard map moves the shard to the other node.
+    @Test func aNewOwnerDoesNotRestartTheWaitOfARecovery() throws {
+        let trace = """
+            seed=115005636 until=3724 mapChange:0@475 mapChange:2@1092 killOfAll:0@1155 mapChange:8@3214
+            """
+        #expect(try replay(trace) == [])
+    }
+
     #if ABLATIONS
         /// A Set has succeeded, and a different one with its id follows at another node.
         @Test func aUsedIDIsRefused() throws {
