@@ -159,6 +159,15 @@ import Testing
         #expect(try replay(trace) == [])
     }
 
+    /// After a recovery, the shard needs a second member, which must copy 176 records with one record in each page.
+    @Test func smallPagesDoNotKeepAHealedShardBelowItsMinimum() throws {
+        let trace = """
+            seed=115005146 until=3500 sizes slices smallPages shortStalls:0@0 badNetwork:0@0
+            returnAfterTurnover:0@51 wrongClockAtBoot:0@641 wrongClockAtBoot:2@2681 wrongClockAtBoot:3@3377
+            """
+        #expect(try replay(trace) == [])
+    }
+
     #if ABLATIONS
         /// A Set has succeeded, and a different one with its id follows at another node.
         @Test func aUsedIDIsRefused() throws {

@@ -30,7 +30,10 @@ struct ConvergenceChecker {
         // A node tries a full disk every 5 s, whatever the lease is.
         _ = cluster.run(atMost: 5500) { cluster.processes.values.allSatisfy { $0.log?.state.reason == nil } }
         let start = cluster.now
-        cluster.run(milliseconds: 4 * lease)
+        cluster.run(milliseconds: 3 * lease)
+        // With small pages, a copy takes a round trip for each record. That is a fault too if calls wait for the copy.
+        let pageBytes = cluster.maxCopyPageBytes
+        if awaitedCopyAdvances(within: lease) { cluster.maxCopyPageBytes = nil }
         while cluster.now < min(max(start, person.lastRepair) + 10 * lease, start + 100 * lease) {
             person.repair()
             cluster.run(milliseconds: lease)
@@ -41,6 +44,7 @@ struct ConvergenceChecker {
         // A write would hide a change that a watcher has missed.
         for watcher in calls.watchers { watcher.checkCopy(checkers) }
         failures += callEveryKey(clients, mayWrite: true)
+        cluster.maxCopyPageBytes = pageBytes
         defer { checkers.verdict.report(.unhealed, failures) }
         if scenario.planning != nil { failures += cluster.bringPlannerToRest() }
         let map = cluster.map ?? scenario.lastMap
@@ -63,6 +67,20 @@ struct ConvergenceChecker {
         }
         StoreChecker(scenario: scenario, cluster: cluster, verdict: checkers.verdict).check()
         return settledAfter
+    }
+
+    /// Lets time pass, and returns whether a shard stays below its minimum while a joining replica gains keys.
+    private func awaitedCopyAdvances(within milliseconds: UInt64) -> Bool {
+        func keyCount(of shard: Int, on node: String) -> UInt64 {
+            cluster.processes[node]?.node.status(now: .zero).shards.first { $0.shard == shard }?.keys ?? 0
+        }
+        let copies = cluster.views.filter(\.value.hasTooFewMembers).flatMap { shard, view in
+            view.joining.map { (shard: shard, node: $0.node, keys: keyCount(of: shard, on: $0.node)) }
+        }
+        cluster.run(milliseconds: milliseconds)
+        return copies.contains { shard, node, keys in
+            cluster.views[shard]?.hasTooFewMembers == true && keyCount(of: shard, on: node) > keys
+        }
     }
 
     /// Checks the promises that are about time, and so need a healthy cluster.
