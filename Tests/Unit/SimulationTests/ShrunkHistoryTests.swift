@@ -168,6 +168,11 @@ import Testing
         #expect(try replay(trace) == [])
     }
 
+    /// A joining replica becomes a member while the lone member still waits for the lease of a dropped one.
+    @Test func aViewWithoutEntriesEndsNoLease() {
+        #expect(SimulatedHistory(Scenario(seed: 115_009_890)).run().findings.isEmpty)
+    }
+
     #if ABLATIONS
         /// A Set has succeeded, and a different one with its id follows at another node.
         @Test func aUsedIDIsRefused() throws {

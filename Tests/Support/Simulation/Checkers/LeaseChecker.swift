@@ -32,16 +32,22 @@ struct LeaseChecker {
         dropped = dropped.filter { cluster.living($0.key) != nil }.mapValues { $0.map { $0 + [view] } }
     }
 
-    func violation(of shard: Int, in cluster: SimulatedCluster) -> String? {
+    func violation(of shard: Int, log: LogTree, in cluster: SimulatedCluster) -> String? {
         let readers = dropped.filter { process, views in
             cluster.living(process)?.node.hasLease(shard) == true
-                && views?.contains { hasEntryAtAllMembers($0, of: shard, in: cluster) } ?? true
+                && views?.contains { hasEntryAtAllMembers($0, of: shard, log: log, in: cluster) } ?? true
         }
         return readers.keys.min().flatMap(cluster.living).map { "has dropped \($0.name), which holds a lease" }
     }
 
-    private func hasEntryAtAllMembers(_ view: ShardView, of shard: Int, in cluster: SimulatedCluster) -> Bool {
-        !view.members.isEmpty
+    /// A view may end before its primary has made an entry. The entries of the next view need that view's members.
+    private func hasEntryAtAllMembers(
+        _ view: ShardView,
+        of shard: Int,
+        log: LogTree,
+        in cluster: SimulatedCluster
+    ) -> Bool {
+        !view.members.isEmpty && log.entries[Version(view: view.number, count: 1)] != nil
             && view.members.allSatisfy { member in
                 let last = cluster.living(member.process)?.node.observedReplica(of: shard).last ?? .none
                 return last > Version(view: view.number, count: 0)

@@ -116,7 +116,9 @@ final class ShardChecker {
         checkLeases()
     }
 
-    func checkLeases() { if let text = leases.violation(of: shard, in: cluster) { fail(.staleLease, text) } }
+    func checkLeases() {
+        if let text = leases.violation(of: shard, log: tree, in: cluster) { fail(.staleLease, text) }
+    }
 
     private func checkHolders() {
         guard let text = holderChecker.violation(in: cluster) else { return }
