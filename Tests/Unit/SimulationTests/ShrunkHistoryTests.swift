@@ -173,6 +173,15 @@ import Testing
         #expect(SimulatedHistory(Scenario(seed: 115_009_890)).run().findings.isEmpty)
     }
 
+    /// A snapshot costs a write. Then that disk is lost, and an operator accepts the older copy that has the write.
+    @Test func anAcceptedLossMayBringBackAWriteThatASnapshotHasCost() throws {
+        let trace = """
+            seed=115011336 until=12649 rollback:0@0 rolledBackDisk:0@534 c2.2:7@548 readErrors:0@1916
+            c2.2:31@17584 lostHost:0@22220
+            """
+        #expect(try replay(trace) == [])
+    }
+
     #if ABLATIONS
         /// A Set has succeeded, and a different one with its id follows at another node.
         @Test func aUsedIDIsRefused() throws {

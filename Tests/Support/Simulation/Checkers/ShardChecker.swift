@@ -315,8 +315,11 @@ final class ShardChecker {
         recoveries[recoveries.count - 1].noOp = entry.version
         let remains = remains(after: recovery, noOp: entry.version)
         recoveries[recoveries.count - 1].loss = cluster.noteRecovery(of: shard, remains: remains)
+        // If this recovery reports a loss, it may return to the older copy that an earlier one had left out.
+        let isLossless = recovery.circumstances.reported == .nothing
         for recovery in recoveries where recovery.circumstances.forbidsLoss {
-            guard recovery.circumstances.rollback == nil || isUndone(recovery, by: entry.version) else { continue }
+            guard recovery.circumstances.rollback == nil || isLossless && isUndone(recovery, by: entry.version)
+            else { continue }
             if let loss = recovery.loss { cluster.requireInvisible(loss: loss) }
         }
     }
