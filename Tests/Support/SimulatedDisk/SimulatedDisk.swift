@@ -132,7 +132,12 @@ package final class SimulatedDisk: Disk {
     package var hasFlippedBits: Bool { state.withLock { $0.hasFlippedBits } }
 
     /// Another disk, with only what this one is sure to keep through a power cut.
-    package func flushedCopy() -> SimulatedDisk { SimulatedDisk(files: flushedFiles) }
+    package func flushedCopy() -> SimulatedDisk {
+        let copy = SimulatedDisk(files: flushedFiles)
+        let isDamaged = hasFlippedBits
+        copy.state.withLock { $0.hasFlippedBits = isDamaged }
+        return copy
+    }
 
     /// The contents that are sure to survive a power cut, by the names of their files.
     package var flushedFiles: [String: [UInt8]] {

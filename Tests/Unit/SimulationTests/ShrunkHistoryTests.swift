@@ -182,6 +182,11 @@ import Testing
         #expect(try replay(trace) == [])
     }
 
+    /// The disks of all three members are replaced by snapshots, and the only one with the newest writes is damaged.
+    @Test func aSnapshotOfADamagedDiskIsDamaged() {
+        #expect(SimulatedHistory(Scenario(seed: 115_011_187)).run().findings.isEmpty)
+    }
+
     #if ABLATIONS
         /// A Set has succeeded, and a different one with its id follows at another node.
         @Test func aUsedIDIsRefused() throws {
