@@ -126,11 +126,12 @@ class CountedCluster(ReferenceCluster):
     def run_until_idle(self, order: list[str]) -> None:
         """Lets the nodes take turns in this order. From the first call on, they serve requests only in this method."""
         nodes = [self.counted[name] for name in order]
-        for _ in range(MAX_ROUNDS):
+        for number in range(MAX_ROUNDS):
             before = [node.steps for node in nodes]
             for letter in b"p", b"f":
                 for node in nodes:
                     node.command(letter)
-            if [node.steps for node in nodes] == before:
+            # A loop that was still running on its own has missed its turn, so the first round proves nothing.
+            if number > 0 and [node.steps for node in nodes] == before:
                 return
         raise MeasureError(f"the nodes are still busy after {MAX_ROUNDS} turns")
