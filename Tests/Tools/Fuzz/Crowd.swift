@@ -60,16 +60,18 @@ final class Crowd: Sendable {
                         tally.visitors["\(kind.port)", default: 0] += 1
                     }
                 }
-                try read(fuzzer.pick(HonestValue.all.filter(\.isSmall)), at: honest[usual.node])
+                try read(fuzzer.pick(HonestValue.all.filter(\.isSmall)), on: honest[usual.node], at: usual.node)
             }
         }
     }
 
-    private func read(_ value: HonestValue, at connection: FuzzConnection) throws {
-        guard let answer = connection.exchange([FuzzConnection.frame(.get, 1, value.get)])?.first else {
-            throw FuzzError("an honest client lost its connection, or got no answer")
+    private func read(_ value: HonestValue, on connection: FuzzConnection, at node: Int) throws {
+        do {
+            let answer = try connection.call(.get, value.get)
+            if answer.status == .ok && !value.isIn(answer.payload) { throw FuzzError("it returned another value") }
+        } catch {
+            throw FuzzError("an honest client's Get at \(FuzzCluster.nodes[node]) failed: \(error)")
         }
-        if answer.status == .ok && !value.isIn(answer.payload) { throw FuzzError("a Get returned another value") }
     }
 
     /// What the servers still hold a minute after all visitors have left.

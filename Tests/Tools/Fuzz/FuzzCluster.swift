@@ -68,24 +68,29 @@ final class FuzzCluster: Sendable {
     /// Stores the honest client's values, once the shards are served.
     private func fill() throws {
         for _ in 0..<600 {
-            if missing(storing: true) == 0 { return }
+            if missing(storing: true).isEmpty { return }
             Thread.sleep(forTimeInterval: 0.1)
         }
         throw FuzzError("the servers are not ready after a minute; see \(directory.path)")
     }
 
-    /// How many values of the honest client no server has; with `storing`, those that could not be stored.
-    private func missing(storing: Bool) -> Int {
-        var missing = Set(HonestValue.all)
-        for port in ports {
-            guard let connection = try? FuzzConnection(port, token: token) else { continue }
-            for value in missing {
-                let frame = FuzzConnection.frame(storing ? .set : .get, 1, storing ? value.set : value.get)
-                guard let answer = connection.exchange([frame])?.first, answer.status == .ok else { continue }
-                if storing || value.isIn(answer.payload) { missing.remove(value) }
+    /// Returns the values of the honest client that no server returns, or with `storing` stores, with the reasons.
+    private func missing(storing: Bool) -> [HonestValue: [String]] {
+        var missing = Dictionary(uniqueKeysWithValues: HonestValue.all.map { ($0, [String]()) })
+        for (node, port) in zip(Self.nodes, ports) {
+            let connection = Result { try FuzzConnection(port, token: token) }
+            for value in missing.keys {
+                do {
+                    let answer = try connection.get().call(storing ? .set : .get, storing ? value.set : value.get)
+                    if let error = answer.error { throw FuzzError(error.message) }
+                    guard storing || value.isIn(answer.payload) else { throw FuzzError("the value is gone") }
+                    missing[value] = nil
+                } catch {
+                    missing[value]?.append("\(node): \(error)")
+                }
             }
         }
-        return missing.count
+        return missing
     }
 
     /// Sends requests to these methods from two threads, as a client or as another server.
@@ -152,7 +157,9 @@ final class FuzzCluster: Sendable {
         var tally = FuzzTally()
         if !servers.allSatisfy(\.isRunning) { tally.faults.append("a server ended") }
         let lost = missing(storing: false)
-        if lost > 0 { tally.faults.append("\(lost) of \(HonestValue.all.count) values are gone") }
+        if let reasons = lost.values.first?.joined(separator: "; ") {
+            tally.faults.append("\(lost.count) of \(HonestValue.all.count) values cannot be read (\(reasons))")
+        }
         return tally
     }
 

@@ -12,8 +12,8 @@ final class FuzzConnection {
         socket = try FuzzSocket(port, tls: token == nil ? nil : .init())
         socket.write(Preface.bytes)
         guard let token else { return }
-        let answer = exchange([Self.frame(.authenticate, 1, AuthenticateRequest(token: token.text).encoded())])?.first
-        guard answer?.status == .ok else { throw FuzzError("the server at port \(port) refused a right token") }
+        let answer = try call(.authenticate, AuthenticateRequest(token: token.text).encoded())
+        guard answer.status == .ok else { throw FuzzError("the server at port \(port) refused a right token") }
     }
 
     /// Proves to belong to the cluster, so that the server answers what only servers may ask.
@@ -70,6 +70,16 @@ final class FuzzConnection {
         return answers
     }
 
+    /// Sends one request, and returns its answer.
+    /// - Throws: `FuzzError` with the server's reason, if the connection ends or no answer comes.
+    func call(_ method: Method, _ payload: [UInt8]) throws -> AnswerReader.Answer {
+        guard let answers = exchange([Self.frame(method, 1, payload)]) else {
+            throw FuzzError("the server closed the connection: \(reader.goAway?.message ?? "no reason")")
+        }
+        guard let answer = answers.first else { throw FuzzError("no answer came") }
+        return answer
+    }
+
     private func advance() -> [AnswerReader.Answer]? {
         guard socket.flush(), let arrived = socket.receive() else { return nil }
         return reader.read(arrived)
@@ -82,9 +92,12 @@ struct AnswerReader {
         var requestID: UInt32
         var status: StatusCode?
         var payload: [UInt8]
+        var error: RPCError?
     }
 
     private(set) var hello: Hello?
+    /// Why the server is closing the connection.
+    private(set) var goAway: RPCError?
     private var input: [UInt8] = []
 
     mutating func read(_ arrived: [UInt8]) -> [Answer] {
@@ -98,9 +111,13 @@ struct AnswerReader {
             ) {
                 if header.type == FrameType.response.rawValue {
                     let status = StatusCode(rawValue: UInt8(truncatingIfNeeded: header.code))
-                    answers.append(Answer(requestID: header.requestID, status: status, payload: Array(payload)))
+                    let error = status == .ok ? nil : RPCError(header: header, payload: payload)
+                    answers.append(
+                        Answer(requestID: header.requestID, status: status, payload: Array(payload), error: error)
+                    )
                 }
                 if header.type == FrameType.hello.rawValue { hello = try? Hello(decoding: payload) }
+                if header.type == FrameType.goAway.rawValue { goAway = RPCError(header: header, payload: payload) }
                 taken += FrameHeader.byteCount + payload.count
             }
         }
