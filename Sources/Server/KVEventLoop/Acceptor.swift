@@ -71,7 +71,7 @@ struct Acceptor {
     /// Admits a connection. Near the connection limit it is admitted only provisionally ("on trial", see
     /// `ConnectionSlots`). At the limit it displaces the oldest such connection, or is refused.
     private mutating func admit(_ socket: Int32, of listener: Listener, _ sockets: inout ClientSockets) {
-        let count = gauges.connectionCount.load(ordering: .relaxed)
+        let count = sockets.slots.count
         let limit = sockets.slots.limit
         if count < sockets.slots.unreserved {
             return welcome(socket, of: listener, to: pickLoop(), at: sockets.clock.passStart)

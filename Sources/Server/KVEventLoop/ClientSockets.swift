@@ -152,7 +152,7 @@ struct ClientSockets: ~Copyable {
             if connection.pointee.hasNodeMark != true { scheduler.assign(connection, to: nil) }
         } else if let account = changedAccount(of: connection, handler) {
             connection.pointee.accountRevision = handler.accountRevision
-            connection.pointee.isOfNode = handler.isMember(connection: connection.pointee.protocolState.number)
+            slots.update(connection, isOfNode: handler.isMember(connection: connection.pointee.protocolState.number))
             scheduler.assign(connection, to: account)
         }
     }
@@ -334,8 +334,8 @@ struct ClientSockets: ~Copyable {
         }
     }
 
-    /// Closes the newest connection of the caller that has the most. Nodes open connections for each caller, and would
-    /// otherwise use up the reserved slots.
+    /// Closes the newest connection of the caller that has the most. At the limit on open files, the connections of
+    /// other nodes would otherwise use up the reserved slots.
     private mutating func displaceClient() {
         let clients = table.all.filter { !$0.pointee.isOfNode && $0.pointee.trial == .none }
         let byCaller = Dictionary(grouping: clients) { $0.pointee.schedule.callerID }

@@ -5,6 +5,9 @@ internal import Synchronization
 /// Enforces the server's connection limit, in which each connection takes one slot. Some slots are reserved for other
 /// nodes and for operators. A client is anonymous until it has authenticated.
 ///
+/// Other nodes open connections for each of their event loops and callers, which may be more than the limit. So their
+/// connections give up their slots once they have introduced themselves, as far as the limit on open files allows.
+///
 /// A connection in a reserved slot is on trial. It stays if its first request proves that it is another node, or asks
 /// for the status. An authenticated client also stays if anonymous clients hold the ordinary slots. Any other client
 /// loses its slot to the next new connection, and other nodes displace clients before they have taken the whole
@@ -15,21 +18,29 @@ struct ConnectionSlots {
     let unreserved: Int
     /// The connections on trial, oldest first. They all belong to the loop that accepts connections.
     private(set) var trials: [Connection.Pointer] = []
+    /// How many connections of other nodes may be open without a slot.
+    private let spareSockets: Int
     private let gauges: ServerGauges
 
     init(_ configuration: ServerConfiguration, _ gauges: ServerGauges) {
         limit = configuration.connectionLimit
         unreserved = limit - configuration.reservedLimit
+        // This node opens about as many connections as it accepts from other nodes, and those need files too.
+        spareSockets = max(0, (configuration.maxSockets ?? OpenFileLimit.maxConnections) - limit) / 2
         self.gauges = gauges
     }
 
+    /// How many connections of other nodes are open without a slot.
+    var exemptCount: Int { min(gauges.nodeConnectionCount.load(ordering: .relaxed), spareSockets) }
+
+    /// The number of slots in use, in all event loops.
+    var count: Int { gauges.connectionCount.load(ordering: .relaxed) - exemptCount }
+
     /// Whether all unreserved slots are taken.
-    var isCrowded: Bool { gauges.connectionCount.load(ordering: .relaxed) >= unreserved }
+    var isCrowded: Bool { count >= unreserved }
 
     /// Whether fewer than a quarter of the reserved slots are left for connections on trial.
-    var isReserveShort: Bool {
-        limit - (gauges.connectionCount.load(ordering: .relaxed) - trials.count) < (limit - unreserved) / 4
-    }
+    var isReserveShort: Bool { limit - (count - trials.count) < (limit - unreserved) / 4 }
 
     mutating func insert(_ connection: Connection.Pointer) {
         if connection.pointee.trial != .none { trials.append(connection) }
@@ -37,12 +48,18 @@ struct ConnectionSlots {
 
     mutating func remove(_ connection: Connection.Pointer) {
         if connection.pointee.trial != .none { trials.removeAll { $0 == connection } }
+        update(connection, isOfNode: false)
+    }
+
+    /// Records whether a connection is that of another node.
+    func update(_ connection: Connection.Pointer, isOfNode: Bool) {
+        guard exchange(&connection.pointee.isOfNode, with: isOfNode) != isOfNode else { return }
+        gauges.nodeConnectionCount.add(isOfNode ? 1 : -1, ordering: .relaxed)
     }
 
     /// Whether an authenticated client may stay because anonymous clients hold the ordinary slots. The anonymous
     /// clients may still authenticate, so this rule never uses more than half of the reserved slots.
     func hasSlot(for connection: Connection.Pointer) -> Bool {
-        let count = gauges.connectionCount.load(ordering: .relaxed)
         let known = count - gauges.anonymousCount.load(ordering: .relaxed)
         return !connection.pointee.isAnonymous && known <= unreserved
             && count - trials.count < (unreserved + limit) / 2
@@ -60,8 +77,7 @@ struct ConnectionSlots {
 
     /// The error for a client that gets no slot.
     func refusal(now: MonotonicTime) -> RPCError {
-        let count = gauges.connectionCount.load(ordering: .relaxed)
-        return RPCError(
+        RPCError(
             .resourceExhausted,
             "too many connections: \(count) (limit \(limit))",
             reason: .overloaded,

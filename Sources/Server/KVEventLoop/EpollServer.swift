@@ -58,7 +58,7 @@ package final class EpollServer: Sendable {
     package var usage: ConnectionUsage {
         var usage = ConnectionUsage()
         usage.count = connectionCount
-        usage.limit = configuration.connectionLimit
+        usage.limit = configuration.connectionLimit + ConnectionSlots(configuration, gauges).exemptCount
         usage.reserved = configuration.reservedLimit
         usage.bytes = gauges.heldBytes.load(ordering: .relaxed)
         usage.limitBytes = gauges.budgetBytes.load(ordering: .relaxed)

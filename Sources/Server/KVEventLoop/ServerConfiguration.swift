@@ -23,6 +23,8 @@ package struct ServerConfiguration: Sendable {
     package var maxWaitMilliseconds: UInt64 = 100
     /// The connection limit. If nil, it is derived from the limit on open files.
     package var maxConnections: Int?
+    /// How many connections the limit on open files has room for. If nil, the process's limit decides.
+    package var maxSockets: Int?
     /// How many connections are reserved for other nodes and operators. The default is a quarter, but at most 64.
     package var reservedConnections: Int?
 

@@ -16,6 +16,8 @@ final class ServerGauges: Sendable {
     let hasInputEnded = Atomic<Bool>(false)
     let isStopping = Atomic<Bool>(false)
     let connectionCount = Atomic<Int>(0)
+    /// How many connections have proved to be those of other nodes.
+    let nodeConnectionCount = Atomic<Int>(0)
     /// How many connections have not authenticated yet.
     let anonymousCount = Atomic<Int>(0)
     let heldBytes = Atomic<Int>(0)

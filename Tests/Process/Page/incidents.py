@@ -123,7 +123,7 @@ class Incidents:
                 with suppress(AssertionError, OSError):
                     held.enter_context(Wire(self.cluster, "n2"))
             self.browser.wait_for("#nodes .connections .critical")
-            return self.shown(".is-connection_limit .text", f"n2: refused clients at its limit of {MAX_CONNECTIONS}")
+            return self.shown(".is-connection_limit .text", "n2: refused clients at its limit of")
 
     def late_backup(self) -> str:
         self.cluster.launch("backup", self.cluster.folder / "backups", "--follow", "--copy", "false")

@@ -138,6 +138,7 @@ struct ServerCommand: AsyncParsableCommand {
         parsing: .unconditional,
         help: """
             The maximum number of connections. Of these, 25% (at most 64) are reserved for other nodes and operators. \
+            The established connections of other nodes are exempt while the open file limit has room for them. \
             (default: as many as the open file limit allows, up to one per 64KiB of --max-memory)
             """
     )

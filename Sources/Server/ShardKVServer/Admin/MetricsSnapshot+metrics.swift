@@ -166,7 +166,11 @@ extension MetricsSnapshot {
 
     private func addConnections(to text: inout MetricsText) {
         let usage = status.connections ?? ConnectionUsage()
-        text.add("shardkv_connections_limit", "Maximum number of connections (--max-connections).", Double(usage.limit))
+        text.add(
+            "shardkv_connections_limit",
+            "Maximum number of connections: --max-connections, plus the exempt connections of other nodes.",
+            Double(usage.limit)
+        )
         text.add(
             "shardkv_connections_reserved",
             "Connections reserved for other nodes and operators.",

@@ -249,12 +249,9 @@ struct ServerAbuseTests {
         )
     }
 
-    /// Other nodes and operators find a place where clients have taken all, and go on to take what becomes free.
-    @Test func nodesDisplaceClientsBeforeTheyUseUpTheReserve() throws {
-        let server = try TestServer { ($0.threadCount, $0.maxConnections, $0.reservedConnections) = (1, 24, 4) }
-        let clients = try (0..<20).map { _ in try server.client() }
+    private static func connectNodes(count: Int, to server: TestServer) throws -> [TestClient] {
         let introduce = TestClient.frame(FrameHeader(type: .request, code: Method.introduce.rawValue, requestID: 7), [])
-        let nodes = try (0..<10).map { _ in
+        return try (0..<count).map { _ in
             let node = try server.client()
             try node.send(introduce)
             #expect(try node.receive()?.header.requestID == 7)
@@ -262,13 +259,41 @@ struct ServerAbuseTests {
             #expect(try node.receive()?.header.requestID == 8)
             return node
         }
+    }
+
+    @Test func connectionsOfNodesDoNotTakeTheSlotsOfClients() throws {
+        let server = try TestServer { ($0.threadCount, $0.maxConnections, $0.reservedConnections) = (3, 12, 4) }
+        var clients = try (0..<4).map { _ in try server.client() }
+        var nodes = try Self.connectNodes(count: 20, to: server)
+        clients += try (0..<4).map { _ in try server.client() }
+        nodes += try Self.connectNodes(count: 20, to: server)
+        for client in clients + nodes {
+            try client.get("still here", requestID: 8)
+            #expect(try client.receive()?.header.requestID == 8)
+        }
+        #expect(server.server.usage.limit == 12 + nodes.count && server.server.usage.turnedAway == 0)
+        for node in nodes { node.close() }
+        try eventually("the nodes have left") { server.server.connectionCount == 8 }
+        #expect(server.server.usage.limit == 12)
+    }
+
+    @Test func nodesDisplaceClientsAtTheLimitOnOpenFiles() throws {
+        let server = try TestServer {
+            ($0.threadCount, $0.maxConnections, $0.reservedConnections, $0.maxSockets) = (1, 24, 4, 32)
+        }
+        let clients = try (0..<20).map { _ in try server.client() }
+        let nodes = try Self.connectNodes(count: 10, to: server)
         #expect(try clients[19].receive() == nil)
+        // Half of the eight spare files are left for the connections that a node opens itself.
+        #expect(server.server.usage.limit == 28 && server.server.connectionCount <= 28)
         withExtendedLifetime(nodes) {}
     }
 
+    /// Other nodes and operators find a place where clients have taken all, and go on to take what becomes free.
     @Test func someConnectionsAreReserved() throws {
         let server = try TestServer {
             $0.maxConnections = 6
+            $0.maxSockets = 6
             $0.reservedConnections = 2
             $0.trialMilliseconds = 60_000
         }
