@@ -228,9 +228,10 @@ extension SimulatedCluster {
     /// The messages that `network.holds` chose arrive now, in their order; later ones are chosen by `holds`.
     package func release(butHold holds: @escaping (Network.Packet) -> Bool = { _ in false }) {
         network.holds = holds
-        let held = network.held
-        network.held = held.filter { holds($0.packet) }
-        for message in held where !holds(message.packet) { after(1, message.arrive) }
+        // `holds` may be random, so it is asked only once. Otherwise a message could arrive and also stay.
+        for message in exchange(&network.held, with: []) {
+            if holds(message.packet) { network.held.append(message) } else { after(1, message.arrive) }
+        }
     }
 
     /// - Parameter holds: what is sent meanwhile arrives when the link is mended.

@@ -44,6 +44,15 @@ import Testing
         #expect(try replay(trace) == [])
     }
 
+    /// A Set without an id is held by one fault, which ends while another holds packets at random.
+    @Test func aHeldWriteArrivesOnlyOnce() throws {
+        let trace = """
+            seed=2069981649 until=4652 aimedFaults smallestClients transactions messageLoss:1@772
+            messageLoss:4@1997 c3.1:70@2183 bank.2:7@2267 bank.1:5@2577 messageLoss:6@3052
+            """
+        #expect(try replay(trace) == [])
+    }
+
     /// A node drains while a subscriber's command is under way. A busy poll would let no simulated time pass.
     @Test func aSubscriberDoesNotSpinInADrain() {
         #expect(SimulatedHistory(Scenario(seed: 2_859_259_589)).run().findings.isEmpty)
