@@ -44,6 +44,15 @@ import Testing
         #expect(try replay(trace) == [])
     }
 
+    /// The operator gives up both members, and a later view still names them.
+    @Test func aCopyThatWasGivenUpDoesNotCount() throws {
+        let trace = """
+            seed=116008979 until=7000 lastPowerCut recordSizes sizes smallPages workingMemory stop:0@528
+            returnAfterTurnover:0@528 killOfAll:0@1075 killOfAll:5@4031 stop:6@5052 advisedRecover:3@5160
+            """
+        #expect(try replay(trace) == [])
+    }
+
     /// A Set without an id is held by one fault, which ends while another holds packets at random.
     @Test func aHeldWriteArrivesOnlyOnce() throws {
         let trace = """

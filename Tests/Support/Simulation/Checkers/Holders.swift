@@ -31,9 +31,13 @@ struct Holders {
     private var catchingUpVolumes: [SimulatedDisk] = []
     /// The nodes from which a map has taken the shard. A node may act on that map after the next one is in force.
     private var released: Set<String> = []
+    /// The processes whose copies an operator has declared lost. A view may still name them as members.
+    private var givenUp: Set<UInt64> = []
 
     /// An operator has declared the node's copy lost.
-    mutating func giveUp(_ node: String) { holders[node] = nil }
+    mutating func giveUp(_ node: String) {
+        if let holder = holders.removeValue(forKey: node) { givenUp.insert(holder.process) }
+    }
 
     /// - Parameter isOpen: the view's replication log has begun. Until then its member has only what it had before.
     mutating func note(_ view: ShardView, of shard: Int, isOpen: Bool, in cluster: SimulatedCluster) {
@@ -52,7 +56,9 @@ struct Holders {
             let hasLeft = holder.disk == nil && !isListed && cluster.processes[name]?.isEnding == true
             return !isSuperfluous && !hasLeft && cluster.memoryLimits[name] == nil
         }
-        for member in view.members where isOpen {
+        // A member that still runs may acknowledge more writes, so its copy counts again.
+        givenUp = givenUp.filter { cluster.living($0) == nil }
+        for member in view.members where isOpen && !givenUp.contains(member.process) {
             lastMemberships[member.node] = .max
             catchingUp.remove(member.node)
             catchingUpVolumes.removeAll { $0 === cluster.volumes[member.process] }
