@@ -53,6 +53,14 @@ import Testing
         #expect(try replay(trace) == [])
     }
 
+    /// The node that copies has fewer tombstones than its sources.
+    @Test func aCopyIsComparedWithItsSource() throws {
+        let trace = """
+            seed=116005221 until=110 sizes stutteringCopy littleMemory:0@0 idle.2:0@1
+            """
+        #expect(try replay(trace) == [])
+    }
+
     /// A Set without an id is held by one fault, which ends while another holds packets at random.
     @Test func aHeldWriteArrivesOnlyOnce() throws {
         let trace = """

@@ -20,8 +20,7 @@ struct CopyChecker {
         let name = probe.anyNode()
         // The planner has no spare node to which it could move the shards instead.
         guard cluster.isSettled(map), map.shards.allSatisfy({ map.members(of: $0).count == cluster.processes.count }),
-            cluster.processes.count >= 3, let shards = cluster.processes[name]?.node.status(now: .zero).shards,
-            case let records = shards.reduce(0, { $0 + Int($1.keys + $1.tombstones) }), records >= 40
+            cluster.processes.count >= 3, case let records = recordCount(beside: name), records >= 40
         else { return false }
         checkers.verdict.count(.copies)
         let pageBytes = exchange(&cluster.maxCopyPageBytes, with: 1)
@@ -45,6 +44,12 @@ struct CopyChecker {
         checkers.verdict.report(.endlessCopy, text)
         _ = cluster.run(atMost: 200 * lease) { isDone(name, map) }
         return false
+    }
+
+    /// The most records that a source has. The node itself may have removed its tombstones for lack of memory.
+    private func recordCount(beside name: String) -> Int {
+        cluster.processes.filter { $0.key != name }
+            .map { $0.value.node.status(now: .zero).shards.reduce(0) { $0 + Int($1.keys + $1.tombstones) } }.max() ?? 0
     }
 
     private func isDone(_ name: String, _ map: ShardMap) -> Bool {
