@@ -47,6 +47,7 @@ extension SimulatedCluster {
                 return failStart(of: name, "\(error)")
             }
         }
+        process.hasReadDisk = true
         _ = try await enrollment.awaitCluster(process.registryCopy, hasMapFile: policy == nil) {
             log("\(name) waits for a cluster")
         }

@@ -21,6 +21,8 @@ package final class SimulatedProcess {
     private var loadedNode: Node?
     /// The disk's copy of the registry, as the start has read it without the records.
     var remembered = RegistryCopy()
+    /// Whether the start has got that far. Until then, `remembered` is empty whatever the disk has.
+    var hasReadDisk = false
     package let name: String
     /// Tells the lives of a server apart.
     package let number: UInt64

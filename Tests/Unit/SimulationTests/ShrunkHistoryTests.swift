@@ -61,6 +61,16 @@ import Testing
         #expect(try replay(trace) == [])
     }
 
+    /// The faults end while the registry is lost, and the nodes have not read their disks yet.
+    @Test func theOperatorDoesNotStartOverTooEarly() throws {
+        let trace = """
+            seed=116010148 timing=1 until=14947 sizes wrongClockAtBoot:0@55 returnAfterTurnover:0@586
+            lostRegistry:0@4087 wrongClockAtBoot:7@4387 wrongClockAtBoot:8@5017 wrongClockAtBoot:18@11145
+            wrongClockAtBoot:23@14177
+            """
+        #expect(try replay(trace) == [])
+    }
+
     /// A Set without an id is held by one fault, which ends while another holds packets at random.
     @Test func aHeldWriteArrivesOnlyOnce() throws {
         let trace = """

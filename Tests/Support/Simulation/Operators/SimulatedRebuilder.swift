@@ -57,7 +57,9 @@ final class SimulatedRebuilder {
     private func rebuild() {
         let awake = cluster.allProcesses.filter { !$0.isHung }
         let informed = awake.filter(\.registryCopy.knowsCluster)
-        if informed.isEmpty, schedule.isStopped, awake.count == schedule.scenario.nodes.count { return startOver() }
+        if informed.isEmpty, schedule.isStopped, awake.count(where: \.hasReadDisk) == schedule.scenario.nodes.count {
+            return startOver()
+        }
         // If no node that is left can tell that the backup is stale (R12), the operator empties the registry.
         let entries = cluster.registry.foundEntries
         let noticing = informed.filter { $0.hasNode && $0.registryCopy.standing(of: entries) == .stale }
@@ -76,8 +78,9 @@ final class SimulatedRebuilder {
                 _ = try await rebuild.run()
                 nodesWithoutDisk = []
             } catch {
-                let named = schedule.scenario.nodes.filter { error.message.contains("--without \($0)") }
-                let silent = schedule.scenario.nodes.filter { error.message.contains($0) && waitsWithEmptyDisk($0) }
+                let words = error.message.split { !$0.isLetter && !$0.isNumber }.map(String.init)
+                let named = schedule.scenario.nodes.filter { words.contains(["without", $0]) }
+                let silent = schedule.scenario.nodes.filter { words.contains($0) && waitsWithEmptyDisk($0) }
                 let lost =
                     error.message.contains("abandon that disk")
                     ? named : error.message.contains("gets no response") ? silent : []
