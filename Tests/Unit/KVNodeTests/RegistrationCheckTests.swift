@@ -41,6 +41,15 @@ import Testing
 
     @Test func aDiskThatIsNewerThanTheRegistryObjects() {
         #expect(admission.objection(ofDisk: 5) == nil)
-        #expect(admission.objection(ofDisk: 6) != nil)
+        #expect(admission.objection(ofDisk: 6)?.needsRebuild == true)
+    }
+
+    @Test func aDiskThatARebuildDidNotKnowMustJoinAsNew() {
+        let base = RegistryGeneration.base(of: 2)
+        let entries = [RegistryEntry(key: "cluster", value: [], revision: base + 1)]
+        let rebuilt = RegistrationCheck(node: "n4", registry: "etcd://a:1/first", entries: entries)
+        #expect(rebuilt.objection(ofDisk: 0) == nil)
+        #expect(rebuilt.objection(ofDisk: 6)?.isLeftOut == true)
+        #expect(rebuilt.objection(ofDisk: base + 2)?.needsRebuild == true)
     }
 }

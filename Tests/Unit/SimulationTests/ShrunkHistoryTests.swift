@@ -71,6 +71,15 @@ import Testing
         #expect(try replay(trace) == [])
     }
 
+    /// A new node registers, and loses its power before it has saved its copy of the registry.
+    @Test func aNodeThatNoRebuildKnewJoinsAsNew() throws {
+        let trace = """
+            seed=116005733 until=6375 lostRegistry:0@3576 registryOutage:4@3584 killOfAll:0@3811 powerCut:0@4264
+            registryOutage:5@4291 newAddress:1@4701
+            """
+        #expect(try replay(trace) == [])
+    }
+
     /// A Set without an id is held by one fault, which ends while another holds packets at random.
     @Test func aHeldWriteArrivesOnlyOnce() throws {
         let trace = """

@@ -126,7 +126,7 @@ package struct Enrollment: Sendable {
         withDiskOf incarnation: UInt64,
         didRecall: () -> Void
     ) async throws -> Ticket {
-        guard node.registryCopy.knowsCluster else { throw first }
+        guard first.needsRebuild, node.registryCopy.knowsCluster else { throw first }
         node.recallRegistry()
         didRecall()
         node.setRegistryFailure(first.message)

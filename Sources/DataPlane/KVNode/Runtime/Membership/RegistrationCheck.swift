@@ -54,7 +54,10 @@ package struct RegistrationCheck: Sendable {
     /// Returns an objection if the node's disk was written under a newer registration than the registry has.
     package func objection(ofDisk incarnation: UInt64) -> Objection? {
         let registered = entries.first { $0.key == "node/\(node)" }?.revision ?? 0
-        return incarnation > registered ? outdated("the data directory of \(node) is newer") : nil
+        guard incarnation > registered else { return nil }
+        // A new node may have crashed before it saved a copy of the registry, so that no rebuild could learn of it.
+        let isLeftOut = RegistryGeneration.of(entries) > RegistryGeneration.of(incarnation)
+        return isLeftOut ? leftOut : outdated("the data directory of \(node) is newer")
     }
 
     /// Returns an objection if the registry lacks something of the disk's copy, or was rebuilt without that disk.
@@ -62,7 +65,7 @@ package struct RegistrationCheck: Sendable {
         switch copy.standing(of: entries) {
         case .sound: nil
         case .stale: outdated("the data directory of \(node) \(entries.isEmpty ? "has a cluster" : "is newer")")
-        case .rebuiltWithoutNode: Objection(message: Self.leftOut(node), needsRebuild: false, isLeftOut: true)
+        case .rebuiltWithoutNode: leftOut
         }
     }
 
@@ -71,6 +74,8 @@ package struct RegistrationCheck: Sendable {
         "the registry was rebuilt without \(node), so it can only join as a new node: start it without its records. "
             + "If it has a data directory, \(LogError.howToBeginAnew)"
     }
+
+    private var leftOut: Objection { Objection(message: Self.leftOut(node), needsRebuild: false, isLeftOut: true) }
 
     private func outdated(_ evidence: String) -> Objection {
         let advice = "if this is the right --registry, \(RegistryError.howToRepair)"
