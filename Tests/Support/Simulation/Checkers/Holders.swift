@@ -35,8 +35,10 @@ struct Holders {
     private var givenUp: Set<UInt64> = []
 
     /// An operator has declared the node's copy lost.
-    mutating func giveUp(_ node: String) {
-        if let holder = holders.removeValue(forKey: node) { givenUp.insert(holder.process) }
+    /// - Parameter isByName: the operator has chosen this copy. Otherwise a rebuild has, and the copy counts again if
+    ///   the next view names it.
+    mutating func giveUp(_ node: String, isByName: Bool) {
+        if let holder = holders.removeValue(forKey: node), isByName { givenUp.insert(holder.process) }
     }
 
     /// - Parameter isOpen: the view's replication log has begun. Until then its member has only what it had before.

@@ -139,9 +139,9 @@ final class ShardChecker {
     }
 
     /// An operator has accepted a loss, and has declared the copies of these nodes lost.
-    func giveUp(_ nodes: [String]) {
+    func giveUp(_ nodes: [String], isByName: Bool = false) {
         isGivenUp = true
-        for node in nodes { holders.giveUp(node) }
+        for node in nodes { holders.giveUp(node, isByName: isByName) }
     }
 
     /// Whether the shard must resume by itself once the nodes with intact disks run.

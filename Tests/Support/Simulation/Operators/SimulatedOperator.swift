@@ -161,7 +161,8 @@ final class SimulatedOperator {
         cluster.log("recover shard \(request.shard): \(response.text)")
         lastOwnRepair = cluster.now
         if schedule.isStopped { checkers[request.shard].noteWaitForOperator() }
-        checkers[request.shard].giveUp(request.withoutDisks ? Array(cluster.unmounted.keys) : [request.node])
+        let lost = request.withoutDisks ? Array(cluster.unmounted.keys) : [request.node]
+        checkers[request.shard].giveUp(lost, isByName: !request.withoutDisks)
     }
 }
 
