@@ -44,6 +44,18 @@ import Testing
         #expect(admission.objection(ofDisk: 6)?.needsRebuild == true)
     }
 
+    @Test(arguments: ["ours", "theirs"]) func onlyItsOwnClusterCanLeaveADiskOut(cluster: String) throws {
+        var copy = RegistryCopy()
+        copy.generation = 0
+        for entry in admission.entries { _ = copy.take(entry) }
+        let identity = ClusterIdentity(name: cluster, shardCount: 1, secret: "")
+        let entry = RegistryEntry(key: "cluster", value: identity.json, revision: RegistryGeneration.base(of: 2) + 1)
+        let rebuilt = RegistrationCheck(node: "n1", registry: "here", entries: [entry])
+        let objection = try #require(rebuilt.objection(of: copy))
+        #expect(objection.isLeftOut == (cluster == "ours"))
+        #expect(objection.message.contains("check --registry") == (cluster == "theirs"))
+    }
+
     @Test func aDiskThatARebuildDidNotKnowMustJoinAsNew() {
         let base = RegistryGeneration.base(of: 2)
         let entries = [RegistryEntry(key: "cluster", value: [], revision: base + 1)]

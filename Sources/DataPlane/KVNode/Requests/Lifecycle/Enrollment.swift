@@ -136,6 +136,7 @@ package struct Enrollment: Sendable {
             do {
                 let ticket = try await seekAdmission(node.registryCopy)
                 guard let objection = ticket.objection(withDiskOf: incarnation) else { return ticket }
+                guard objection.needsRebuild else { throw objection }
                 node.setRegistryFailure(objection.message)
             } catch let error as RegistryError { node.setRegistryFailure(error.message) }
         }

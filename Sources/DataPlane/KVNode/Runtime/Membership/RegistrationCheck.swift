@@ -35,8 +35,8 @@ package struct RegistrationCheck: Sendable {
 
     /// Checks a running server's HELLO. Returns why this process must not start, or nil if it may.
     package func objection(of hello: Hello) -> Objection? {
-        let cluster = entries.first { $0.key == "cluster" }.flatMap { try? ClusterIdentity(json: $0.value) }
-        guard hello.cluster == cluster?.name else {
+        let cluster = Self.clusterName(in: entries)
+        guard hello.cluster == cluster else {
             let isLost = cluster == nil && hello.registry == Self.hash(ofRegistry: registry)
             return isLost
                 ? outdated("\(hello.node) runs in cluster \(hello.cluster), which the registry does not have") : nil
@@ -65,14 +65,28 @@ package struct RegistrationCheck: Sendable {
         switch copy.standing(of: entries) {
         case .sound: nil
         case .stale: outdated("the data directory of \(node) \(entries.isEmpty ? "has a cluster" : "is newer")")
-        case .rebuiltWithoutNode: leftOut
+        case .rebuiltWithoutNode: objection(toClusterOf: copy) ?? leftOut
         }
+    }
+
+    /// A later generation of another cluster's registry does not mean that the disk is outdated.
+    private func objection(toClusterOf copy: RegistryCopy) -> Objection? {
+        guard let own = Self.clusterName(in: copy.entries), let other = Self.clusterName(in: entries), own != other
+        else { return nil }
+        let message =
+            "the data belongs to cluster \(own), but the registry \(registry) holds cluster \(other): "
+            + "check --registry and --data-dir"
+        return Objection(message: message, needsRebuild: false)
     }
 
     /// The message for a node that took no part in a rebuild of the registry.
     package static func leftOut(_ node: String) -> String {
         "the registry was rebuilt without \(node), so it can only join as a new node: start it without its records. "
             + "If it has a data directory, \(LogError.howToBeginAnew)"
+    }
+
+    private static func clusterName(in entries: [RegistryEntry]) -> String? {
+        entries.first { $0.key == "cluster" }.flatMap { try? ClusterIdentity(json: $0.value) }?.name
     }
 
     private var leftOut: Objection { Objection(message: Self.leftOut(node), needsRebuild: false, isLeftOut: true) }
