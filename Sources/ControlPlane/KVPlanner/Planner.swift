@@ -133,9 +133,14 @@ package struct Planner: Sendable {
         if map == nil, present.count < wanted {
             return Plan(reasons: [.firstMapWaits(present: present.count, wanted: wanted)])
         }
-        var round = Round(self, names: Set(present).union(map?.nodes.keys.map(\.self) ?? []))
+        // A planner with outdated views may have taken a member out of the map. That node returns to it.
+        let members = Set(views.lazy.flatMap { $0?.members ?? [] }.map(\.node)).filter { registrations[$0] != nil }
+        var round = Round(self, names: members.union(present).union(map?.nodes.keys.map(\.self) ?? []))
         if isPaused && map != nil { round.reasons.append(.paused) } else { round.decide() }
-        let idle = policy.removed.filter { conditions[$0]?.canJoin == true && map?.nodes[$0] == nil }
+        let idle = policy.removed.filter { name in
+            conditions[name]?.canJoin == true && map?.nodes[name] == nil
+                && views.allSatisfy { $0?.replica(name) == nil }
+        }
         if !idle.isEmpty { round.reasons.append(.removedRuns(nodes: idle.sorted(by: NaturalOrder.precedes))) }
         return try round.plan()
     }

@@ -3,7 +3,7 @@ package import KVShardMap
 
 /// The planner's progress in moving all shards off some removed nodes, and the obstacles to finishing.
 package struct Removal: Sendable {
-    /// The number of replicas that the removed nodes still hold, or that the shard map still assigns to them.
+    /// The number of replicas that the removed nodes still hold or copy, or that the shard map assigns to them.
     package private(set) var replicaCount = 0
     /// The reasons why the removal cannot finish without an operator, each with its remedy.
     package private(set) var obstacles: [String] = []
@@ -15,6 +15,10 @@ package struct Removal: Sendable {
     package init(of names: [String], _ planner: Planner) throws(ShardMapError) {
         guard let map = planner.map else { return }
         func canHold(_ name: String) -> Bool { planner.conditions[name]?.canJoin == true }
+        func isLive(_ member: ShardView.Replica) -> Bool {
+            let hasRestarted = planner.registrations[member.node]?.incarnation ?? 0 > member.incarnation
+            return planner.conditions[member.node]?.answers == true && !hasRestarted
+        }
         var listed = Set<Int>()
         var blockers = Set<String>()
         var isMember = false
@@ -22,7 +26,9 @@ package struct Removal: Sendable {
             let owners = map.members(of: shard)
             let view = planner.views[shard - 1]
             let members = view?.members.map(\.node) ?? []
-            replicaCount += names.count { owners.contains($0) || members.contains($0) }
+            // A former replica counts while the shard needs a recovery, which may choose that copy (R15).
+            let former = view?.members.contains(where: isLive) == true ? [] : (view?.former ?? []).map(\.replica.node)
+            replicaCount += names.count { owners.contains($0) || view?.replica($0) != nil || former.contains($0) }
             if owners.contains(where: names.contains) { listed.insert(shard) }
             let live = members.filter { planner.conditions[$0]?.answers == true }
             let holders = (view?.replicas ?? []).map(\.node) + (view?.former ?? []).map(\.replica.node)

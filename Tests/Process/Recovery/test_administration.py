@@ -150,3 +150,22 @@ def test_a_change_of_the_nodes_notices_another_one() -> None:
         cluster.run("node", "remove", "n3", "--wait", 0)
         cluster.start("n4")
         assert kept.finish(60) == 0
+
+
+def test_a_node_that_the_map_lacks_may_not_stop_while_it_holds_a_shard() -> None:
+    with Cluster(3, shard_map=[["n1"], ["n3"]], etcd_members=0, disks=False, secure=False) as cluster:
+
+        def may_stop() -> bool:
+            return bool(json.loads(cluster.run("node", "remove", "n3", "--wait", 0, "--json"))["may_stop"])
+
+        cluster.stop("n2")
+        shard_map = json.loads(cluster.run("shardmap", "get"))
+        del shard_map["nodes"]["n3"]
+        shard_map["shards"]["2"] = ["n2"]
+        path = cluster.folder / "without-n3.json"
+        path.write_text(json.dumps(shard_map))
+        cluster.run("shardmap", "publish", path, "--wait", 0, "--yes")
+        assert not may_stop()
+
+        cluster.start("n2")
+        eventually("n3 may stop", may_stop)

@@ -215,6 +215,36 @@ import Testing
         #expect(try Removal(of: ["n1"], single.planner).lastCopies == single.map.shards(of: "n1"))
     }
 
+    /// Returns a cluster whose shard map has lost the removed n1, as a planner with outdated views would publish it.
+    private func clusterWithUnmappedMember() throws -> PlannerModel {
+        var cluster = try PlannerModel(nodes: 5)
+        let views = cluster.planner.views
+        cluster.planner.policy.removed = ["n1"]
+        try cluster.settle()
+        try #require(cluster.map.nodes["n1"] == nil)
+        cluster.planner.views = views
+        return cluster
+    }
+
+    @Test func aMemberThatTheMapLacksReturnsToIt() throws {
+        var cluster = try clusterWithUnmappedMember()
+        #expect(try Removal(of: ["n1"], cluster.planner).replicaCount > 0)
+        try cluster.step()
+        #expect(cluster.map.nodes["n1"] != nil && cluster.map.shards(of: "n1").isEmpty)
+        #expect(!cluster.reasons.contains(.removedRuns(nodes: ["n1"])))
+    }
+
+    @Test func aRemovalWaitsForARecoveryThatMayNeedTheFormerReplica() throws {
+        var cluster = try PlannerModel(nodes: 2, shards: 1, replicas: 1)
+        let (old, replica) = (cluster.map.members(of: 1)[0], try #require(cluster.planner.views[0]?.members.first))
+        cluster.planner.policy.removed = [old]
+        try cluster.settle()
+        cluster.planner.views[0]?.former = [ShardView.Former(replica: replica, leftIn: 1, wallMilliseconds: 0)]
+        #expect(try Removal(of: [old], cluster.planner).replicaCount == 0)
+        cluster.planner.registrations[cluster.map.members(of: 1)[0]]?.incarnation += 10
+        #expect(try Removal(of: [old], cluster.planner).replicaCount == 1)
+    }
+
     @Test func aNodeCopiesSixteenReplicasAtMostAndTheNextMapWaits() throws {
         var cluster = try PlannerModel(nodes: 3)
         cluster.start()

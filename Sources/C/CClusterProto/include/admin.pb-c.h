@@ -1147,7 +1147,7 @@ struct  Kv__ReplicaMove
 
 
 /*
- * How far the planner is in emptying some nodes. They can be stopped once the map lacks them and last_copies is empty.
+ * The progress of a removal. The nodes can stop once the map lacks them, replicas_left is 0 and last_copies is empty.
  */
 struct  Kv__RemovalReport
 {

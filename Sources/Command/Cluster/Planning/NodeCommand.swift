@@ -178,7 +178,12 @@ struct NodeCommand: ParsableCommand {
         let (isDone, text): (Bool, String)
         if let change = try await options.mapChange(request, admin) {
             guard let result = try await options.apply(change, admin, isJSON: json.isOn) else { return }
-            isDone = names.allSatisfy { result.map.nodes[$0] == nil }
+            // A node that an earlier map has dropped may still hold replicas. A wait outlasts those.
+            var mayHoldReplicas = options.wait == .zero && names.contains { change.current.nodes[$0] == nil }
+            if mayHoldReplicas, let removal = try? await admin.plan(without: names).removal {
+                mayHoldReplicas = removal.replicasLeft > 0 || !removal.lastCopies.isEmpty
+            }
+            isDone = !mayHoldReplicas && names.allSatisfy { result.map.nodes[$0] == nil }
             text = result.text + (isDone ? "" : "to finish: shardkv node remove \(names.joined(separator: " "))\n")
         } else {
             let removal = NodeRemoval(request, wait: options.wait, admin)

@@ -98,9 +98,10 @@ package struct NodeRemoval {
             guard removal.obstacles.isEmpty else {
                 throw AdminFailure("the removal is in effect, but \(removal.obstacles.joined(separator: "; "))")
             }
-            if removal.lastCopies.isEmpty, !names.contains(where: plan.nodes.contains) { return }
-            let progress = CopyProgress(epoch: plan.mapEpoch, served: plan.servingReplicas, bytes: plan.copiedBytes)
             let left = removal.replicasLeft
+            // A planner with outdated views may take a node out of the map while that node is still a member.
+            if left == 0, removal.lastCopies.isEmpty, !names.contains(where: plan.nodes.contains) { return }
+            let progress = CopyProgress(epoch: plan.mapEpoch, served: plan.servingReplicas, bytes: plan.copiedBytes)
             let isOver = timeout.isOver(progress: progress, now: admin.clock.now)
             // Show the planner's notes only if progress stalls. Until then they describe transient states.
             let notes = stall.isOver(progress: progress, now: admin.clock.now) || isOver ? plan.notes : []

@@ -2297,7 +2297,7 @@ package struct ReplicaMove: GeneratedMessage, Hashable {
     }
 }
 
-/// How far the planner is in emptying some nodes. They can be stopped once the map lacks them and last_copies is empty.
+/// The progress of a removal. The nodes can stop once the map lacks them, replicas_left is 0 and last_copies is empty.
 package struct RemovalReport: GeneratedMessage, Hashable {
     /// The policy lists all of these nodes as removed.
     package var isInForce: Bool
