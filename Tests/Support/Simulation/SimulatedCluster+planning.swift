@@ -4,6 +4,7 @@ package import KVMetadata
 import KVPlanner
 internal import KVRegistry
 internal import KVShardMap
+internal import KVWire
 
 /// What an operator sees of a planned cluster, and does to it.
 extension SimulatedCluster {
@@ -16,7 +17,8 @@ extension SimulatedCluster {
         administerAtOnce { _, registry in try await StoredPolicy(registry).replace { _ in policy } }
     }
 
-    /// Time passes until the nodes serve one map for a while, with nothing left to do.
+    /// Time passes until the nodes serve one map for a while, with nothing left to do. If the planner is at rest
+    /// because a replica fits nowhere, the operator follows its advice, and adds memory.
     /// - Returns: what is wrong with the last map.
     package func bringPlannerToRest() -> [String] {
         var faults = ["there is no map"]
@@ -28,7 +30,31 @@ extension SimulatedCluster {
             revision = registry.table.revision
             if let map, let policy { faults = placementFaults(map, policy) }
         }
-        return quietLeases < 3 ? faults + ["the planner does not come to rest"] : faults
+        if quietLeases < 3 { return faults + ["the planner does not come to rest"] }
+        guard !faults.isEmpty, lacksRoomForReplicas else { return faults }
+        log("the nodes get more memory")
+        liftMemoryLimits()
+        return bringPlannerToRest()
+    }
+
+    /// Whether all replicas of the map serve and some shards have too few, but the documented limit of 80 % keeps each
+    /// of those shards off all other nodes (docs/reference/shard-map.md).
+    private var lacksRoomForReplicas: Bool {
+        guard let map, let policy, isSettled(map) else { return false }
+        let statuses = Set(processes.keys).subtracting(policy.removed).compactMap(status)
+        let incomplete = map.shards.filter { map.members(of: $0).count < policy.replicas }
+        return !incomplete.isEmpty
+            && incomplete.allSatisfy { shard in
+                let sizes = statuses.flatMap(\.shards).filter { $0.shard == shard }.map {
+                    Planner.Memory.bytes(keys: Int($0.keys + $0.tombstones), bytes: Int($0.bytes))
+                }
+                func lacksRoom(_ node: GetStatusResponse) -> Bool {
+                    let bytes = node.memoryBytes + UInt64(sizes.max() ?? 0)
+                    return node.memoryLimitBytes > 0 && bytes > node.memoryLimitBytes / 100 * 80
+                }
+                let others = statuses.filter { !map.members(of: shard).contains($0.node) }
+                return !others.isEmpty && others.allSatisfy(lacksRoom)
+            }
     }
 
     private func placementFaults(_ map: ShardMap, _ policy: ClusterPolicy) -> [String] {

@@ -232,6 +232,36 @@ import Testing
         #expect(SimulatedHistory(Scenario(seed: 115_011_187)).run().findings.isEmpty)
     }
 
+    /// A planner resumes after a stall, and takes a removed node out of the map just after it has become a member.
+    @Test func aRemovalWaitsForAMemberThatTheMapLacks() {
+        #expect(SimulatedHistory(Scenario(seed: 116_020_737)).run().findings.isEmpty)
+    }
+
+    /// The only node numbers a view by a clock that is 12 years ahead, and loses power before it has saved the view.
+    @Test func aRebuildNeedNotExceedAViewThatCommittedNothing() throws {
+        let trace = """
+            seed=116014725 until=4487 c1.1:0@20 killOfAll:0@708 clockJump:0@1102 death:1@1164
+            lostRegistry:0@2700
+            """
+        #expect(try replay(trace) == [])
+        #expect(SimulatedHistory(Scenario(seed: 116_014_725)).run().findings.isEmpty)
+    }
+
+    /// A rebuild assumes that a joining replica has become the only member, but its copy is incomplete.
+    @Test func aRebuildCompletesNoCopy() {
+        #expect(SimulatedHistory(Scenario(seed: 116_019_186)).run().findings.isEmpty)
+    }
+
+    /// A shard needs a third replica, which would fill its node beyond 80 %.
+    @Test func aMissingReplicaIsPlacedOnceThereIsRoom() {
+        #expect(SimulatedHistory(Scenario(seed: 116_013_749)).run().findings.isEmpty)
+    }
+
+    /// An operator gives up a node needlessly, and the request is carried out just after the faults have ended.
+    @Test func aHastyRecoverIsNoSignOfAWait() {
+        #expect(SimulatedHistory(Scenario(seed: 116_024_450)).run().findings.isEmpty)
+    }
+
     #if ABLATIONS
         /// A Set has succeeded, and a different one with its id follows at another node.
         @Test func aUsedIDIsRefused() throws {

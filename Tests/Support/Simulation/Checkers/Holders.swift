@@ -33,12 +33,19 @@ struct Holders {
     private var released: Set<String> = []
     /// The processes whose copies an operator has declared lost. A view may still name them as members.
     private var givenUp: Set<UInt64> = []
+    /// The ended processes that only a rebuild has made members, by assuming the worst. They gain no write by it.
+    private var presumedMembers: Set<UInt64> = []
 
     /// An operator has declared the node's copy lost.
     /// - Parameter isByName: the operator has chosen this copy. Otherwise a rebuild has, and the copy counts again if
     ///   the next view names it.
     mutating func giveUp(_ node: String, isByName: Bool) {
         if let holder = holders.removeValue(forKey: node), isByName { givenUp.insert(holder.process) }
+    }
+
+    mutating func noteRebuild(_ view: ShardView, after newest: ShardView, in cluster: SimulatedCluster) {
+        let added = Set(view.members.map(\.process)).subtracting(newest.members.map(\.process))
+        presumedMembers.formUnion(added.filter { cluster.living($0) == nil })
     }
 
     /// - Parameter isOpen: the view's replication log has begun. Until then its member has only what it had before.
@@ -61,10 +68,11 @@ struct Holders {
         // A member that still runs may acknowledge more writes, so its copy counts again.
         givenUp = givenUp.filter { cluster.living($0) == nil }
         for member in view.members where isOpen && !givenUp.contains(member.process) {
+            holders[member.node] = Holder(process: member.process, disk: cluster.volumes[member.process])
+            if presumedMembers.contains(member.process) { continue }
             lastMemberships[member.node] = .max
             catchingUp.remove(member.node)
             catchingUpVolumes.removeAll { $0 === cluster.volumes[member.process] }
-            holders[member.node] = Holder(process: member.process, disk: cluster.volumes[member.process])
         }
     }
 

@@ -144,6 +144,16 @@ struct LogTree {
         add(Entry(previous: previous ?? .none, logStart: logStart, state: state, removals: removals), as: version)
     }
 
+    /// Removes the entries of later views, and returns their versions.
+    mutating func removeEntries(afterView number: UInt64) -> [Version] {
+        let removed = entries.keys.filter { $0.view > number }
+        for version in removed { entries[version] = nil }
+        tip = entries.keys.max() ?? .none
+        // Forgetting a key's earlier removals too excuses no loss.
+        for key in keys.indices where removals[key].view > number { removals[key] = .none }
+        return removed
+    }
+
     private mutating func add(_ entry: Entry, as version: Version) {
         entries[version] = entry
         tip = max(tip, version)

@@ -65,6 +65,8 @@ final class ShardChecker {
     private var recoveries: [Recovery] = []
     /// The rebuilds of the registry before which a snapshot had replaced the only disk with the newest views.
     private var rebuildRollbacks: [Rollback] = []
+    /// The entries of the views that a rebuild did not know. No caller may be told of them.
+    private var forgottenVersions: Set<Version> = []
     /// An operator has run `recover` for this shard.
     private var isGivenUp = false
     /// The last entry that each process has appended.
@@ -131,10 +133,29 @@ final class ShardChecker {
 
     /// A rebuild of the registry is about to write this view.
     func noteRebuild(_ view: ShardView) {
-        if let old = newestView, let name = view.primary?.node,
-            let rollback = Rollback(after: old, by: name, holderChecker, cluster, ledger)
+        guard let old = newestView else { return }
+        if let name = view.primary?.node, let rollback = Rollback(after: old, by: name, holderChecker, cluster, ledger)
         {
             rebuildRollbacks.append(rollback)
+        }
+        holders.noteRebuild(view, after: old, in: cluster)
+        forgetViews(after: view.number)
+    }
+
+    /// A clock that was far ahead may have numbered views of which no process and no disk is left. A rebuild cannot
+    /// exceed those numbers. It need not either, if the views have neither acknowledged nor lost a write.
+    private func forgetViews(after number: UInt64) {
+        let later = recoveries.filter { $0.logStart > number }
+        guard tree.tip.view > number, newestAcknowledged.view <= number, !ledger.wrongClocks.isEmpty,
+            lastEntries.allSatisfy({ $0.value.view <= number || cluster.living($0.key) == nil }),
+            cluster.disks.values.allSatisfy({ holderChecker.position(of: $0).view <= number }),
+            later.allSatisfy({ keepsAcknowledgedWrites(of: $0.oldTip, in: $0.root) })
+        else { return }
+        forgottenVersions.formUnion(tree.removeEntries(afterView: number))
+        recoveries.removeLast(later.count)
+        openStream = tree.entries[tree.tip]?.logStart ?? 0
+        for (version, write) in acknowledgements where write.logStart > number {
+            acknowledgements[version]?.logStart = openStream
         }
     }
 
@@ -327,9 +348,13 @@ final class ShardChecker {
     /// Whether a later recovery has brought back all acknowledged writes that this one had lost. That is right only if
     /// no caller has seen the loss.
     private func isUndone(_ recovery: Recovery, by noOp: Version) -> Bool {
-        let before = tree.branch(to: recovery.oldTip)
-        let now = tree.branch(to: noOp)
-        guard let undone = recovery.noOp, !tree.contains(undone, in: now) else { return false }
+        guard let undone = recovery.noOp, !tree.contains(undone, in: tree.branch(to: noOp)) else { return false }
+        return keepsAcknowledgedWrites(of: recovery.oldTip, in: noOp)
+    }
+
+    /// Whether each acknowledged write in the branch of `old` is also in that of `new`.
+    private func keepsAcknowledgedWrites(of old: Version, in new: Version) -> Bool {
+        let (before, now) = (tree.branch(to: old), tree.branch(to: new))
         return acknowledgements.keys.allSatisfy { !tree.contains($0, in: before) || tree.contains($0, in: now) }
     }
 
@@ -372,12 +397,14 @@ final class ShardChecker {
 
     /// The records of the Redis port's feeds are not always those of their versions' entries.
     func noteRead(of key: [UInt8], at version: Version) {
-        if tree.index(of: key, writtenBy: version) != nil { noteAnswer(with: version, isRead: true) }
+        guard tree.index(of: key, writtenBy: version) != nil || forgottenVersions.contains(version) else { return }
+        noteAnswer(with: version, isRead: true)
     }
 
     func noteAbsence(of key: [UInt8]) { holderChecker.noteAbsence(after: tree.lastRemoval(of: key)) }
 
     func noteAnswer(with version: Version, isRead: Bool = false) {
+        if forgottenVersions.contains(version) { fail(.lostWrite, "shows \(version.place), which a rebuild has lost") }
         guard let entry = tree.entries[version], let key = entry.keys.first else { return }
         holderChecker.noteAnswer(with: version)
         checkHolders()

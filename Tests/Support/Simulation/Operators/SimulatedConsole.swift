@@ -13,7 +13,7 @@ final class SimulatedConsole {
     private let schedule: FaultSchedule
     private var commands: [SimulatedTask] = []
     /// Is told when a node has carried out a request to give up a node or disks, even if its answer is lost.
-    var onRecovery: ((RecoverRequest, RecoverResponse) -> Void)?
+    var onRecovery: ((RecoverRequest, RecoverResponse, _ beganAfterFaults: Bool) -> Void)?
 
     init(_ schedule: FaultSchedule) { self.schedule = schedule }
 
@@ -31,9 +31,12 @@ final class SimulatedConsole {
         let cluster = schedule.cluster
         let hasRegistry = mayUseRegistry && schedule.random.chance(0.4)
         cluster.log("$ \(title)\(hasRegistry ? " --registry" : "")")
+        let beganAfterFaults = schedule.isStopped
         let command = SimulatedTask(on: Self.machine, in: cluster) { [self] task in
             if task.isCancelled { return }
-            let nodes = ConsoleConnections(task, chosenNode: node, onRecovery: onRecovery)
+            let nodes = ConsoleConnections(task, chosenNode: node) { [onRecovery] in
+                onRecovery?($0, $1, beganAfterFaults)
+            }
             let service = hasRegistry ? AdminService(RegistryConnection(task), clock: task) : nil
             do {
                 try await body(Admin(nodes: nodes, service: service) { cluster.log("\(title): \($0)") }, nodes)

@@ -34,7 +34,7 @@ final class SimulatedOperator {
         placement = SimulatedPlacement(schedule, console, checkers.verdict)
         rebuilder = SimulatedRebuilder(schedule, console)
         backups = SimulatedBackups(schedule, console, checkers)
-        console.onRecovery = { [weak self] in self?.noteRecovery($0, $1) }
+        console.onRecovery = { [weak self] in self?.noteRecovery($0, $1, beganAfterFaults: $2) }
     }
 
     func heal() {
@@ -157,10 +157,10 @@ final class SimulatedOperator {
     }
 
     /// Giving up disks declares the volumes lost that are not mounted.
-    private func noteRecovery(_ request: RecoverRequest, _ response: RecoverResponse) {
+    private func noteRecovery(_ request: RecoverRequest, _ response: RecoverResponse, beganAfterFaults: Bool) {
         cluster.log("recover shard \(request.shard): \(response.text)")
         lastOwnRepair = cluster.now
-        if schedule.isStopped { checkers[request.shard].noteWaitForOperator() }
+        if beganAfterFaults { checkers[request.shard].noteWaitForOperator() }
         let lost = request.withoutDisks ? Array(cluster.unmounted.keys) : [request.node]
         checkers[request.shard].giveUp(lost, isByName: !request.withoutDisks)
     }
