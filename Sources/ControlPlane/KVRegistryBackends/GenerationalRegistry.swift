@@ -147,6 +147,16 @@ package final class GenerationalRegistry: Registry {
         }
     }
 
+    /// Forgets what has been read, so that the next read accepts a store that has lost writes. Rejected generations
+    /// remain rejected. Only a process that has not registered may call this, and it must seek admission again.
+    package func reopen() throws(RegistryError) {
+        let reopened = try reopenStore()
+        state.withLock { state in
+            state.use(reopened)
+            state.generation = Generation(number: 0)
+        }
+    }
+
     /// Reads what the store has now, however stale that is.
     package func inspect() async throws(RegistryError) -> [RegistryEntry] {
         try Self.entriesInForce(in: await reopenStore().read(), of: location)

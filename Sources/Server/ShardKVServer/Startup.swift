@@ -26,7 +26,19 @@ import NIOPosix
 /// copy of the registry, and waits with open ports until an operator has rebuilt it. `Enrollment` makes these
 /// decisions, and this type adds the files, the ports and the options.
 struct Startup {
+    /// What a start learns from the registry before it recovers the data directory.
+    private struct Admission {
+        let record: ClusterRecord
+        let identity: ClusterIdentity
+        let settings: SettingsReloader
+        let ticket: Enrollment.Ticket
+        /// Why the server's map file was refused, or an empty string.
+        let mapError: String
+        let addresses: (advertised: NodeAddress, listen: NodeAddress)
+    }
+
     private static let defaultPort = 9000
+    private static let retryDelay = Duration.milliseconds(100)
     private static let singleNodePolicy = ClusterPolicy(nodeCount: 1, shardCount: 16, replicas: 1)
     private static let wildcards = ["0.0.0.0", "::"]
 
@@ -52,25 +64,15 @@ struct Startup {
         }
         defer { membership.registry.waitWhileUnavailable(nil) }
 
-        if configuration.isSingleNode {
-            try await StoredPolicy(registry).replace { $0.policy ?? Self.singleNodePolicy }
-        }
         let remembered =
             try configuration.dataDirectory.map { try DataDirectory.registryCopy(in: $0, of: configuration.node) }
             ?? RegistryCopy()
-        let record = try await awaitCluster(remembered)
-        try await membership.requireSupportedPeers(in: record, tls: peerTLS)
-        try mapReloader.requireMap(in: record)
-        let settings = try SettingsReloader(configuration, in: record, of: registry, logger)
-        var ticket = try await enrollment.seekAdmission(remembered)
-        let identity = try await identity(of: record)
-        if let objection = configuration.redis?.objection(to: identity.routing) { throw StartFailure(objection) }
-        let mapError = ticket.needsRebuild ? "" : try await publishMap(identity, record)
-        let addresses = try addresses(in: ticket.needsRebuild ? record : await ClusterRecord(reading: registry))
+        let admission = try await retryingAfterRollback(remembered) { _ in try await seekAdmission(remembered) }
+        let (identity, settings, addresses) = (admission.identity, admission.settings, admission.addresses)
 
         let environment = makeEnvironment(identity)
         let (node, data) = try makeNode(identity, settings.atStart, environment)
-        node.setMapError(mapError)
+        node.setMapError(admission.mapError)
         let scripts = configureRedis(of: node)
         let server = makeServer(at: addresses.listen, node, environment.dialer)
         server.setServing(false)
@@ -79,16 +81,19 @@ struct Startup {
         // The ports are open from here on, and the rest of the start may wait for long.
         let watchdog = Watchdog()
         watchdog.start(passes: server.passCounter, mayExit: data != nil, logger)
-        if let data, let objection = ticket.objection(withDiskOf: data.found.incarnation) {
-            ticket = try await awaitRebuild(because: objection, node, data, environment)
-            node.setMapError(try await publishMap(identity, record))
+        try await retryingAfterRollback(remembered) { rollback in
+            var ticket = admission.ticket
+            if let data, let objection = rollback ?? ticket.objection(withDiskOf: data.found.incarnation) {
+                ticket = try await awaitRebuild(because: objection, node, data, environment)
+                node.setMapError(try await publishMap(identity, admission.record))
+            }
+            if let problem = node.checkDiskAge(against: ticket.entries) {
+                logger.error("\(problem.summary): \(problem.remedy)")
+            }
+            try await settings.join()
+            if let secret = configuration.fileSecret { try await membership.recordFingerprint(of: secret) }
+            try await register(node, at: addresses.advertised, redis: redisAddresses, data)
         }
-        if let problem = node.checkDiskAge(against: ticket.entries) {
-            logger.error("\(problem.summary): \(problem.remedy)")
-        }
-        try await settings.join()
-        if let secret = configuration.fileSecret { try await membership.recordFingerprint(of: secret) }
-        try await register(node, at: addresses.advertised, redis: redisAddresses, data)
         return NodeServer(
             configuration,
             logger,
@@ -116,6 +121,47 @@ struct Startup {
 
     private var enrollment: Enrollment {
         membership.enrollment(map: mapReloader.initialMap, tls: peerTLS, ablations: configuration.ablations)
+    }
+
+    /// Repeats a part of the start if the registry loses writes meanwhile. The next attempt judges the registry by the
+    /// data directory and the running nodes, as a new process would.
+    /// - Parameter attempt: receives the loss that ended the previous attempt, if there was one.
+    /// - Throws: also that loss, if the node has no copy of the registry with which it could take part in a rebuild.
+    private func retryingAfterRollback<Result>(
+        _ remembered: RegistryCopy,
+        _ attempt: (RegistrationCheck.Objection?) async throws -> Result
+    ) async throws -> Result {
+        var rollback: RegistrationCheck.Objection?
+        while true {
+            do { return try await attempt(rollback) } catch let error as RegistryError {
+                guard error.reason == .wentBack, remembered.knowsCluster else { throw error }
+                logger.warning("the start checks the registry again: \(error.message)")
+                rollback = RegistrationCheck.Objection(rollback: error)
+                try membership.registry.reopen()
+                try await Task.sleep(for: Self.retryDelay)
+            }
+        }
+    }
+
+    private func seekAdmission(_ remembered: RegistryCopy) async throws -> Admission {
+        if configuration.isSingleNode {
+            try await StoredPolicy(registry).replace { $0.policy ?? Self.singleNodePolicy }
+        }
+        let record = try await awaitCluster(remembered)
+        try await membership.requireSupportedPeers(in: record, tls: peerTLS)
+        try mapReloader.requireMap(in: record)
+        let settings = try SettingsReloader(configuration, in: record, of: registry, logger)
+        let ticket = try await enrollment.seekAdmission(remembered)
+        let identity = try await identity(of: record)
+        if let objection = configuration.redis?.objection(to: identity.routing) { throw StartFailure(objection) }
+        return Admission(
+            record: record,
+            identity: identity,
+            settings: settings,
+            ticket: ticket,
+            mapError: ticket.needsRebuild ? "" : try await publishMap(identity, record),
+            addresses: try addresses(in: ticket.needsRebuild ? record : await ClusterRecord(reading: registry))
+        )
     }
 
     private func awaitCluster(_ remembered: RegistryCopy) async throws -> ClusterRecord {

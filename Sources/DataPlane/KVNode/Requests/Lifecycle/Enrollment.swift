@@ -120,6 +120,7 @@ package struct Enrollment: Sendable {
     /// - Parameters:
     ///   - incarnation: the one that last wrote to the node's disk.
     ///   - didRecall: is called when the node has the other nodes' addresses from its copy.
+    /// - Throws: also if the registry loses writes again. The caller must then reopen it.
     package func awaitRebuild(
         because first: RegistrationCheck.Objection,
         _ node: Node,
@@ -135,10 +136,15 @@ package struct Enrollment: Sendable {
             try await clock.sleep(for: Self.pollInterval)
             do {
                 let ticket = try await seekAdmission(node.registryCopy)
-                guard let objection = ticket.objection(withDiskOf: incarnation) else { return ticket }
+                let objection =
+                    ticket.objection(withDiskOf: incarnation)
+                    ?? ticket.admission.objection(toClusterOf: node.registryCopy)
+                guard let objection else { return ticket }
                 guard objection.needsRebuild else { throw objection }
                 node.setRegistryFailure(objection.message)
-            } catch let error as RegistryError { node.setRegistryFailure(error.message) }
+            } catch let error as RegistryError where error.reason != .wentBack || error == .awaitsRebuild {
+                node.setRegistryFailure(error.message)
+            }
         }
     }
 

@@ -69,8 +69,8 @@ package struct RegistrationCheck: Sendable {
         }
     }
 
-    /// A later generation of another cluster's registry does not mean that the disk is outdated.
-    private func objection(toClusterOf copy: RegistryCopy) -> Objection? {
+    /// Returns an objection if the registry holds another cluster. Its revisions then say nothing about the disk.
+    func objection(toClusterOf copy: RegistryCopy) -> Objection? {
         guard let own = Self.clusterName(in: copy.entries), let other = Self.clusterName(in: entries), own != other
         else { return nil }
         let message =
@@ -104,4 +104,9 @@ package struct RegistrationCheck: Sendable {
         let path = location.trimmingPrefix("etcd://").drop { $0 != "/" }
         return Array(path.utf8).withUnsafeBytes(RoutingHash.fingerprint)
     }
+}
+
+extension RegistrationCheck.Objection {
+    /// The objection of a starting process that has seen the registry lose writes.
+    package init(rollback error: RegistryError) { self.init(message: error.message, needsRebuild: true) }
 }
