@@ -1,5 +1,5 @@
 // Linked into the servers of scripts/test.sh sanitizers, which wraps each function that has a __wrap_ here. Shows our
-// locks to ThreadSanitizer as they are.
+// locks and continuations to ThreadSanitizer as they are.
 #include <sanitizer/tsan_interface.h>
 #include <stdint.h>
 
@@ -53,4 +53,16 @@ int __real___tsan_atomic32_compare_exchange_val(void *word, int expected, int va
 int __wrap___tsan_atomic32_compare_exchange_val(void *word, int expected, int value, int order, int failure_order) {
     IGNORE_ACCESSES;
     return __real___tsan_atomic32_compare_exchange_val(word, expected, value, order, failure_order);
+}
+
+// Swift's library reports that it resumes a continuation as a release of the task, and acquires the task when it runs
+// it again. If the continuation is resumed before the task has suspended, the task just continues, and the library
+// omits that acquire. This wrapper adds it, unless the resumption falls into the few instructions that follow.
+#define ASYNC __attribute__((swiftasynccall))
+
+SWIFT void *swift_task_getCurrent(void);
+ASYNC void __real_swift_continuation_await(void *context);
+ASYNC void __wrap_swift_continuation_await(void *context) {
+    __tsan_acquire(swift_task_getCurrent());
+    return __real_swift_continuation_await(context);
 }
