@@ -8,7 +8,7 @@ load generator share the machine's cores.
 - A *restart* stops a node with SIGTERM. Time and CPU are measured from the next start until `shardkv status` reports
   `ready`.
 - A *pause* suspends one node for 2 seconds under 1,000 Sets per second. Time is measured from the end of the pause
-  until the node is an in-sync replica of all shards again. Copied bytes count keys and values.
+  until the node is an in-sync replica of all shards again. Copied bytes count keys, values and request IDs.
 - For the *copy*, a fourth node joins under 1,000 Gets and 500 Sets per second.
 """
 
