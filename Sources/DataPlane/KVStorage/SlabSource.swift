@@ -46,7 +46,8 @@ struct SlabSource: ~Copyable {
 }
 
 /// The regions of a `SlabSource`, whose mutex also guards the memory behind these pointers.
-private struct SlabRegions: @unchecked Sendable {
+/// Not private, because Swift 6.3.1 then crashes when it compiles this module file by file.
+struct SlabRegions: @unchecked Sendable {
     private let slabBytes: Int
     private var regions: UnsafeMutablePointer<SlabRegion>?
     private var available: UnsafeMutablePointer<SlabRegion>?
