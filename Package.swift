@@ -17,6 +17,10 @@ let commonSettings: [SwiftSetting] = [
 let serverFolders = ["DataPlane/", "Server/", "Redis/"]
 let serverSettings = commonSettings + [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
 
+/// A plain `swift build` compiles neither the tools of the long runs nor the modules that only tests and those tools
+/// use. The scripts get them by setting one of these variables.
+let hasLongRunTools = Context.environment["SHARDKV_TARGETS"] != nil || Context.environment["SHARDKV_TEST_TIER"] != nil
+
 /// Sources/README.md describes the modules. A target may import its transitive dependencies without listing them.
 let package = Package(
     name: "shardkv",
@@ -125,15 +129,6 @@ let package = Package(
         .tool("FakeCluster", ["KVServerProtocol", .argumentParser, .nioCore, .nioPosix]),
         .program("example-rate-limiter", ["ShardKV"], path: "examples/swift/RateLimiter"),
         .program("example-idempotency", ["ShardKV"], path: "examples/swift/Idempotency"),
-        .tool("Fuzz", ["Fuzzing", "KVRedisCommands", "KVRegistryBackends", "KVTLS", "TestCluster", .argumentParser]),
-        .tool("Simulate", ["Simulation", .argumentParser]),
-        .tool(
-            "Chaos",
-            [
-                "KVMetadata", "KVHistory", "KVRedisCommands", "KVRegistryBackends", "ShardKV", "TestCluster",
-                .argumentParser,
-            ]
-        ),
 
         // Test support
         .support("PlannerModel", ["KVPlanner"]),
@@ -175,6 +170,20 @@ let package = Package(
         .unitTests("ShardKVTestingTests", ["ShardKVTesting"]),
     ]
 )
+
+if hasLongRunTools {
+    package.targets += [
+        .tool("Fuzz", ["Fuzzing", "KVRedisCommands", "KVRegistryBackends", "KVTLS", "TestCluster", .argumentParser]),
+        .tool("Simulate", ["Simulation", .argumentParser]),
+        .tool(
+            "Chaos",
+            [
+                "KVMetadata", "KVHistory", "KVRedisCommands", "KVRegistryBackends", "ShardKV", "TestCluster",
+                .argumentParser,
+            ]
+        ),
+    ]
+}
 
 // SwiftPM rebuilds a target only when a direct dependency changes, so make all transitive dependencies direct.
 let declaredDependencies = Dictionary(uniqueKeysWithValues: package.targets.map { ($0.name, $0.dependencies) })
@@ -264,8 +273,12 @@ extension Target {
         .program(name, dependencies, path: "Tests/Tools/\(name)")
     }
 
+    /// SwiftPM compiles a test target only for tests, but lets no tool depend on one.
     static func support(_ name: String, _ dependencies: [Dependency] = []) -> Target {
-        .target(name: name, dependencies: dependencies, path: "Tests/Support/\(name)", swiftSettings: commonSettings)
+        let path = "Tests/Support/\(name)"
+        return hasLongRunTools
+            ? .target(name: name, dependencies: dependencies, path: path, swiftSettings: commonSettings)
+            : .testTarget(name: name, dependencies: dependencies, path: path, swiftSettings: commonSettings)
     }
 
     static func unitTests(_ name: String, _ dependencies: [Dependency] = []) -> Target {

@@ -8,8 +8,22 @@ source "$(dirname "${BASH_SOURCE[0]}")/failures.sh"
 max_jobs=$(nproc)
 poll_seconds=0.2 progress_seconds=15
 # By the job's name: the process of each running job, and of those that count towards max_jobs.
-declare -A running_jobs=() counted_jobs=() job_starts=() job_seconds=()
+declare -A running_jobs=() counted_jobs=() job_starts=() job_seconds=() job_cpu_seconds=()
 ended_jobs=()
+
+# with_cpu_time FILE COMMAND… runs a command, and then writes the output of `times` to the file.
+with_cpu_time() (
+    : >"$1"
+    # shellcheck disable=SC2064
+    trap "times >$(printf %q "$(realpath "$1")")" EXIT
+    ("${@:2}")
+)
+
+# cpu_seconds FILE prints the sum of the times in that output: those of a shell and of all processes that it has awaited.
+cpu_seconds() {
+    tr , . <"$1" | awk '{ for (at = 1; at <= NF; at++) { split($at, part, /[ms]/); sum += 60 * part[1] + part[2] } }
+        END { printf "%.0f", sum }'
+}
 
 # start_background_job NAME COMMAND… starts a job at once. It must have a low priority, as max_jobs does not count it.
 # If the script exits first, the command and its children are terminated.
@@ -17,7 +31,7 @@ start_background_job() {
     mkdir -p "$logs"
     echo "== $1"
     set -m
-    "${@:2}" >"$(log_of "$1")" 2>&1 </dev/null &
+    with_cpu_time "$(log_of "$1").cpu" "${@:2}" >"$(log_of "$1")" 2>&1 </dev/null &
     running_jobs[$1]=$!
     set +m
     job_starts[$1]=$SECONDS
@@ -67,6 +81,7 @@ poll_jobs() {
         unset "running_jobs[$name]" "counted_jobs[$name]"
         ended_jobs+=("$name")
         job_seconds[$name]=$((SECONDS - ${job_starts[$name]}))
+        job_cpu_seconds[$name]=$(cpu_seconds "$(log_of "$name").cpu")
         report_job "$name" "$status"
         last_report=$SECONDS
     done
@@ -87,15 +102,19 @@ report_job() {
     fi
 }
 
-# summarize_jobs prints each job's duration and skipped tests, and the closing lines of Swift Testing, pytest, unittest
-# and the C tests. It fails if a job or a step has failed.
+# summarize_jobs prints each job's duration, CPU time and skipped tests, and the closing lines of Swift Testing, pytest,
+# unittest and the C tests. It fails if a job or a step has failed.
 summarize_jobs() {
-    local name count
+    local name count durations
+    mkdir -p "$logs"
     local summaries='^(✔|✘) Test run with|^[0-9]+ (passed|failed|skipped)|^Ran [0-9]+ test|[0-9] tests passed$'
-    printf '\nSummary after %s s\n' $SECONDS
+    times >"$logs/$$.cpu"
+    printf '\nSummary after %s s, and %s s of CPU\n' $SECONDS "$(cpu_seconds "$logs/$$.cpu")"
+    rm "$logs/$$.cpu"
     for name in "${ended_jobs[@]}"; do
         count=$(grep -acE '^➜ Test .*SHARDKV_TEST_TIER' "$(log_of "$name")") || count=""
-        echo "-- $name (${job_seconds[$name]} s${count:+; $count of its tests are left to a later tier})"
+        durations="${job_seconds[$name]} s, ${job_cpu_seconds[$name]} s of CPU"
+        echo "-- $name ($durations${count:+; $count of its tests are left to a later tier})"
         grep -aE "$summaries|^SKIPPED |^➜ " "$(log_of "$name")" | grep -av SHARDKV_TEST_TIER || true
     done
     finish

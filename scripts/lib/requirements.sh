@@ -251,6 +251,7 @@ provide_grpc_example() {
 # has the switches that disable rules, and with SHARDKV_COVERAGE it counts lines. Each has its own build folder.
 release_build() {
     local build=(swift build --package-path "$repository" -c release --product "$@")
+    [ "$1" = shardkv ] || build=(env SHARDKV_TARGETS="$1" "${build[@]}")
     if [ -n "${SHARDKV_COVERAGE:-}" ]; then
         build+=(--scratch-path "$repository/.build/coverage")
     elif [ "${SHARDKV_ABLATIONS:-}" = 1 ]; then

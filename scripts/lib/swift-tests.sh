@@ -2,13 +2,11 @@
 
 test_targets() { basename -a "$repository"/Tests/{Unit,Process}/*Tests; }
 
-# build_tests NAME [TARGET…] builds the given test targets, or else all tests and tools, for `swift_tests NAME`.
+# build_tests NAME TARGET… builds these test targets and tools, for `swift_tests NAME`.
 build_tests() {
-    if [ $# -gt 1 ]; then
-        SHARDKV_TARGETS="${*:2}" swift build --build-tests "${compiler_options[@]}" || return
-    else
-        swift build --build-tests "${compiler_options[@]}" --explicit-target-dependency-import-check error || return
-    fi
+    local options=("${compiler_options[@]}")
+    [ "$1" != all ] || options+=(--explicit-target-dependency-import-check error)
+    SHARDKV_TARGETS="${*:2}" swift build --build-tests "${options[@]}" || return
     # SwiftPM links every selection to the same file, so another build could replace it in the middle of a test run.
     ln -f .build/debug/shardkvPackageTests.xctest ".build/debug/$1.xctest"
 }

@@ -7,7 +7,7 @@ extension ProcessTests {
     /// Short runs of chaos on real processes; scripts/test.sh chaos makes long ones.
     @Suite(.serialized)
     struct ChaosTests {
-        @Test(.slow)
+        @Test(.long)
         func theReferenceClusterKeepsItsPromises() async throws {
             let result = try await chaos("--seconds", "10", "--sieges", "1", "--seed", "5")
             #expect(result.exitCode == 0, "\(result.text) \(result.errors)")
@@ -61,14 +61,14 @@ extension ProcessTests {
             #expect(result.text.contains("VIOLATION of linearizability: no order explains"), "\(result.text)")
         }
 
-        @Test func aSeedGivesTheSameSchedule() async throws {
+        @Test(.slow) func aSeedGivesTheSameSchedule() async throws {
             var schedules: [String] = []
             for seed in [1, 1, 2] { schedules.append(try await chaos("--seed", "\(seed)", "--show-schedule").text) }
             #expect(schedules[0] == schedules[1] && schedules[0] != schedules[2])
             for part in [" ms: ", " 97 %", " 103 %"] { #expect(schedules[0].contains(part), "\(schedules[0])") }
         }
 
-        @Test func thirtyRunsHaveEveryFaultOfTheReferenceCluster() async throws {
+        @Test(.slow) func thirtyRunsHaveEveryFaultOfTheReferenceCluster() async throws {
             let advice = try await chaos("--fault", "none").errors
             let kinds = Set(advice.matches(of: /\n  - ([a-z-]+)/).map { String($0.1) })
             let schedule = try await chaos("--runs", "30", "--seed", "1", "--show-schedule").text

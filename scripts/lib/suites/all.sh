@@ -1,5 +1,5 @@
-# The CI tier: lint, the core tier, and then every test that is not marked as long. It also runs 300 simulated
-# histories, the instruction gate, and short runs of the fuzzer, the chaos test and the disaster recovery test.
+# The CI tier: lint, the core tier, a plain `swift build`, and then every test that is not marked as long. It also runs
+# 300 simulated histories, the instruction gate, and a short run of the fuzzer.
 #
 #   scripts/test.sh all
 #
@@ -7,7 +7,8 @@
 # The full output is in .build/test-logs. .ci/run calls this with SHARDKV_STRICT=1.
 
 [ $# -eq 0 ] || refuse_arguments "$@"
-scripts/test.sh lint
+run_job lint scripts/test.sh lint
+require_jobs lint
 
 # SwiftPM locks a build folder, so the release build has its own. Debug information takes long to compile, and with it
 # a crashed server needs minutes for its backtrace.
@@ -18,9 +19,10 @@ install_missing
 swift package resolve --quiet
 start_background_job "release build" when_idle env SHARDKV_ABLATIONS=0 "${build_release[@]}" --product shardkv
 
-step "core tier"
-check scripts/test.sh
-step ""
+run_job "core tier" scripts/test.sh
+
+# It has no compiler options, as a developer types it. Only its folder differs, because other jobs use .build.
+start_background_job "plain swift build" when_idle swift build --scratch-path .build/plain
 
 export SHARDKV_TEST_TIER=all SHARDKV_FUZZ_ITERATIONS=${SHARDKV_FUZZ_ITERATIONS:-2000}
 export SHARDKV_BINARY=$release/shardkv SHARDKV_FAKE_CLUSTER=$PWD/.build/debug/shardkv-fake-cluster
@@ -46,10 +48,8 @@ build_simulation() {
     when_idle env SHARDKV_ABLATIONS=1 SHARDKV_TARGETS="Simulate SimulationTests" "${build_release[@]}" --build-tests
 }
 
-# The quick tests also run in the debug build, which checks assertions and the bounds of unsafe buffers.
 simulation_tests() {
     when_idle env NO_COLOR=1 "$release/shardkvPackageTests.xctest" --testing-library swift-testing --no-parallel
-    SHARDKV_TEST_TIER=core when_idle swift_tests all --filter "$simulated" 2>&1 | grep -av SHARDKV_TEST_TIER
 }
 
 # The seed alone decides a history, and nothing that differs between processes, as the order of dictionaries does.
@@ -65,14 +65,13 @@ random_histories() {
 
 # The first two groups of Swift tests have no deadlines, so they can run at the lowest priority.
 computing='^KV(Client|DiskLog|History|Membership|Metadata|Node|Redis|Replica|ShardMap|Storage|Wire)Tests\.'
-simulated='^SimulationTests\.'
 with_processes='^(Specification|Integration|KVRegistry|FakeCluster)Tests\.'
 
 # swift_suites COUNT PATTERN runs the matching suites, so many at a time. Each prints its output in one piece.
 # sed turns the ID of a test into a pattern for the tests directly in its suite.
 swift_suites() {
     # shellcheck disable=SC2016
-    swift_tests all --list-tests | grep -E "$2" | grep -v /ChaosTests/ |
+    swift_tests all --list-tests | grep -E "$2" |
         sed -E 's#[^./]*$#[^/]*\\(#' | sort -u | xargs -d '\n' -n 1 -P "$1" bash -c '
             output=$(swift_tests all --filter "^$0" 2>&1) || { printf "%s\n" "$output" "== failed: $0"; exit 1; }
             echo "$output"'
@@ -82,7 +81,8 @@ export -f swift_suites
 # In a job, sudo could not ask for a password.
 [ "$(id -u)" -eq 0 ] || provide_tools
 start_job "test tools" provide_tools
-start_background_job "debug build" when_idle build_tests all
+mapfile -t debug_targets < <(test_targets | grep -vx SimulationTests)
+start_background_job "debug build" when_idle build_tests all "${debug_targets[@]}" Fuzz
 require_jobs "test tools" "debug build"
 
 # These use the core that the last modules of the release build leave idle.
@@ -91,10 +91,8 @@ require_jobs "release build"
 
 start_background_job "simulation build" build_simulation
 run_job "instructions per request" python3 Benchmarks/measure instructions
-run_job "measuring tool" python3 Benchmarks/measure test
 run_job recovery scripts/test.sh recovery -m "not long" --numprocesses 6
 run_job "Redis port" scripts/test.sh redis -m "not long" --numprocesses 2 --dist loadfile
-start_job "disaster recovery" scripts/test.sh drill --small
 require_jobs "simulation build"
 
 start_background_job "random histories" random_histories
@@ -103,17 +101,17 @@ start_job "command reference" scripts/generate.sh commands "$SHARDKV_BINARY" --c
 start_job "C client" make -C clients/c --silent all check-sanitizers
 start_job "formats of the releases" scripts/test.sh releases
 start_job "Go client" scripts/test.sh go -m "not long"
-start_job "other Swift unit tests" swift_tests all --skip "$computing|$simulated|$with_processes"
+start_job "other Swift unit tests" swift_tests all --skip "$computing|$with_processes"
 start_job "gRPC port" scripts/test.sh grpc -m "not long"
 start_job "Swift tests with processes" swift_suites 3 "$with_processes"
 
 run_job "Python client" scripts/test.sh python
 run_job fuzzing .build/debug/Fuzz --binary "$SHARDKV_BINARY" --seconds 30 --seed "$seed"
-run_job chaos swift_tests all --filter /ChaosTests/
+await_job "plain swift build"
 await_job "Swift tests that compute"
 await_job "simulation tests"
 await_job "random histories"
 
 echo "
-Left to \`scripts/test.sh release\`: the dashboard, installation, upgrades, sanitizers and the long runs."
+Left to \`scripts/test.sh release\`: the dashboard, installation, upgrades, sanitizers, chaos and the long runs."
 summarize_jobs

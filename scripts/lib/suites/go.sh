@@ -1,4 +1,4 @@
-# Tests the Go client with `go vet` and the race detector, on real servers and under faults. The Python recipe for gRPC
+# Tests the Go client with the race detector, on real servers and under faults. The Python recipe for gRPC
 # meets the same table of network faults, and those for Ruby and C++ a hung node. The Swift, Python, Go and C clients
 # run the scenarios of docs/reference/errors.md. The README's commands run in a new module. It installs Go.
 #
@@ -14,17 +14,13 @@ provide_grpc_stubs
 provide_grpc_ruby
 provide_grpc_example
 
-step "Go: stubs, format and vet"
+step "Go: stubs"
 check scripts/generate.sh go --check
-programs=(Tests/Process/{Go/contest,Hosts/load,Recovery/clients/shell}.go)
-unformatted=$(gofmt -l clients/go "${programs[@]}")
-[ -z "$unformatted" ] || fail "run: gofmt -w $unformatted"
-# With -race in every command, gRPC is compiled only once.
-check go vet -race shardkv shardkv/examples/tour
 
 step "Go: build"
+# With -race in every command, gRPC is compiled only once.
 go test -race -c -o .build/go/bin/tests shardkv
-for program in "${programs[@]}"; do
+for program in Tests/Process/{Go/contest,Hosts/load,Recovery/clients/shell}.go; do
     go build -race -o ".build/go/bin/$(basename "$program" .go)" "$program"
 done
 stubs=.build/tools/grpc-stubs

@@ -15,6 +15,10 @@ steps=(
     "fuzz                  scripts/test.sh fuzz --seconds 300"
     "fuzz-costs            scripts/test.sh fuzz --costs"
     "swift                 all_swift_tests"
+    "plain-test            plain_swift test"
+    "plain-release-build   plain_swift build -c release"
+    "measuring-tool        measuring_tool_tests"
+    "drill-small           scripts/test.sh drill --small"
     "chaos                 scripts/test.sh chaos --runs 30"
     "c-valgrind            c_client_under_valgrind"
     "recovery              scripts/test.sh recovery -m long"
@@ -35,14 +39,32 @@ steps=(
     "containers            scripts/test.sh containers"
 )
 
-# The runner cannot select tests by their trait, so this repeats those of CI. The chaos tests need ablations.
+# The runner cannot select tests by their trait, so this repeats those of CI. Here the simulation's tests run in a debug
+# build, which checks assertions and the bounds of unsafe buffers. The chaos tests need ablations.
 all_swift_tests() {
     install_missing cc:gcc openssl:openssl curl:curl pgrep:procps ip:iproute2 /usr/sbin/nft:nftables
     provide_etcd
     provide_prometheus
     SHARDKV_ABLATIONS=1 provide_server
-    build_tests all
+    mapfile -t targets < <(test_targets)
+    build_tests all "${targets[@]}"
     SHARDKV_TEST_TIER=release swift_tests all
+}
+
+# plain_swift ARGUMENT… runs a command of SwiftPM as a developer types it, in a fresh clone of the present commit.
+plain_swift() {
+    install_missing git:git cc:gcc
+    provide_etcd
+    rm -rf .build/fresh-clone
+    git clone --quiet . .build/fresh-clone
+    PATH=$PATH:$PWD/.build/tools/usr/bin env -C .build/fresh-clone -u SHARDKV_STRICT swift "$@"
+}
+
+measuring_tool_tests() {
+    install_missing make:make cc:gcc
+    provide_etcd
+    provide_server
+    python3 Benchmarks/measure test
 }
 
 c_client_under_valgrind() {
