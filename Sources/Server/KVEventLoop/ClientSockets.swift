@@ -15,8 +15,8 @@ internal import Synchronization
 /// is read from it. So a client that never reads ties up at most `outputLimitBytes`, one more response and the bytes of
 /// one read. Only a `PortSession` and a `ReadAhead` after a stall may read more, within the memory budget.
 ///
-/// Any function that sends or charges memory may close and free the connection. Callers must check its result, or not
-/// use the connection afterwards.
+/// Any function that sends or charges memory may close the connection. Callers must check its result, or not use the
+/// connection afterwards.
 ///
 /// A *pass* is one iteration of the event loop. A *turn* is the time that the `Scheduler` gives a connection. A
 /// *session* translates another protocol, such as gRPC or Redis. A *reserved slot* is a place within the connection
@@ -191,9 +191,7 @@ struct ClientSockets: ~Copyable {
         }
         let hasUnsent = !connection.pointee.output.isEmpty
         if connection.pointee.phase == .closing && !hasUnsent {
-            shutdown(connection.pointee.socket, Int32(SHUT_WR))
-            connection.pointee.phase = .lingering
-            connection.pointee.input.clear()
+            connection.pointee.beginLingering()
             _ = chargeMemory(of: connection)
             setDeadline(of: connection, to: clock.passStart + configuration.lingerMilliseconds)
         }
@@ -255,10 +253,11 @@ struct ClientSockets: ~Copyable {
         scheduleDeadlineCheck(at: connection.pointee.acceptedAt + configuration.trialMilliseconds)
     }
 
-    /// - Parameter body: may close any connection, in which case another one may be visited twice.
+    /// Visits each connection once.
+    /// - Parameter body: may close any connection, which is then skipped.
     mutating func forEachConnection(_ body: (inout ClientSockets, Connection.Pointer) -> Void) {
-        // Iterate backwards, because closing a connection moves the last one into its position.
-        for index in table.all.indices.reversed() where index < table.all.count { body(&self, table.all[index]) }
+        let connections = table.all
+        for connection in connections.reversed() where !connection.pointee.isClosed { body(&self, connection) }
     }
 
     /// Sends the client an error, and closes the connection gracefully.
@@ -283,8 +282,9 @@ struct ClientSockets: ~Copyable {
         rearm(connection)
     }
 
-    /// Closes a connection immediately, and frees it.
+    /// Closes a connection immediately, and releases its buffers and its slot. Does nothing the second time.
     mutating func close(_ connection: Connection.Pointer) {
+        if connection.pointee.isClosed { return }
         budget.release(connection)
         if connection.pointee.isAnonymous {
             gauges.anonymousCount.subtract(1, ordering: .relaxed)
@@ -292,18 +292,27 @@ struct ClientSockets: ~Copyable {
         }
         scheduler.remove(connection)
         slots.remove(connection)
-        events.discard(of: connection)
         table.remove(connection)
         // Deregister explicitly: `close` leaves the socket in the epoll set while another process, such as a newly
         // forked child, still refers to it.
         epoll.remove(connection.pointee.socket)
-        Connection.destroy(connection)
+        connection.pointee.close()
         gauges.connectionCount.subtract(1, ordering: .relaxed)
     }
 
-    mutating func closeAll() { while let connection = table.all.last { close(connection) } }
+    /// Closes and frees all connections, when the loop stops.
+    mutating func closeAll() {
+        while let connection = table.all.last { close(connection) }
+        table.freeClosed()
+    }
 
-    mutating func reportClosed(to handler: some RequestHandler) { table.reportClosed(to: handler) }
+    /// Tells the handler which connections were closed, and frees them. Call it only at the end of a pass, when no
+    /// event, batch or caller refers to them any more.
+    @inline(never)
+    mutating func freeClosed(reportingTo handler: some RequestHandler) {
+        for connection in table.closed { handler.ended(connection: connection.pointee.protocolState.number) }
+        table.freeClosed()
+    }
 
     // MARK: Admission
 
@@ -453,12 +462,11 @@ struct ClientSockets: ~Copyable {
         let now = clock.now
         if stallEnd > connection.pointee.readAhead.end { beginReadAhead(connection, stallEnd: stallEnd, now: now) }
         guard connection.pointee.readAhead.isActive else { return false }
-        let number = connection.pointee.protocolState.number
         let room = readBuffer
         let (count, date) = readSocket(connection, into: room, handler: handler)
         let isBroken = count < 0 && !Self.isTemporary(errno)
         // A TLS error has ended the connection already.
-        guard table[number] != nil, connection.pointee.phase == .open else { return true }
+        guard connection.pointee.phase == .open else { return true }
         if isBroken {
             close(connection)
             return true

@@ -1,10 +1,12 @@
+internal import CLinux
 internal import Glibc
 internal import KVCore
 import KVMetadata
 internal import KVServerProtocol
 internal import KVWire
 
-/// A client's connection. One loop owns it and frees its raw memory, so requests need no reference counting.
+/// A client's connection. One loop owns it and frees its raw memory, so requests need no reference counting. The loop
+/// does so only at the end of a pass, so a pointer stays valid for the whole pass, even if the connection is closed.
 struct Connection: ~Copyable {
     typealias Pointer = UnsafeMutablePointer<Connection>
 
@@ -14,6 +16,8 @@ struct Connection: ~Copyable {
         case closing
         /// All output was sent. Input is read and discarded, so that a TCP reset cannot destroy the last frame.
         case lingering
+        /// The socket and the buffers are gone, and the connection waits to be freed. No other phase follows.
+        case closed
     }
 
     /// The stages of a provisional admission. Near the connection limit, the remaining capacity is reserved for other
@@ -32,7 +36,8 @@ struct Connection: ~Copyable {
         case guest
     }
 
-    let socket: Int32
+    /// It is -1 once the connection is closed, because another connection may get the same descriptor at once.
+    private(set) var socket: Int32
     /// Nil if the connection is not encrypted.
     var tls: TLSLayer?
     /// The listener's protocol, if it is not ShardKV's own. It is cleared once the loop has created `session` from it.
@@ -50,7 +55,7 @@ struct Connection: ~Copyable {
     /// When the connection was accepted, or its token revoked. The authentication timeout starts here.
     var acceptedAt = LoopTime.zero
     var protocolState: ServerConnection
-    var phase = Phase.open
+    private(set) var phase = Phase.open
     /// Unhandled input: an incomplete frame, or complete frames that wait for `output` to drain.
     var input = ByteQueue()
     var readAhead = ReadAhead()
@@ -108,6 +113,8 @@ struct Connection: ~Copyable {
         self.deadline = deadline
     }
 
+    var isClosed: Bool { phase == .closed }
+
     /// Whether the connection is open and waits for its next request, with no buffered bytes and no deadline.
     var isAtRest: Bool {
         input.capacity | output.capacity | chargedBytes == 0
@@ -153,7 +160,32 @@ struct Connection: ~Copyable {
         session = nil
         hasSessionWork = false
         readAhead.discard()
-        phase = .closing
+        if !isClosed { phase = .closing }
+    }
+
+    /// Ends the stream to the client, which has been sent all output.
+    mutating func beginLingering() {
+        assert(phase == .closing && output.isEmpty, "only a closing connection without a backlog lingers")
+        shutdown(socket, Int32(SHUT_WR))
+        input.clear()
+        phase = .lingering
+    }
+
+    /// Closes the socket, and releases the buffers. Does nothing the second time. A connection that a loop has adopted
+    /// is closed through `ClientSockets.close`.
+    mutating func close() {
+        if isClosed { return }
+        phase = .closed
+        probe.markClosed()
+        Glibc.close(exchange(&socket, with: -1))
+        interest = Epoll.none
+        awaitsTurn = false
+        incrementalResponse = nil
+        partialAnswer = nil
+        input.clear()
+        output.clear()
+        dropSession()
+        tls = nil
     }
 
     /// Clears the deadline after a frame was consumed, so that the next frame gets its own.
@@ -220,10 +252,9 @@ struct Connection: ~Copyable {
         return connection
     }
 
-    /// Closes the socket and frees the connection.
+    /// Frees the connection, and first closes it if necessary.
     static func destroy(_ connection: Pointer) {
-        connection.pointee.probe.markClosed()
-        close(connection.pointee.socket)
+        connection.pointee.close()
         connection.deinitialize(count: 1)
         connection.deallocate()
     }

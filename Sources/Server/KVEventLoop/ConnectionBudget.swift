@@ -34,7 +34,7 @@ struct ConnectionBudget {
     }
 
     func release(_ connection: Connection.Pointer) {
-        gauges.heldBytes.subtract(connection.pointee.chargedBytes, ordering: .relaxed)
+        gauges.heldBytes.subtract(exchange(&connection.pointee.chargedBytes, with: 0), ordering: .relaxed)
     }
 
     /// Returns a connection's priority for eviction: bytes × (100 + idle milliseconds). The constant makes active

@@ -6,12 +6,12 @@ struct ConnectionTable {
     /// In no particular order: removing a connection moves the last one into its position.
     private(set) var all: [Connection.Pointer] = []
     private var byNumber: [UInt64: Connection.Pointer] = [:]
-    /// The numbers of closed connections that the request handler has not been told about yet.
-    private var unreported: [UInt64] = []
+    /// The connections that were closed in this pass. They are not in `all`, and cannot be looked up.
+    private(set) var closed: [Connection.Pointer] = []
 
     subscript(number: UInt64) -> Connection.Pointer? { byNumber[number] }
 
-    var hasUnreported: Bool { !unreported.isEmpty }
+    var hasClosed: Bool { !closed.isEmpty }
 
     mutating func insert(_ connection: Connection.Pointer) {
         connection.pointee.index = all.count
@@ -19,6 +19,7 @@ struct ConnectionTable {
         byNumber[connection.pointee.protocolState.number] = connection
     }
 
+    /// Moves a connection to `closed`.
     mutating func remove(_ connection: Connection.Pointer) {
         let last = all.removeLast()
         if last != connection {
@@ -26,11 +27,11 @@ struct ConnectionTable {
             last.pointee.index = connection.pointee.index
         }
         byNumber[connection.pointee.protocolState.number] = nil
-        unreported.append(connection.pointee.protocolState.number)
+        closed.append(connection)
     }
 
-    mutating func reportClosed(to handler: some RequestHandler) {
-        for number in unreported { handler.ended(connection: number) }
-        unreported.removeAll(keepingCapacity: true)
+    mutating func freeClosed() {
+        for connection in closed { Connection.destroy(connection) }
+        closed.removeAll(keepingCapacity: true)
     }
 }

@@ -18,8 +18,7 @@ struct LoopDrain {
         owesGoAway = true
     }
 
-    /// Schedules GOAWAY for a connection that arrives during the shutdown. `advance` sends it later, because a failed
-    /// send frees the connection, which may still have an unhandled epoll event.
+    /// Schedules GOAWAY for a connection that arrives during the shutdown. `advance` sends it.
     mutating func noteNewConnection() { owesGoAway = isActive }
 
     /// Sends the pending GOAWAY frames, at the end of each loop iteration. Returns whether any client is still waiting

@@ -23,14 +23,4 @@ struct ReadyEvents: ~Copyable {
     }
 
     mutating func removeAll() { count = 0 }
-
-    /// Turns the events of a connection that is about to be freed into harmless wake-ups.
-    mutating func discard(of connection: Connection.Pointer) {
-        let token = UInt64(UInt(bitPattern: connection))
-        // With ThreadSanitizer, Swift 6.3 crashes on a write through the property itself.
-        let buffer = buffer
-        for index in 0..<count where buffer[index].data.u64 == token {
-            buffer[index].data.u64 = LoopMailbox.wakeupToken
-        }
-    }
 }

@@ -11,7 +11,8 @@ internal import Synchronization
 ///
 /// An iteration of the loop is called a *pass*. It waits for epoll events, handles those of heartbeats and replication
 /// at once, and queues the others. Then callers take turns for about 2 ms (`Scheduler`). Finally it flushes the
-/// requests for other nodes (`LoopDialer`) and the responses that have become ready, and runs the timers that are due.
+/// requests for other nodes (`LoopDialer`) and the responses that have become ready, runs the timers that are due,
+/// and frees the connections that were closed.
 struct ServerLoop: ~Copyable {
     /// While several connections are busy, a pass polls again up to this many times before it ends, so that their
     /// writes share one message to each replica.
@@ -108,7 +109,6 @@ struct ServerLoop: ~Copyable {
                 let owesAnswers = drain.advance(&dispatcher.sockets, endsInput: endsInput)
                 mailbox.owesAnswers.store(owesAnswers, ordering: .relaxed)
             }
-            if dispatcher.sockets.table.hasUnreported { dispatcher.sockets.reportClosed(to: handler) }
             if clock.passStart >= nextMaintenance {
                 // Under load, run maintenance at most once a millisecond. An idle loop runs it without a pause.
                 nextMaintenance =
@@ -119,6 +119,7 @@ struct ServerLoop: ~Copyable {
                 }
             }
             if clock.passStart >= dispatcher.sockets.nextDeadlineCheck { checkDeadlines(handler) }
+            if dispatcher.sockets.table.hasClosed { dispatcher.sockets.freeClosed(reportingTo: handler) }
         }
     }
 
@@ -131,6 +132,8 @@ struct ServerLoop: ~Copyable {
             let event = dispatcher.sockets.events[index]
             if Int64(bitPattern: event.data.u64) > LoopMailbox.lastToken {
                 let connection = Connection.Pointer(bitPattern: UInt(event.data.u64))!
+                // An earlier event of the same poll may have closed the connection.
+                if connection.pointee.isClosed { continue }
                 guard connection.pointee.schedule.isUrgent, !connection.pointee.schedule.isQueued else {
                     dispatcher.sockets.queue(connection, events: event.events)
                     continue
@@ -140,7 +143,7 @@ struct ServerLoop: ~Copyable {
                 readyListeners.append(Int(event.data.u64 - LoopMailbox.firstListenerToken))
                 continue
             } else {
-                // This may close a connection, and none must be freed while its request is in the batch.
+                // A wake-up may evict connections, but cannot evict those whose requests are in the batch.
                 dispatcher.answerBatch(handler: handler)
                 handle(token: event.data.u64, events: event.events)
             }

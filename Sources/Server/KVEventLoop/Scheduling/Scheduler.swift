@@ -17,7 +17,7 @@ struct SchedulingState {
     /// Whether the connection has had a turn since `queuedAt`.
     fileprivate var isUnderWay = false
     fileprivate var share: FairQueueState
-    /// It is nil until the connection has been added to a scheduler.
+    /// It is nil while the connection belongs to no scheduler.
     fileprivate var caller: CallerQueue?
     fileprivate var turnCount = 0
     /// The connection's requests whose responses are pending.
@@ -210,11 +210,13 @@ struct Scheduler: ~Copyable {
         if !queue.share.isQueued, queue != caller { waiting.insert(queue) }
     }
 
-    /// Forgets a connection that is about to be freed.
+    /// Forgets a connection. Requests that it still counts afterwards do not fill its caller's window.
     mutating func remove(_ connection: Connection.Pointer) {
         if connection == current { current = nil }
         connection.pointee.schedule.changeInFlightRequests { $0 = InFlightRequests() }
-        guard connection.pointee.schedule.isQueued, let queue = connection.pointee.schedule.caller else { return }
+        guard let queue = connection.pointee.schedule.caller.take(), connection.pointee.schedule.isQueued else {
+            return
+        }
         queue.state.pointee.waiters.remove(.init(connection: connection))
         if queue.state.pointee.waiters.isEmpty, queue.share.isQueued { waiting.remove(queue) }
     }
