@@ -15,8 +15,9 @@ internal import Synchronization
 /// is read from it. So a client that never reads ties up at most `outputLimitBytes`, one more response and the bytes of
 /// one read. Only a `PortSession` and a `ReadAhead` after a stall may read more, within the memory budget.
 ///
-/// Any function that sends or charges memory may close the connection. Callers must check its result, or not use the
-/// connection afterwards.
+/// Any function that reads, sends or charges memory may close a connection. Callers need not check for that: sending,
+/// charging and rearming ignore a closed connection, and it is freed only at the end of the pass. But its own buffers
+/// are released at once, so a pointer into them must not be used after such a call.
 ///
 /// A *pass* is one iteration of the event loop. A *turn* is the time that the `Scheduler` gives a connection. A
 /// *session* translates another protocol, such as gRPC or Redis. A *reserved slot* is a place within the connection
@@ -148,6 +149,7 @@ struct ClientSockets: ~Copyable {
 
     /// Moves a connection to the queue of the caller that it has authenticated as. Call it at the end of its turn.
     mutating func updateAccount(of connection: Connection.Pointer, _ handler: some RequestHandler) {
+        if connection.pointee.isClosed { return }
         if connection.pointee.isAnonymous {
             if connection.pointee.hasNodeMark != true { scheduler.assign(connection, to: nil) }
         } else if let account = changedAccount(of: connection, handler) {
@@ -177,12 +179,14 @@ struct ClientSockets: ~Copyable {
     /// Queues a connection whose long response needs another turn.
     mutating func requeue(_ connection: Connection.Pointer) {
         guard chargeMemory(of: connection) else { return endForMemory(connection) }
+        if connection.pointee.isClosed { return }
         scheduler.request(turnFor: connection, now: clock.passStart)
     }
 
     /// Queues the connection if it has work, and otherwise registers it with epoll for the event that it needs next.
     /// Also sets its deadline.
     mutating func rearm(_ connection: Connection.Pointer) {
+        if connection.pointee.isClosed { return }
         if connection.pointee.readAhead.isActive { return continueReadAhead(connection) }
         if connection.pointee.hasEnded, connection.pointee.phase == .open,
             connection.pointee.protocolState.owedCount == 0
@@ -278,7 +282,7 @@ struct ClientSockets: ~Copyable {
         } else {
             ServerConnection.goAway(error, to: output)
         }
-        guard sendOutput(connection) else { return }
+        sendOutput(connection)
         rearm(connection)
     }
 
@@ -320,7 +324,7 @@ struct ClientSockets: ~Copyable {
     /// presented any required token.
     @inline(never)
     func staysAnonymous(_ connection: Connection.Pointer, _ handler: some RequestHandler) -> Bool {
-        if connection.pointee.tls?.session.isEstablished == false { return true }
+        if connection.pointee.isClosed || connection.pointee.tls?.session.isEstablished == false { return true }
         if connection.pointee.lacksToken(handler) { return true }
         connection.pointee.isAnonymous = false
         if connection.pointee.trial == .greeted { connection.pointee.trial = .proved }
@@ -355,11 +359,9 @@ struct ClientSockets: ~Copyable {
         close(newest)
     }
 
-    /// Keeps or rejects an authenticated client in a reserved slot. Returns false if it was rejected.
-    mutating func concludeTrial(_ connection: Connection.Pointer) -> Bool {
-        let stays = slots.hasSlot(for: connection)
-        if stays { slots.endTrial(connection) } else { rejectTrial(connection) }
-        return stays
+    /// Keeps or rejects an authenticated client in a reserved slot.
+    mutating func concludeTrial(_ connection: Connection.Pointer) {
+        if slots.hasSlot(for: connection) { slots.endTrial(connection) } else { rejectTrial(connection) }
     }
 
     private mutating func rejectTrial(_ connection: Connection.Pointer) {
@@ -533,18 +535,20 @@ struct ClientSockets: ~Copyable {
 
     /// Sends the responses in `output`, and prepares the connection for its next event.
     mutating func finish(_ connection: Connection.Pointer) {
-        guard sendOutput(connection), !connection.pointee.isAtRest || connection.pointee.isPaused else { return }
+        sendOutput(connection)
+        guard !connection.pointee.isAtRest || connection.pointee.isPaused else { return }
         guard chargeMemory(of: connection) else { return endForMemory(connection) }
         rearm(connection)
     }
 
     /// Lets the session translate the responses in `output` to its port's protocol, and sends the result.
     mutating func finish(_ connection: Connection.Pointer, _ session: any PortSession) {
+        if connection.pointee.isClosed { return output.clear() }
         deliverOutput(to: session)
         // While there is a backlog, the session keeps its output until the socket is writable again.
         if connection.pointee.output.isEmpty {
             connection.pointee.hasSessionWork = session.write(to: output, limit: configuration.outputLimitBytes)
-            guard session.isOver ? sendLastOutput(connection) : sendOutput(connection) else { return }
+            if session.isOver { sendLastOutput(connection) } else { sendOutput(connection) }
         }
         if session.needsTimer {
             connection.pointee.nextStallCheck = clock.passStart
@@ -560,17 +564,15 @@ struct ClientSockets: ~Copyable {
 
     /// Ends a session, and sends its last output in one packet with the end of TLS and of the stream. A Redis client
     /// that saw the reply before the end would send its next command in between, and not know its outcome.
-    /// - Returns: false if the connection was closed.
     @inline(never)
-    private mutating func sendLastOutput(_ connection: Connection.Pointer) -> Bool {
+    private mutating func sendLastOutput(_ connection: Connection.Pointer) {
         connection.pointee.dropSession()
         Listener.cork(connection.pointee.socket)
-        guard sendOutput(connection) else { return false }
-        guard let tls = connection.pointee.tls, connection.pointee.output.isEmpty else { return true }
+        sendOutput(connection)
+        guard let tls = connection.pointee.tls, connection.pointee.output.isEmpty else { return }
         tls.session.close(to: workspace.output)
         _ = sendHandshake(connection)
         workspace.output.clear()
-        return true
     }
 
     @inline(__always)
@@ -581,33 +583,30 @@ struct ClientSockets: ~Copyable {
     }
 
     /// Sends `output`, and appends any bytes that the socket does not accept to the connection's backlog.
-    /// - Returns: false if the connection was closed.
-    mutating func sendOutput(_ connection: Connection.Pointer) -> Bool {
-        guard output.count > 0 else { return true }
+    /// Afterwards `output` is empty, even if the connection is closed.
+    mutating func sendOutput(_ connection: Connection.Pointer) {
+        guard output.count > 0 else { return }
         defer { output.clear() }
+        if connection.pointee.isClosed { return }
         var sent = 0
         // A backlog means that the socket is full, and must be sent first.
         if connection.pointee.output.isEmpty {
             sent = transmit(output.bytes, connection)
-            if sent == output.count { return true }
+            if sent == output.count { return }
             if sent < 0 {
-                guard Self.isTemporary(errno) else {
-                    close(connection)
-                    return false
-                }
+                guard Self.isTemporary(errno) else { return close(connection) }
                 sent = 0
             }
             connection.pointee.deadline = .zero
             extendDeadline(of: connection, for: 0, stallTimeout: configuration.sendTimeoutMilliseconds)
         }
         connection.pointee.output.append(from: output, skipping: sent)
-        return true
     }
 
-    /// Sends the connection's backlog of unsent bytes. Returns false if the connection was closed.
-    mutating func sendBacklog(_ connection: Connection.Pointer) -> Bool {
+    /// Sends the connection's backlog of unsent bytes. A closed connection has none.
+    mutating func sendBacklog(_ connection: Connection.Pointer) {
         let bytes = connection.pointee.output.bytes
-        guard bytes.count > 0 else { return true }
+        guard bytes.count > 0 else { return }
         let sent = transmit(bytes, connection)
         if sent > 0 {
             connection.pointee.output.consume(sent)
@@ -615,9 +614,7 @@ struct ClientSockets: ~Copyable {
             extendDeadline(of: connection, for: sent, stallTimeout: configuration.sendTimeoutMilliseconds)
         } else if sent < 0 && !Self.isTemporary(errno) {
             close(connection)
-            return false
         }
-        return true
     }
 
     @inline(__always)
@@ -816,7 +813,7 @@ struct ClientSockets: ~Copyable {
         connection.pointee.dropSession()
         _ = chargeMemory(of: connection)
         output.append(bytes)
-        guard sendOutput(connection) else { return }
+        sendOutput(connection)
         rearm(connection)
     }
 }

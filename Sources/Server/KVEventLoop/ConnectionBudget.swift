@@ -20,13 +20,13 @@ struct ConnectionBudget {
     /// The least weight for which this loop evicts a connection at another loop's request.
     var requestedWeight: Int { gauges.leastWeight.load(ordering: .relaxed) }
 
-    /// Updates a connection's charge to the memory that it holds now.
+    /// Updates a connection's charge to the memory that it holds now. A closed connection is never charged.
     /// - Returns: false if the charge has grown, and the budget is exceeded.
     @inline(__always)
     func charge(_ connection: Connection.Pointer) -> Bool {
         let held = connection.pointee.heldBytes
         let change = held - connection.pointee.chargedBytes
-        if change == 0 { return true }
+        if change == 0 || connection.pointee.isClosed { return true }
         connection.pointee.chargedBytes = held
         let total = gauges.heldBytes.add(change, ordering: .relaxed).newValue
         if held == 0 { connection.pointee.isSpared = false }

@@ -53,7 +53,7 @@ struct LoopDrain {
             serverTimeMilliseconds: sockets.clock.now.milliseconds
         )
         ServerConnection.goAway(error, to: sockets.output)
-        guard sockets.sendOutput(connection) else { return }
+        sockets.sendOutput(connection)
         sockets.rearm(connection)
     }
 }

@@ -120,7 +120,7 @@ struct RequestDispatcher: ~Copyable {
         }
         handle(connection, events: events, handler: handler)
         // A batch has no request that changes who the caller is.
-        guard sockets.scheduler.current != nil, wasAnonymous || sockets.batch.count <= batchCount else { return }
+        guard wasAnonymous || sockets.batch.count <= batchCount else { return }
         sockets.updateAccount(of: connection, handler)
     }
 
@@ -131,7 +131,7 @@ struct RequestDispatcher: ~Copyable {
             if connection.pointee.awaitsTurn, connection.pointee.output.isEmpty, connection.pointee.phase == .open {
                 return advanceLongRequest(connection, handler: handler)
             }
-            guard sockets.sendBacklog(connection) else { return }
+            sockets.sendBacklog(connection)
         }
         if let session = connection.pointee.session {
             handle(connection, session, events: events, handler: handler)
@@ -307,7 +307,8 @@ struct RequestDispatcher: ~Copyable {
             if connection.pointee.isAnonymous { _ = sockets.staysAnonymous(connection, handler) }
         }
         if connection.pointee.trial != .none && !connection.pointee.isAnonymous {
-            guard sockets.concludeTrial(connection) else { return }
+            sockets.concludeTrial(connection)
+            guard connection.pointee.phase == .open else { return }
         }
         if connection.pointee.output.isEmpty { execute(connection, session, handler, now: readAt ?? sockets.clock.now) }
         if connection.pointee.isAnonymous { _ = sockets.staysAnonymous(connection, handler) }
@@ -375,7 +376,8 @@ struct RequestDispatcher: ~Copyable {
             connection.pointee.owe(answers: 1, bytes: handler.lateBytes)
         }
         if let session = connection.pointee.session { return sockets.finish(connection, session) }
-        guard sockets.sendOutput(connection), sockets.sendBacklog(connection) else { return }
+        sockets.sendOutput(connection)
+        sockets.sendBacklog(connection)
         sockets.finish(connection)
     }
 

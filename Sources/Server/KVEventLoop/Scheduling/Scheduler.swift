@@ -143,7 +143,7 @@ struct Scheduler: ~Copyable {
     private var turnStart = StopwatchTime.zero
     private var tally = TurnTally()
     /// The connection that is being served, unless it has been closed meanwhile.
-    private(set) var current: Connection.Pointer?
+    private var current: Connection.Pointer?
     private var currentStart = StopwatchTime.zero
     private var wantsAnotherTurn = false
 
@@ -205,6 +205,7 @@ struct Scheduler: ~Copyable {
     }
 
     private mutating func enqueue(_ connection: Connection.Pointer) {
+        assert(!connection.pointee.isClosed, "a closed connection gets no turn")
         let queue = connection.pointee.schedule.caller.unsafelyUnwrapped
         queue.state.pointee.waiters.insert(.init(connection: connection))
         if !queue.share.isQueued, queue != caller { waiting.insert(queue) }
