@@ -85,7 +85,7 @@ struct Acceptor {
             gauges.turnedAway.add(1, ordering: .relaxed)
             sockets.close(oldest)
         }
-        welcome(socket, of: listener, to: loops[0], at: sockets.clock.passStart, trial: .begun)
+        welcome(socket, of: listener, to: loops[0], at: sockets.clock.passStart, isOnTrial: true)
     }
 
     private mutating func welcome(
@@ -93,12 +93,11 @@ struct Acceptor {
         of listener: Listener,
         to loop: LoopMailbox,
         at now: LoopTime,
-        trial: Connection.Trial = .none
+        isOnTrial: Bool = false
     ) {
         gauges.connectionCount.add(1, ordering: .relaxed)
         gauges.anonymousCount.add(1, ordering: .relaxed)
-        let stallTimeout =
-            trial == .none ? configuration.prefaceTimeoutMilliseconds : configuration.trialMilliseconds
+        let stallTimeout = isOnTrial ? configuration.trialMilliseconds : configuration.prefaceTimeoutMilliseconds
         let connection = Connection.make(
             socket: socket,
             number: makeNumber(),
@@ -106,8 +105,7 @@ struct Acceptor {
             interest: Epoll.readable,
             deadline: now + stallTimeout
         )
-        connection.pointee.trial = trial
-        connection.pointee.acceptedAt = now
+        connection.pointee.admission = Admission(acceptedAt: now, isOnTrial: isOnTrial)
         connection.pointee.tls = listener.makeTLS()
         connection.pointee.port = listener.port
         loop.handOver(connection)

@@ -100,7 +100,7 @@ struct ClientSockets: ~Copyable {
         connection.pointee.events |= events
         if events & Epoll.readable != 0 { connection.pointee.unread.noteEvent(since: clock.eventsSince) }
         if connection.pointee.schedule.isQueued { return parkIfLate(connection) }
-        if connection.pointee.hasNodeMark == nil { checkNodeMark(connection) }
+        if connection.pointee.admission.hasNodeMark == nil { checkNodeMark(connection) }
         scheduler.request(turnFor: connection, now: clock.passStart)
     }
 
@@ -134,12 +134,15 @@ struct ClientSockets: ~Copyable {
     /// than a share of the nodes' turns for a handshake.
     @inline(never)
     private mutating func checkNodeMark(_ connection: Connection.Pointer) {
-        connection.pointee.hasNodeMark = false
-        guard connection.pointee.tls != nil, connection.pointee.session == nil, !nodeMark.isEmpty else { return }
+        let isMarked = peeksNodeMark(connection)
+        connection.pointee.admission.noteHello(hasNodeMark: isMarked)
+        if isMarked { scheduler.assign(connection, to: .caller(.nodes)) }
+    }
+
+    private func peeksNodeMark(_ connection: Connection.Pointer) -> Bool {
+        guard connection.pointee.tls != nil, connection.pointee.session == nil, !nodeMark.isEmpty else { return false }
         let count = recv(connection.pointee.socket, readBuffer.baseAddress, Self.anonymousBytes, Int32(MSG_PEEK))
-        guard count > 0, hasNodeMark(readBuffer[..<count]) else { return }
-        connection.pointee.hasNodeMark = true
-        scheduler.assign(connection, to: .caller(.nodes))
+        return count > 0 && hasNodeMark(readBuffer[..<count])
     }
 
     private func hasNodeMark(_ hello: Slice<UnsafeMutableRawBufferPointer>) -> Bool {
@@ -151,10 +154,10 @@ struct ClientSockets: ~Copyable {
     mutating func updateAccount(of connection: Connection.Pointer, _ handler: some RequestHandler) {
         if connection.pointee.isClosed { return }
         if connection.pointee.isAnonymous {
-            if connection.pointee.hasNodeMark != true { scheduler.assign(connection, to: nil) }
+            if connection.pointee.admission.hasNodeMark != true { scheduler.assign(connection, to: nil) }
         } else if let account = changedAccount(of: connection, handler) {
-            connection.pointee.accountRevision = handler.accountRevision
-            slots.update(connection, isOfNode: handler.isMember(connection: connection.pointee.protocolState.number))
+            let isOfNode = handler.isMember(connection: connection.pointee.protocolState.number)
+            slots.update(connection, accountRevision: handler.accountRevision, isOfNode: isOfNode)
             scheduler.assign(connection, to: account)
         }
     }
@@ -163,7 +166,9 @@ struct ClientSockets: ~Copyable {
     @inline(__always)
     private func changedAccount(of connection: Connection.Pointer, _ handler: some RequestHandler) -> SchedulingAccount?
     {
-        if let revision = handler.accountRevision, revision == connection.pointee.accountRevision { return nil }
+        if let revision = handler.accountRevision, revision == connection.pointee.admission.accountRevision {
+            return nil
+        }
         return handler.account(of: connection.pointee.protocolState.number)
     }
 
@@ -213,7 +218,7 @@ struct ClientSockets: ~Copyable {
         if connection.pointee.interest != wanted { changeInterest(of: connection, to: wanted) }
         if wanted & Epoll.readable != 0 { offerReadAhead(connection) }
         if connection.pointee.phase == .lingering || !connection.pointee.protocolState.isEstablished { return }
-        if connection.pointee.trial != .none { return connection.pointee.advanceTrial() }
+        if connection.pointee.isOnTrial { return connection.pointee.advanceTrial() }
         if hasUnsent {
             // `sendOutput` and `sendBacklog` maintain the deadline.
         } else if connection.pointee.hasEnded {
@@ -254,7 +259,7 @@ struct ClientSockets: ~Copyable {
         slots.insert(connection)
         scheduler.assign(connection, to: nil)
         setDeadline(of: connection, to: connection.pointee.deadline)
-        scheduleDeadlineCheck(at: connection.pointee.acceptedAt + configuration.trialMilliseconds)
+        scheduleDeadlineCheck(at: connection.pointee.admission.acceptedAt + configuration.trialMilliseconds)
     }
 
     /// Visits each connection once.
@@ -290,10 +295,7 @@ struct ClientSockets: ~Copyable {
     mutating func close(_ connection: Connection.Pointer) {
         if connection.pointee.isClosed { return }
         budget.release(connection)
-        if connection.pointee.isAnonymous {
-            gauges.anonymousCount.subtract(1, ordering: .relaxed)
-            workspace.endHandshake(of: connection.pointee.protocolState.number)
-        }
+        if connection.pointee.isAnonymous { workspace.endHandshake(of: connection.pointee.protocolState.number) }
         scheduler.remove(connection)
         slots.remove(connection)
         table.remove(connection)
@@ -326,21 +328,18 @@ struct ClientSockets: ~Copyable {
     func staysAnonymous(_ connection: Connection.Pointer, _ handler: some RequestHandler) -> Bool {
         if connection.pointee.isClosed || connection.pointee.tls?.session.isEstablished == false { return true }
         if connection.pointee.lacksToken(handler) { return true }
-        connection.pointee.isAnonymous = false
-        if connection.pointee.trial == .greeted { connection.pointee.trial = .proved }
-        gauges.anonymousCount.subtract(1, ordering: .relaxed)
+        slots.authenticate(connection)
         return false
     }
 
     /// Keeps or rejects each connection in a reserved slot that has sent a request. `ConnectionSlots` has the rules.
     mutating func checkTrials(_ handler: some RequestHandler) {
-        for connection in slots.trials where connection.pointee.trial == .served || connection.pointee.trial == .proved
-        {
+        for connection in slots.trials where connection.pointee.admission.awaitsDecision {
             if slots.hasSlot(for: connection) || handler.isMember(connection: connection.pointee.protocolState.number) {
                 slots.endTrial(connection)
                 if slots.isReserveShort { displaceClient() }
-            } else if connection.pointee.trial == .proved {
-                connection.pointee.trial = .greeted
+            } else if connection.pointee.admission.trial == .proved {
+                connection.pointee.admission.prolongTrial()
             } else {
                 rejectTrial(connection)
             }
@@ -350,7 +349,7 @@ struct ClientSockets: ~Copyable {
     /// Closes the newest connection of the caller that has the most. At the limit on open files, the connections of
     /// other nodes would otherwise use up the reserved slots.
     private mutating func displaceClient() {
-        let clients = table.all.filter { !$0.pointee.isOfNode && $0.pointee.trial == .none }
+        let clients = table.all.filter { !$0.pointee.isOfNode && !$0.pointee.isOnTrial }
         let byCaller = Dictionary(grouping: clients) { $0.pointee.schedule.callerID }
         let most = byCaller.values.max { $0.count < $1.count }
         guard let newest = most?.max(by: { $0.pointee.protocolState.number < $1.pointee.protocolState.number })
@@ -366,7 +365,7 @@ struct ClientSockets: ~Copyable {
 
     private mutating func rejectTrial(_ connection: Connection.Pointer) {
         gauges.turnedAway.add(1, ordering: .relaxed)
-        connection.pointee.trial = .greeted
+        connection.pointee.admission.prolongTrial()
         end(connection, slots.refusal(now: clock.now))
     }
 
@@ -488,7 +487,8 @@ struct ClientSockets: ~Copyable {
     private mutating func beginReadAhead(_ connection: Connection.Pointer, stallEnd: MonotonicTime, now: MonotonicTime)
     {
         let isExempt =
-            connection.pointee.isOfNode || connection.pointee.hasNodeMark == true || connection.pointee.phase != .open
+            connection.pointee.isOfNode || connection.pointee.admission.hasNodeMark == true
+            || connection.pointee.phase != .open
         if !isExempt { checkUnread(of: connection) }
         let age = connection.pointee.unread.since.map { SteadyClock.stopwatch.nanoseconds(since: $0) / 1_000_000 } ?? 0
         let count = isExempt ? 0 : Int(linux_unread_bytes(connection.pointee.socket))
@@ -556,7 +556,7 @@ struct ClientSockets: ~Copyable {
         }
         if session.takeProgress() { connection.pointee.movedAt = clock.passStart }
         guard chargeMemory(of: connection) else { return endForMemory(connection) }
-        if session.isEstablished && connection.pointee.trial == .none && connection.pointee.output.isEmpty {
+        if session.isEstablished && !connection.pointee.isOnTrial && connection.pointee.output.isEmpty {
             connection.pointee.deadline = .zero
         }
         rearm(connection)

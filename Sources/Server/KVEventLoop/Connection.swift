@@ -20,22 +20,6 @@ struct Connection: ~Copyable {
         case closed
     }
 
-    /// The stages of a provisional admission. Near the connection limit, the remaining capacity is reserved for other
-    /// nodes and operators, so a new connection must show that it may stay (see `ConnectionSlots`).
-    enum Trial {
-        case none
-        /// The client has sent no request yet.
-        case begun
-        /// The next request decides whether the connection stays.
-        case greeted
-        /// The client has authenticated. If that does not entitle it to stay, its next request decides.
-        case proved
-        /// The client's first request was handled, and the loop must now decide whether it stays.
-        case served
-        /// The client has sent GetStatus, as operators' tools do. It stays until a new connection displaces it.
-        case guest
-    }
-
     /// It is -1 once the connection is closed, because another connection may get the same descriptor at once.
     private(set) var socket: Int32
     /// Nil if the connection is not encrypted.
@@ -50,10 +34,7 @@ struct Connection: ~Copyable {
     var nextStallCheck = LoopTime.zero
     /// An extra memory charge for a session that stays unauthenticated, for the buffers of TLS and HTTP/2.
     var anonymousBytes = 0
-    /// Whether the client has yet to finish its TLS handshake, or to present a required token.
-    var isAnonymous = true
-    /// When the connection was accepted, or its token revoked. The authentication timeout starts here.
-    var acceptedAt = LoopTime.zero
+    var admission = Admission()
     var protocolState: ServerConnection
     private(set) var phase = Phase.open
     /// Unhandled input: an incomplete frame, or complete frames that wait for `output` to drain.
@@ -72,17 +53,11 @@ struct Connection: ~Copyable {
     var events: UInt32 = 0
     /// Whether epoll has been told to keep quiet about the connection until its turn.
     var isParked = false
-    /// Whether the connection's TLS hello has the mark of the cluster's nodes. It is nil until that has been checked.
-    var hasNodeMark: Bool?
     /// Whether the next request is a long one, such as a Scan, which gets turns of its own.
     var awaitsTurn = false
     /// The remaining work of a long request, such as a Scan, and the part of its response built so far.
     var incrementalResponse: (any IncrementalResponse)?
     var partialAnswer: OutputBuffer?
-    /// Whether the peer has proved that it is another node of the cluster.
-    var isOfNode = false
-    /// The handler's `accountRevision` when the connection was last assigned to the queue of its account.
-    var accountRevision: UInt64?
     /// Whether the client has half-closed the connection, and still waits for responses.
     var hasEnded = false
     /// Whether the client has been sent GOAWAY because the server is shutting down.
@@ -100,8 +75,6 @@ struct Connection: ~Copyable {
     /// The bytes transferred since the deadline was set, and the time of the last transfer, on the monotonic clock.
     var movedBytes = 0
     var movedAt = LoopTime.zero
-    /// The progress of a provisional admission, or `.none` if the connection is fully admitted.
-    var trial = Trial.none
     let probe: SocketProbe
 
     init(socket: Int32, number: UInt64, limit: RequestLimit, interest: UInt32, deadline: LoopTime) {
@@ -114,6 +87,9 @@ struct Connection: ~Copyable {
     }
 
     var isClosed: Bool { phase == .closed }
+    var isAnonymous: Bool { admission.isAnonymous }
+    var isOfNode: Bool { admission.isOfNode }
+    var isOnTrial: Bool { admission.isOnTrial }
 
     /// Whether the connection is open and waits for its next request, with no buffered bytes and no deadline.
     var isAtRest: Bool {
@@ -131,7 +107,7 @@ struct Connection: ~Copyable {
     }
 
     /// Whether an authenticated client is still on trial, as an idle connection of a pool is.
-    var waitsForSlot: Bool { trial != .none && trial != .guest && phase == .open && !isAnonymous }
+    var waitsForSlot: Bool { isOnTrial && admission.trial != .guest && phase == .open && !isAnonymous }
 
     /// Whether polls report the arrival of bytes.
     var isWatched: Bool { interest & Epoll.readable != 0 && !isParked }
@@ -190,20 +166,16 @@ struct Connection: ~Copyable {
 
     /// Clears the deadline after a frame was consumed, so that the next frame gets its own.
     mutating func beginFrame() {
-        if protocolState.isEstablished && trial == .none {
+        if protocolState.isEstablished && !isOnTrial {
             deadline = .zero
         }
     }
 
-    /// Advances `trial` after a frame was handled.
+    /// Advances the trial after a frame was handled.
     mutating func advanceTrial() {
-        switch trial {
         // Do not advance while the request still waits to be handled, or once the connection is closing.
-        case _ where awaitsTurn || hasWaitingFrames || readAhead.hasInput || phase != .open: break
-        case .none, .proved, .served, .guest: break
-        case .begun: trial = .greeted
-        case .greeted: trial = .served
-        }
+        if awaitsTurn || hasWaitingFrames || readAhead.hasInput || phase != .open { return }
+        admission.advanceTrial()
     }
 
     /// Records that the handler will answer some of the frames in `bytes` later.

@@ -26,9 +26,7 @@ struct ConnectionReaper {
         for connection in sockets.table.all where !connection.pointee.isAnonymous {
             connection.pointee.session?.reviewAccess()
             guard connection.pointee.lacksToken(handler) else { continue }
-            connection.pointee.isAnonymous = true
-            connection.pointee.acceptedAt = sockets.clock.passStart
-            gauges.anonymousCount.add(1, ordering: .relaxed)
+            sockets.slots.revoke(connection, at: sockets.clock.passStart)
             sockets.scheduleDeadlineCheck(at: sockets.clock.passStart + configuration.trialMilliseconds)
         }
     }
@@ -66,11 +64,11 @@ struct ConnectionReaper {
     private func hasOverstayed(_ connection: Connection.Pointer, _ sockets: inout ClientSockets) -> Bool {
         let short = configuration.trialMilliseconds
         let long = configuration.prefaceTimeoutMilliseconds
-        let waited = sockets.clock.passStart.milliseconds(since: connection.pointee.acceptedAt)
+        let waited = sockets.clock.passStart.milliseconds(since: connection.pointee.admission.acceptedAt)
         if sockets.slots.isCrowded && waited >= short { return true }
         guard waited >= long else {
             sockets.scheduleDeadlineCheck(
-                at: min(sockets.clock.passStart + short, connection.pointee.acceptedAt + long)
+                at: min(sockets.clock.passStart + short, connection.pointee.admission.acceptedAt + long)
             )
             return false
         }

@@ -43,18 +43,34 @@ struct ConnectionSlots {
     var isReserveShort: Bool { limit - (count - trials.count) < (limit - unreserved) / 4 }
 
     mutating func insert(_ connection: Connection.Pointer) {
-        if connection.pointee.trial != .none { trials.append(connection) }
+        if connection.pointee.isOnTrial { trials.append(connection) }
     }
 
+    /// Gives up the slot of a connection that is being closed.
     mutating func remove(_ connection: Connection.Pointer) {
-        if connection.pointee.trial != .none { trials.removeAll { $0 == connection } }
-        update(connection, isOfNode: false)
+        if connection.pointee.isOnTrial { trials.removeAll { $0 == connection } }
+        if connection.pointee.isAnonymous { gauges.anonymousCount.subtract(1, ordering: .relaxed) }
+        if connection.pointee.isOfNode { gauges.nodeConnectionCount.subtract(1, ordering: .relaxed) }
+        connection.pointee.admission.withdraw()
     }
 
-    /// Records whether a connection is that of another node.
-    func update(_ connection: Connection.Pointer, isOfNode: Bool) {
-        guard exchange(&connection.pointee.isOfNode, with: isOfNode) != isOfNode else { return }
-        gauges.nodeConnectionCount.add(isOfNode ? 1 : -1, ordering: .relaxed)
+    /// Stops counting a connection as anonymous.
+    func authenticate(_ connection: Connection.Pointer) {
+        connection.pointee.admission.authenticate()
+        gauges.anonymousCount.subtract(1, ordering: .relaxed)
+    }
+
+    /// Counts a connection as anonymous again, because its token was revoked.
+    func revoke(_ connection: Connection.Pointer, at now: LoopTime) {
+        connection.pointee.admission.revoke(at: now)
+        gauges.anonymousCount.add(1, ordering: .relaxed)
+    }
+
+    /// Records the revision of a connection's account, and whether the connection is that of another node.
+    func update(_ connection: Connection.Pointer, accountRevision: UInt64?, isOfNode: Bool) {
+        let wasOfNode = connection.pointee.isOfNode
+        connection.pointee.admission.noteAccount(revision: accountRevision, isOfNode: isOfNode)
+        if isOfNode != wasOfNode { gauges.nodeConnectionCount.add(isOfNode ? 1 : -1, ordering: .relaxed) }
     }
 
     /// Whether an authenticated client may stay because anonymous clients hold the ordinary slots. The anonymous
@@ -67,7 +83,7 @@ struct ConnectionSlots {
 
     /// Lets a connection on trial stay.
     mutating func endTrial(_ connection: Connection.Pointer) {
-        connection.pointee.trial = .none
+        connection.pointee.admission.endTrial()
         // Cancel the trial's timeout, unless the connection is closing or has unread responses and needs a deadline.
         if connection.pointee.phase == .open && connection.pointee.output.isEmpty {
             connection.pointee.deadline = .zero

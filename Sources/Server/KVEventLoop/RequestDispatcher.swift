@@ -306,7 +306,7 @@ struct RequestDispatcher: ~Copyable {
             session.receive(UnsafeRawBufferPointer(rebasing: room[..<arrived]), arrival, now: now)
             if connection.pointee.isAnonymous { _ = sockets.staysAnonymous(connection, handler) }
         }
-        if connection.pointee.trial != .none && !connection.pointee.isAnonymous {
+        if connection.pointee.isOnTrial && !connection.pointee.isAnonymous {
             sockets.concludeTrial(connection)
             guard connection.pointee.phase == .open else { return }
         }
@@ -400,8 +400,8 @@ struct RequestDispatcher: ~Copyable {
             output: sockets.output
         )
         connection.pointee.input.consume(begun.consumed)
-        if begun.method == .getStatus, connection.pointee.trial != .none {
-            connection.pointee.trial = .guest
+        if begun.method == .getStatus, connection.pointee.isOnTrial {
+            connection.pointee.admission.admitAsGuest()
             connection.pointee.deadline = .zero
         }
         return begun.rest

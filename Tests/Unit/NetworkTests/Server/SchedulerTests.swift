@@ -104,7 +104,8 @@ import Testing
         scheduler.remove(copy)
         scheduler.assign(copy, to: .caller(.nodes))
         scheduler.request(turnFor: copy, now: LoopTime(now))
-        copy.pointee.isOfNode = isAuthenticated
+        copy.pointee.admission.authenticate()
+        copy.pointee.admission.noteAccount(revision: nil, isOfNode: isAuthenticated)
         let turns = run(turns: 1000).count { $0.connection == copy }
         #expect(turns == (isAuthenticated ? 800 : 500))
     }
