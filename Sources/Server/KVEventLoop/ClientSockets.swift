@@ -8,8 +8,10 @@ internal import KVWire
 internal import Logging
 internal import Synchronization
 
-/// The client connections of one event loop as streams of bytes. This type reads, decrypts, writes and closes them, and
-/// keeps their epoll registrations, deadlines and memory charges up to date. It does not interpret requests.
+/// The client connections of one event loop as streams of bytes. This type reads, writes and closes them, and keeps
+/// their epoll registrations, deadlines and memory charges up to date. It does not interpret requests.
+/// `AdmissionControl`, `Eviction`, `ReadAheadTurn` and `TLSTransport` do the other work on these connections. They have
+/// no state, so that calling them costs a request no reference counting.
 ///
 /// A connection is registered for reading or for writing, never for both: while it has unsent responses, nothing more
 /// is read from it. So a client that never reads ties up at most `outputLimitBytes`, one more response and the bytes of
@@ -25,7 +27,7 @@ internal import Synchronization
 struct ClientSockets: ~Copyable {
     static let bufferBytes = 256 << 10
     /// The size of one read from a client that has not authenticated yet.
-    private static let anonymousBytes = 4096
+    static let anonymousBytes = 4096
     /// How often the loop looks into a socket that no poll watches.
     private static let unwatchedMilliseconds: UInt64 = 250
 
@@ -34,7 +36,7 @@ struct ClientSockets: ~Copyable {
     private(set) var clock = LoopClock()
     private(set) var events = ReadyEvents()
     private(set) var table = ConnectionTable()
-    private(set) var slots: ConnectionSlots
+    var slots: ConnectionSlots
     var scheduler: Scheduler
     /// Requests at the start of the read buffer that have not been answered yet. It is empty between two turns.
     private(set) var batch = CrossConnectionBatch()
@@ -43,17 +45,16 @@ struct ClientSockets: ~Copyable {
     var deadlineCheckMilliseconds: UInt64 = 100
 
     private let configuration: ServerConfiguration
-    private let logger: Logger
-    private let gauges: ServerGauges
+    let logger: Logger
+    let gauges: ServerGauges
     private let epoll: Epoll
-    private let budget: ConnectionBudget
-    private let workspace: TLSWorkspace
+    let budget: ConnectionBudget
+    let workspace: TLSWorkspace
     private let input = UnsafeMutableRawBufferPointer.allocate(
         byteCount: ClientSockets.bufferBytes + CrossConnectionBatch.mostBytes,
         alignment: 64
     )
-    /// The bytes by which the TLS hello of another node differs from a client's.
-    private let nodeMark: [UInt8]
+    let nodeMark: NodeMark
 
     init(
         configuration: ServerConfiguration,
@@ -62,7 +63,7 @@ struct ClientSockets: ~Copyable {
         epoll: Epoll,
         budget: ConnectionBudget,
         workspace: TLSWorkspace,
-        nodeMark: [UInt8]
+        nodeMark: NodeMark
     ) {
         self.configuration = configuration
         self.logger = logger
@@ -100,7 +101,7 @@ struct ClientSockets: ~Copyable {
         connection.pointee.events |= events
         if events & Epoll.readable != 0 { connection.pointee.unread.noteEvent(since: clock.eventsSince) }
         if connection.pointee.schedule.isQueued { return parkIfLate(connection) }
-        if connection.pointee.admission.hasNodeMark == nil { checkNodeMark(connection) }
+        if connection.pointee.admission.hasNodeMark == nil { AdmissionControl.checkNodeMark(connection, &self) }
         scheduler.request(turnFor: connection, now: clock.passStart)
     }
 
@@ -130,60 +131,9 @@ struct ClientSockets: ~Copyable {
         epoll.modify(connection.pointee.socket, events: connection.pointee.interest, token: token)
     }
 
-    /// Lets another node's TLS handshake pass those of clients. The mark proves nothing: who copies it gains no more
-    /// than a share of the nodes' turns for a handshake.
-    @inline(never)
-    private mutating func checkNodeMark(_ connection: Connection.Pointer) {
-        let isMarked = peeksNodeMark(connection)
-        connection.pointee.admission.noteHello(hasNodeMark: isMarked)
-        if isMarked { scheduler.assign(connection, to: .caller(.nodes)) }
-    }
-
-    private func peeksNodeMark(_ connection: Connection.Pointer) -> Bool {
-        guard connection.pointee.tls != nil, connection.pointee.session == nil, !nodeMark.isEmpty else { return false }
-        let count = recv(connection.pointee.socket, readBuffer.baseAddress, Self.anonymousBytes, Int32(MSG_PEEK))
-        return count > 0 && hasNodeMark(readBuffer[..<count])
-    }
-
-    private func hasNodeMark(_ hello: Slice<UnsafeMutableRawBufferPointer>) -> Bool {
-        let first = nodeMark[0]
-        return hello.indices.contains { hello[$0] == first && hello[$0...].starts(with: nodeMark) }
-    }
-
-    /// Moves a connection to the queue of the caller that it has authenticated as. Call it at the end of its turn.
-    mutating func updateAccount(of connection: Connection.Pointer, _ handler: some RequestHandler) {
-        if connection.pointee.isClosed { return }
-        if connection.pointee.isAnonymous {
-            if connection.pointee.admission.hasNodeMark != true { scheduler.assign(connection, to: nil) }
-        } else if let account = changedAccount(of: connection, handler) {
-            let isOfNode = handler.isMember(connection: connection.pointee.protocolState.number)
-            slots.update(connection, accountRevision: handler.accountRevision, isOfNode: isOfNode)
-            scheduler.assign(connection, to: account)
-        }
-    }
-
-    /// The connection's account, or nil if it has none, or if that cannot have changed since `updateAccount`.
-    @inline(__always)
-    private func changedAccount(of connection: Connection.Pointer, _ handler: some RequestHandler) -> SchedulingAccount?
-    {
-        if let revision = handler.accountRevision, revision == connection.pointee.admission.accountRevision {
-            return nil
-        }
-        return handler.account(of: connection.pointee.protocolState.number)
-    }
-
-    /// Whether the turn belongs to the caller whose token a session has presented last. A port may change its token
-    /// with each request, which must then wait for that token's turn.
-    func isTurnOfCaller(of connection: Connection.Pointer, _ handler: some RequestHandler) -> Bool {
-        guard case .caller(let id) = changedAccount(of: connection, handler),
-            id != connection.pointee.schedule.callerID
-        else { return true }
-        return connection.pointee.isAnonymous && staysAnonymous(connection, handler)
-    }
-
     /// Queues a connection whose long response needs another turn.
     mutating func requeue(_ connection: Connection.Pointer) {
-        guard chargeMemory(of: connection) else { return endForMemory(connection) }
+        guard chargeMemory(of: connection) else { return Eviction.evict(connection, &self) }
         if connection.pointee.isClosed { return }
         scheduler.request(turnFor: connection, now: clock.passStart)
     }
@@ -320,55 +270,6 @@ struct ClientSockets: ~Copyable {
         table.freeClosed()
     }
 
-    // MARK: Admission
-
-    /// Updates and returns `isAnonymous`, which becomes false once the TLS handshake is done and the client has
-    /// presented any required token.
-    @inline(never)
-    func staysAnonymous(_ connection: Connection.Pointer, _ handler: some RequestHandler) -> Bool {
-        if connection.pointee.isClosed || connection.pointee.tls?.session.isEstablished == false { return true }
-        if connection.pointee.lacksToken(handler) { return true }
-        slots.authenticate(connection)
-        return false
-    }
-
-    /// Keeps or rejects each connection in a reserved slot that has sent a request. `ConnectionSlots` has the rules.
-    mutating func checkTrials(_ handler: some RequestHandler) {
-        for connection in slots.trials where connection.pointee.admission.awaitsDecision {
-            if slots.hasSlot(for: connection) || handler.isMember(connection: connection.pointee.protocolState.number) {
-                slots.endTrial(connection)
-                if slots.isReserveShort { displaceClient() }
-            } else if connection.pointee.admission.trial == .proved {
-                connection.pointee.admission.prolongTrial()
-            } else {
-                rejectTrial(connection)
-            }
-        }
-    }
-
-    /// Closes the newest connection of the caller that has the most. At the limit on open files, the connections of
-    /// other nodes would otherwise use up the reserved slots.
-    private mutating func displaceClient() {
-        let clients = table.all.filter { !$0.pointee.isOfNode && !$0.pointee.isOnTrial }
-        let byCaller = Dictionary(grouping: clients) { $0.pointee.schedule.callerID }
-        let most = byCaller.values.max { $0.count < $1.count }
-        guard let newest = most?.max(by: { $0.pointee.protocolState.number < $1.pointee.protocolState.number })
-        else { return }
-        gauges.turnedAway.add(1, ordering: .relaxed)
-        close(newest)
-    }
-
-    /// Keeps or rejects an authenticated client in a reserved slot.
-    mutating func concludeTrial(_ connection: Connection.Pointer) {
-        if slots.hasSlot(for: connection) { slots.endTrial(connection) } else { rejectTrial(connection) }
-    }
-
-    private mutating func rejectTrial(_ connection: Connection.Pointer) {
-        gauges.turnedAway.add(1, ordering: .relaxed)
-        connection.pointee.admission.prolongTrial()
-        end(connection, slots.refusal(now: clock.now))
-    }
-
     // MARK: Reading
 
     /// The free part of the shared read buffer. It is inlined, because a call would copy this struct.
@@ -415,7 +316,7 @@ struct ClientSockets: ~Copyable {
 
     /// Like `recv`. Also returns the date of the bytes.
     @inline(__always)
-    private mutating func readSocket(
+    mutating func readSocket(
         _ connection: Connection.Pointer,
         into room: UnsafeMutableRawBufferPointer,
         handler: some RequestHandler
@@ -425,7 +326,7 @@ struct ClientSockets: ~Copyable {
         let count =
             connection.pointee.tls == nil
             ? linux_receive(socket, room.baseAddress, room.count)
-            : receiveSecurely(connection, into: room, handler: handler)
+            : TLSTransport.receive(connection, into: room, &self, handler)
         if count > 0 {
             let mayHaveMore = connection.pointee.tls?.mayHaveMore ?? (count >= min(room.count, Self.anonymousBytes))
             connection.pointee.hasUnread = connection.pointee.unread.endRead(
@@ -450,51 +351,6 @@ struct ClientSockets: ~Copyable {
     static func isTemporary(_ failure: Int32) -> Bool { failure == EAGAIN || failure == EINTR }
 
     // MARK: Reading ahead
-
-    /// Uses the connection's turn for its `ReadAhead`, if that is due. Returns whether it has done so.
-    ///
-    /// If memory runs out, connections are evicted as usual. Executing their input instead could make a late write.
-    @inline(never)
-    mutating func readAhead(_ connection: Connection.Pointer, stallEnd: MonotonicTime, handler: some RequestHandler)
-        -> Bool
-    {
-        // A client without a token may use little memory. Its requests need another turn once it has presented one.
-        if connection.pointee.isAnonymous, staysAnonymous(connection, handler) { return false }
-        let now = clock.now
-        if stallEnd > connection.pointee.readAhead.end { beginReadAhead(connection, stallEnd: stallEnd, now: now) }
-        guard connection.pointee.readAhead.isActive else { return false }
-        let room = readBuffer
-        let (count, date) = readSocket(connection, into: room, handler: handler)
-        let isBroken = count < 0 && !Self.isTemporary(errno)
-        // A TLS error has ended the connection already.
-        guard connection.pointee.phase == .open else { return true }
-        if isBroken {
-            close(connection)
-            return true
-        }
-        if count >= 0 { connection.pointee.readAhead.append(.init(rebasing: room[..<count]), date: date) }
-        guard chargeMemory(of: connection) else {
-            endForMemory(connection)
-            return true
-        }
-        let expectsMore = now < connection.pointee.readAhead.end || count > 0 && connection.pointee.hasUnread
-        let isFull = connection.pointee.readAhead.bytes.count >= ReadAhead.maxBytes
-        if !expectsMore || isFull || connection.pointee.probe.isClosed { connection.pointee.readAhead.stop(now: now) }
-        rearm(connection)
-        return true
-    }
-
-    private mutating func beginReadAhead(_ connection: Connection.Pointer, stallEnd: MonotonicTime, now: MonotonicTime)
-    {
-        let isExempt =
-            connection.pointee.isOfNode || connection.pointee.admission.hasNodeMark == true
-            || connection.pointee.phase != .open
-        if !isExempt { checkUnread(of: connection) }
-        let age = connection.pointee.unread.since.map { SteadyClock.stopwatch.nanoseconds(since: $0) / 1_000_000 } ?? 0
-        let count = isExempt ? 0 : Int(linux_unread_bytes(connection.pointee.socket))
-        let arrivedAt = now.earlier(by: age)
-        connection.pointee.readAhead.begin(unreadBytes: count, arrivedAt: arrivedAt, stallEnd: stallEnd, now: now)
-    }
 
     /// Gives the connection its next turn when more bytes arrive, or when it has waited long enough for them.
     @inline(never)
@@ -537,7 +393,7 @@ struct ClientSockets: ~Copyable {
     mutating func finish(_ connection: Connection.Pointer) {
         sendOutput(connection)
         guard !connection.pointee.isAtRest || connection.pointee.isPaused else { return }
-        guard chargeMemory(of: connection) else { return endForMemory(connection) }
+        guard chargeMemory(of: connection) else { return Eviction.evict(connection, &self) }
         rearm(connection)
     }
 
@@ -555,7 +411,7 @@ struct ClientSockets: ~Copyable {
             scheduleDeadlineCheck(at: clock.passStart)
         }
         if session.takeProgress() { connection.pointee.movedAt = clock.passStart }
-        guard chargeMemory(of: connection) else { return endForMemory(connection) }
+        guard chargeMemory(of: connection) else { return Eviction.evict(connection, &self) }
         if session.isEstablished && !connection.pointee.isOnTrial && connection.pointee.output.isEmpty {
             connection.pointee.deadline = .zero
         }
@@ -569,10 +425,7 @@ struct ClientSockets: ~Copyable {
         connection.pointee.dropSession()
         Listener.cork(connection.pointee.socket)
         sendOutput(connection)
-        guard let tls = connection.pointee.tls, connection.pointee.output.isEmpty else { return }
-        tls.session.close(to: workspace.output)
-        _ = sendHandshake(connection)
-        workspace.output.clear()
+        TLSTransport.sendEnd(connection, &self)
     }
 
     @inline(__always)
@@ -619,7 +472,7 @@ struct ClientSockets: ~Copyable {
 
     @inline(__always)
     private mutating func transmit(_ bytes: UnsafeRawBufferPointer, _ connection: Connection.Pointer) -> Int {
-        if connection.pointee.tls != nil { return transmitSecurely(bytes, connection) }
+        if connection.pointee.tls != nil { return TLSTransport.transmit(bytes, connection, &self) }
         return linux_send(connection.pointee.socket, bytes.baseAddress, bytes.count)
     }
 
@@ -654,166 +507,6 @@ struct ClientSockets: ~Copyable {
     /// Charges a connection's current memory to the budget, and evicts other connections if necessary.
     /// - Returns: false if the caller must evict this connection.
     mutating func chargeMemory(of connection: Connection.Pointer) -> Bool {
-        budget.charge(connection) || makeRoom(for: connection)
-    }
-
-    private mutating func makeRoom(for connection: Connection.Pointer) -> Bool {
-        connection.pointee.movedAt = clock.passStart
-        while budget.isExceeded, let heaviest = heaviest(beside: connection), 2 * weight(heaviest) >= weight(connection)
-        {
-            endForMemory(heaviest)
-        }
-        return !budget.isExceeded || budget.askOtherLoops(toSpare: connection, at: clock.passStart)
-    }
-
-    /// Evicts this loop's connection with the greatest `ConnectionBudget.weight`, if another loop has asked for memory.
-    mutating func giveMemory() {
-        guard budget.isExceeded, let heaviest = heaviest(beside: nil),
-            weight(heaviest) >= budget.requestedWeight
-        else { return }
-        endForMemory(heaviest)
-    }
-
-    private func heaviest(beside connection: Connection.Pointer?) -> Connection.Pointer? {
-        var heaviest: Connection.Pointer?
-        for other in table.all where other != connection && other.pointee.chargedBytes > 0 {
-            if batch.contains(other) { continue }
-            if heaviest == nil || weight(other) > weight(heaviest!) { heaviest = other }
-        }
-        return heaviest
-    }
-
-    private func weight(_ connection: Connection.Pointer) -> Int { budget.weight(of: connection, at: clock.passStart) }
-
-    /// Evicts a connection. The client is told why, unless it has not read its earlier responses.
-    mutating func endForMemory(_ connection: Connection.Pointer) {
-        gauges.endedForMemory.add(1, ordering: .relaxed)
-        if connection.pointee.output.isEmpty {
-            end(connection, budget.refusal(of: connection))
-        } else {
-            close(connection)
-        }
-    }
-
-    // MARK: TLS
-
-    /// Like `recv`, but decrypts, and advances the handshake. A plaintext client is refused if the port requires TLS.
-    @inline(never)
-    private mutating func receiveSecurely(
-        _ connection: Connection.Pointer,
-        into room: UnsafeMutableRawBufferPointer,
-        handler: some RequestHandler
-    ) -> Int {
-        let tls = connection.pointee.tls!
-        let isNew = !tls.session.isEstablished
-        let socket = connection.pointee.socket
-        let number = connection.pointee.protocolState.number
-        let buffer = tls.readBuffer(in: workspace, for: room.count)
-        let count = linux_receive(socket, buffer.baseAddress, buffer.count)
-        guard count > 0 else { return count }
-        let arrived = UnsafeRawBufferPointer(rebasing: buffer[..<count])
-        switch tls.greeting(arrived) {
-        // Clients dial again while they wait. A busy node that answered the hellos which they have abandoned would have
-        // no time left for any other, and so would never catch up.
-        case .hello where Self.hasHungUp(socket): return 0
-        case .hello, .secure: break
-        case .plain(isAccepted: false) where connection.pointee.session == nil: return refusePlain(connection)
-        case .plain(let isAccepted):
-            if !isAccepted { connection.pointee.session?.noteMissingTLS() }
-            connection.pointee.tls = nil
-            room.copyMemory(from: arrived)
-            return count
-        }
-        defer { workspace.output.clear() }
-        do throws(TLSError) {
-            let decrypted = try tls.decrypt(arrived, isFull: count == buffer.count, into: room, workspace) {
-                linux_receive(socket, $0.baseAddress, $0.count)
-            }
-            if isNew {
-                for other in workspace.didStep(number, of: tls.session) { table[other].map { close($0) } }
-            }
-            if isNew && tls.session.isEstablished {
-                tls.noteCertificate()
-                let names = tls.session.peerNames
-                if !names.isEmpty { handler.identified(connection: number, names: names) }
-            }
-            guard sendHandshake(connection) else { return -1 }
-            // Some clients, such as Python's asyncio, send no FIN until their close_notify is answered.
-            if tls.session.isClosed { connection.pointee.probe.markClosed() }
-            if decrypted > 0 { return decrypted }
-            return tls.session.isClosed ? 0 : Self.wouldBlock
-        } catch {
-            if isNew {
-                workspace.endHandshake(of: number)
-                tls.noteCertificate()
-            }
-            warn(of: error, connection)
-            end(connection, saying: workspace.output.bytes)
-            return Self.wouldBlock
-        }
-    }
-
-    /// Whether the client has closed or reset its end, and all that it has sent was read.
-    private static func hasHungUp(_ socket: Int32) -> Bool {
-        var next: UInt8 = 0
-        let count = recv(socket, &next, 1, Int32(MSG_PEEK))
-        return count == 0 || count < 0 && !isTemporary(errno)
-    }
-
-    /// Like `send`, but encrypts.
-    @inline(never)
-    private mutating func transmitSecurely(_ bytes: UnsafeRawBufferPointer, _ connection: Connection.Pointer) -> Int {
-        let tls = connection.pointee.tls!
-        let socket = connection.pointee.socket
-        return tls.send(bytes, by: workspace.output) {
-            linux_send(socket, $0.baseAddress, $0.count)
-        }
-    }
-
-    /// The result of `recv` when nothing has arrived.
-    private static var wouldBlock: Int {
-        errno = EAGAIN
-        return -1
-    }
-
-    /// Sends TLS handshake messages and alerts. They are small and no other output waits, so a socket that does not
-    /// take them is treated as broken.
-    private func sendHandshake(_ connection: Connection.Pointer) -> Bool {
-        let bytes = workspace.output.bytes
-        if bytes.isEmpty { return true }
-        let sent = linux_send(connection.pointee.socket, bytes.baseAddress, bytes.count)
-        if sent == bytes.count { return true }
-        errno = EPROTO
-        return false
-    }
-
-    private func warn(of error: TLSError, _ connection: Connection.Pointer) {
-        guard workspace.isWorthWarning(error, at: clock.passStart) else { return }
-        let peer = BoundAddress(ofPeer: connection.pointee.socket)?.description ?? "a client"
-        logger.warning("TLS with \(peer) failed: \(error)")
-    }
-
-    private mutating func refusePlain(_ connection: Connection.Pointer) -> Int {
-        warn(of: .notTLS, connection)
-        let error = RPCError(
-            .invalidArgument,
-            "the server requires TLS on this port: connect with the CA of its certificate (--tls-ca)",
-            serverTimeMilliseconds: clock.now.milliseconds
-        )
-        let answer = OutputBuffer(capacity: 512)
-        ServerConnection.goAway(error, to: answer)
-        end(connection, saying: answer.bytes)
-        return Self.wouldBlock
-    }
-
-    /// Sends `bytes` without encrypting them, and closes the connection gracefully.
-    private mutating func end(_ connection: Connection.Pointer, saying bytes: UnsafeRawBufferPointer) {
-        connection.pointee.tls = nil
-        connection.pointee.input.clear()
-        connection.pointee.dropSession()
-        _ = chargeMemory(of: connection)
-        output.append(bytes)
-        sendOutput(connection)
-        rearm(connection)
+        budget.charge(connection) || Eviction.makeRoom(for: connection, &self)
     }
 }

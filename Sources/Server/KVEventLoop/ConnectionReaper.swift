@@ -37,7 +37,7 @@ struct ConnectionReaper {
         _ handler: some RequestHandler
     ) {
         if connection.pointee.readAhead.isActive { return sockets.rearm(connection) }
-        if connection.pointee.isAnonymous, sockets.staysAnonymous(connection, handler),
+        if connection.pointee.isAnonymous, AdmissionControl.staysAnonymous(connection, &sockets, handler),
             hasOverstayed(connection, &sockets)
         {
             return sockets.close(connection)

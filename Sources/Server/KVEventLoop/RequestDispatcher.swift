@@ -114,14 +114,14 @@ struct RequestDispatcher: ~Copyable {
         let wasAnonymous = connection.pointee.isAnonymous
         let events = sockets.takeEvents(of: connection)
         if connection.pointee.readAhead.isActive || stallEnd > connection.pointee.readAhead.end,
-            sockets.readAhead(connection, stallEnd: stallEnd, handler: handler)
+            ReadAheadTurn.take(connection, stallEnd: stallEnd, &sockets, handler)
         {
             return
         }
         handle(connection, events: events, handler: handler)
         // A batch has no request that changes who the caller is.
         guard wasAnonymous || sockets.batch.count <= batchCount else { return }
-        sockets.updateAccount(of: connection, handler)
+        AdmissionControl.updateAccount(of: connection, &sockets, handler)
     }
 
     /// Does a connection's work, with at most one read.
@@ -143,7 +143,7 @@ struct RequestDispatcher: ~Copyable {
             handleWaiting(connection, handler: handler)
         } else if connection.pointee.phase == .lingering {
             if sockets.receive(connection, into: sockets.readBuffer, handler: handler) != nil { return }
-        } else if connection.pointee.isAnonymous && sockets.staysAnonymous(connection, handler) {
+        } else if connection.pointee.isAnonymous && AdmissionControl.staysAnonymous(connection, &sockets, handler) {
             readAnonymous(connection, handler: handler)
         } else if readsDirectly(connection) {
             readLargeFrame(connection, handler: handler)
@@ -192,7 +192,7 @@ struct RequestDispatcher: ~Copyable {
         if connection.pointee.input.room.count <= slack {
             connection.pointee.input.reserve(min(needed, max(2 * held, Self.largeFrameBytes)) + slack)
         }
-        guard sockets.chargeMemory(of: connection) else { return sockets.endForMemory(connection) }
+        guard sockets.chargeMemory(of: connection) else { return Eviction.evict(connection, &sockets) }
         let room = connection.pointee.input.room
         let wanted = UnsafeMutableRawBufferPointer(rebasing: room[..<min(room.count, needed - held + slack)])
         guard let arrived = sockets.receive(connection, into: wanted, handler: handler) else { return }
@@ -249,7 +249,7 @@ struct RequestDispatcher: ~Copyable {
     /// Answers the complete frames in the connection's own buffer.
     private mutating func handleWaiting(_ connection: Connection.Pointer, handler: some RequestHandler) {
         let progress = answer(connection.pointee.input.bytes, of: connection, handler: handler)
-        if connection.pointee.isAnonymous { _ = sockets.staysAnonymous(connection, handler) }
+        AdmissionControl.checkCredentials(of: connection, &sockets, handler)
         connection.pointee.input.consume(progress.consumed)
         if progress.consumed > 0 { connection.pointee.beginFrame() }
         sockets.finish(connection, progress)
@@ -304,14 +304,14 @@ struct RequestDispatcher: ~Copyable {
             let now = sockets.clock.now
             readAt = now
             session.receive(UnsafeRawBufferPointer(rebasing: room[..<arrived]), arrival, now: now)
-            if connection.pointee.isAnonymous { _ = sockets.staysAnonymous(connection, handler) }
+            AdmissionControl.checkCredentials(of: connection, &sockets, handler)
         }
         if connection.pointee.isOnTrial && !connection.pointee.isAnonymous {
-            sockets.concludeTrial(connection)
+            AdmissionControl.concludeTrial(connection, &sockets)
             guard connection.pointee.phase == .open else { return }
         }
         if connection.pointee.output.isEmpty { execute(connection, session, handler, now: readAt ?? sockets.clock.now) }
-        if connection.pointee.isAnonymous { _ = sockets.staysAnonymous(connection, handler) }
+        AdmissionControl.checkCredentials(of: connection, &sockets, handler)
         for id in session.takeCancelled() { handler.cancel(id, of: connection.pointee.protocolState.number) }
         sockets.finish(connection, session)
     }
@@ -328,7 +328,9 @@ struct RequestDispatcher: ~Copyable {
         let requests = requests
         while !connection.pointee.isPaused && !connection.pointee.awaitsTurn {
             let ready = requests[..<session.peekRequests(into: requests, now: now, turn: turn)]
-            guard let first = ready.first, sockets.isTurnOfCaller(of: connection, handler) else { return }
+            guard let first = ready.first, AdmissionControl.isTurnOfCaller(of: connection, &sockets, handler) else {
+                return
+            }
             let count =
                 first.method.isSimple
                 ? ready.firstIndex { !$0.method.isSimple || shedding.refuses($0) } ?? ready.count

@@ -60,7 +60,7 @@ struct ServerLoop: ~Copyable {
             epoll: mailbox.epoll,
             budget: ConnectionBudget(gauges, otherLoops: loops.filter { $0 !== mailbox }),
             workspace: workspace,
-            nodeMark: Array(dialer.options.mark.utf8)
+            nodeMark: NodeMark(bytes: Array(dialer.options.mark.utf8))
         )
         dispatcher = RequestDispatcher(sockets, configuration: configuration, mailbox: mailbox)
         reaper = ConnectionReaper(configuration, gauges)
@@ -102,7 +102,7 @@ struct ServerLoop: ~Copyable {
             extraPolls = 0
             if clock.passStart >= timerDueAt { runTimer() }
             pause = endPass(handler)
-            if !dispatcher.sockets.slots.trials.isEmpty { dispatcher.sockets.checkTrials(handler) }
+            if !dispatcher.sockets.slots.trials.isEmpty { AdmissionControl.checkTrials(&dispatcher.sockets, handler) }
             if !drain.isActive, gauges.isDraining.load(ordering: .acquiring) { beginDraining(handler) }
             if drain.isActive {
                 let endsInput = gauges.hasInputEnded.load(ordering: .acquiring)
@@ -173,7 +173,7 @@ struct ServerLoop: ~Copyable {
     private mutating func handle(token: UInt64, events: UInt32) {
         if token >= LoopDialer.tokenBit { return dialer.handle(token: token, events: events) }
         mailbox.clearWakeup()
-        dispatcher.sockets.giveMemory()
+        Eviction.giveMemory(&dispatcher.sockets)
         noticeHealth()
         if awaitsTimer, gauges.hasTimer.load(ordering: .acquiring) {
             awaitsTimer = false
