@@ -37,6 +37,9 @@ struct ServerLoop: ~Copyable {
     private var timerDueAt = LoopTime.max
     /// The answer to health checks that was last passed to the connections of other protocols (`PortSession`).
     private var isServing = true
+    #if DEBUG
+        private var invariants = ConnectionInvariants()
+    #endif
 
     init(
         configuration: ServerConfiguration,
@@ -119,6 +122,9 @@ struct ServerLoop: ~Copyable {
                 }
             }
             if clock.passStart >= dispatcher.sockets.nextDeadlineCheck { checkDeadlines(handler) }
+            #if DEBUG
+                invariants.check(dispatcher.sockets)
+            #endif
             if dispatcher.sockets.table.hasClosed { dispatcher.sockets.freeClosed(reportingTo: handler) }
         }
     }
