@@ -79,9 +79,13 @@ final class LoopMailbox: Sendable, DeferredResponseSink {
         let handover = Handover(connection: connection)
         let socket = connection.pointee.socket
         let interest = connection.pointee.interest
-        handovers.withLock { $0.append(handover) }
-        handoverCount.add(1, ordering: .releasing)
-        epoll.add(socket, events: interest, token: UInt64(UInt(bitPattern: connection)))
+        let token = UInt64(UInt(bitPattern: connection))
+        // The lock keeps the loop from adopting, closing and freeing the connection before it is registered.
+        handovers.withLock {
+            $0.append(handover)
+            handoverCount.add(1, ordering: .releasing)
+            epoll.add(socket, events: interest, token: token)
+        }
     }
 
     /// Queues a response from any thread. Only the first response in the queue wakes the loop.
