@@ -38,6 +38,10 @@ final class EchoHandler: RequestHandler {
         let isHolding = Atomic(false)
         /// What a Delete holds beside its request.
         let bytesOfDelete = Atomic<Int>(0)
+        /// The number of a connection that is served as if it carried replication.
+        let replicatingConnection = Atomic<UInt64>(0)
+        /// The numbers of the connections that were reported as closed.
+        let ended = Mutex<[UInt64]>([])
         /// Deletes that are not answered yet.
         let deletes = Mutex<[ReplyAddress]>([])
 
@@ -126,6 +130,12 @@ final class EchoHandler: RequestHandler {
     }
 
     func isMember(connection: UInt64) -> Bool { members.contains(connection) }
+
+    func account(of connection: UInt64) -> SchedulingAccount? {
+        connection == counters.replicatingConnection.load(ordering: .relaxed) ? .replication : .caller(.unrestricted)
+    }
+
+    func ended(connection: UInt64) { counters.ended.withLock { $0.append(connection) } }
 
     func isAnonymous(connection: UInt64) -> Bool {
         counters.wantsToken.load(ordering: .relaxed) && (!authenticated.contains(connection) || accessRevision > 0)
