@@ -18,8 +18,7 @@ struct LoopDrain {
         owesGoAway = true
     }
 
-    /// Schedules GOAWAY for a connection that arrives during the shutdown. `advance` sends it later, because a failed
-    /// send frees the connection, which may still have an unhandled epoll event.
+    /// Schedules GOAWAY for a connection that arrives during the shutdown. `advance` sends it.
     mutating func noteNewConnection() { owesGoAway = isActive }
 
     /// Sends the pending GOAWAY frames, at the end of each loop iteration. Returns whether any client is still waiting
@@ -54,7 +53,7 @@ struct LoopDrain {
             serverTimeMilliseconds: sockets.clock.now.milliseconds
         )
         ServerConnection.goAway(error, to: sockets.output)
-        guard sockets.sendOutput(connection) else { return }
+        sockets.sendOutput(connection)
         sockets.rearm(connection)
     }
 }
