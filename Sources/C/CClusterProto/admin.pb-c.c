@@ -97,6 +97,51 @@ void   kv__get_status_response__free_unpacked
   assert(message->base.descriptor == &kv__get_status_response__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__layout_report__init
+                     (Kv__LayoutReport         *message)
+{
+  static const Kv__LayoutReport init_value = KV__LAYOUT_REPORT__INIT;
+  *message = init_value;
+}
+size_t kv__layout_report__get_packed_size
+                     (const Kv__LayoutReport *message)
+{
+  assert(message->base.descriptor == &kv__layout_report__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__layout_report__pack
+                     (const Kv__LayoutReport *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__layout_report__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__layout_report__pack_to_buffer
+                     (const Kv__LayoutReport *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__layout_report__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__LayoutReport *
+       kv__layout_report__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__LayoutReport *)
+     protobuf_c_message_unpack (&kv__layout_report__descriptor,
+                                allocator, len, data);
+}
+void   kv__layout_report__free_unpacked
+                     (Kv__LayoutReport *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__layout_report__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__event_report__init
                      (Kv__EventReport         *message)
 {
@@ -1587,7 +1632,7 @@ const ProtobufCMessageDescriptor kv__get_status_request__descriptor =
   (ProtobufCMessageInit) kv__get_status_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[29] =
+static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[31] =
 {
   {
     "node",
@@ -1937,6 +1982,30 @@ static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "enforces_layouts",
+    53,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetStatusResponse, enforces_layouts),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "layouts",
+    54,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetStatusResponse, n_layouts),
+    offsetof(Kv__GetStatusResponse, layouts),
+    &kv__layout_report__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_status_response__field_indices_by_name[] = {
   10,   /* field[10] = cluster */
@@ -1944,11 +2013,13 @@ static const unsigned kv__get_status_response__field_indices_by_name[] = {
   24,   /* field[24] = cross_slot_uses */
   22,   /* field[22] = databases */
   9,   /* field[9] = draining */
+  29,   /* field[29] = enforces_layouts */
   21,   /* field[21] = etcd_members */
   26,   /* field[26] = events */
   20,   /* field[20] = has_disk */
   28,   /* field[28] = host */
   19,   /* field[19] = is_planned */
+  30,   /* field[30] = layouts */
   15,   /* field[15] = load */
   2,   /* field[2] = map_epoch */
   8,   /* field[8] = map_error */
@@ -1977,7 +2048,7 @@ static const ProtobufCIntRange kv__get_status_response__number_ranges[6 + 1] =
   { 17, 13 },
   { 40, 25 },
   { 50, 26 },
-  { 0, 29 }
+  { 0, 31 }
 };
 const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
 {
@@ -1987,11 +2058,101 @@ const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
   "Kv__GetStatusResponse",
   "kv",
   sizeof(Kv__GetStatusResponse),
-  29,
+  31,
   kv__get_status_response__field_descriptors,
   kv__get_status_response__field_indices_by_name,
   6,  kv__get_status_response__number_ranges,
   (ProtobufCMessageInit) kv__get_status_response__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__layout_report__field_descriptors[5] =
+{
+  {
+    "database",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LayoutReport, database),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_settled",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LayoutReport, is_settled),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_sharded",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LayoutReport, is_sharded),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "unsharded_keys",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LayoutReport, unsharded_keys),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "slot_keys",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LayoutReport, slot_keys),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__layout_report__field_indices_by_name[] = {
+  0,   /* field[0] = database */
+  1,   /* field[1] = is_settled */
+  2,   /* field[2] = is_sharded */
+  4,   /* field[4] = slot_keys */
+  3,   /* field[3] = unsharded_keys */
+};
+static const ProtobufCIntRange kv__layout_report__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 5 }
+};
+const ProtobufCMessageDescriptor kv__layout_report__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.LayoutReport",
+  "LayoutReport",
+  "Kv__LayoutReport",
+  "kv",
+  sizeof(Kv__LayoutReport),
+  5,
+  kv__layout_report__field_descriptors,
+  kv__layout_report__field_indices_by_name,
+  1,  kv__layout_report__number_ranges,
+  (ProtobufCMessageInit) kv__layout_report__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__event_report__field_descriptors[9] =
@@ -3941,7 +4102,7 @@ const ProtobufCMessageDescriptor kv__get_top_response__descriptor =
   (ProtobufCMessageInit) kv__get_top_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__settings__field_descriptors[11] =
+static const ProtobufCFieldDescriptor kv__settings__field_descriptors[13] =
 {
   {
     "durability",
@@ -4075,6 +4236,30 @@ static const ProtobufCFieldDescriptor kv__settings__field_descriptors[11] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "sharded_databases",
+    12,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_UINT32,
+    offsetof(Kv__Settings, n_sharded_databases),
+    offsetof(Kv__Settings, sharded_databases),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "nodes_ignoring_layouts",
+    13,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_STRING,
+    offsetof(Kv__Settings, n_nodes_ignoring_layouts),
+    offsetof(Kv__Settings, nodes_ignoring_layouts),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__settings__field_indices_by_name[] = {
   8,   /* field[8] = continuous_backups */
@@ -4085,14 +4270,16 @@ static const unsigned kv__settings__field_indices_by_name[] = {
   4,   /* field[4] = last_backup_ms */
   1,   /* field[1] = max_key_bytes */
   2,   /* field[2] = max_value_bytes */
+  12,   /* field[12] = nodes_ignoring_layouts */
   7,   /* field[7] = protected_databases */
   10,   /* field[10] = recovery_window_short */
   3,   /* field[3] = revision */
+  11,   /* field[11] = sharded_databases */
 };
 static const ProtobufCIntRange kv__settings__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 11 }
+  { 0, 13 }
 };
 const ProtobufCMessageDescriptor kv__settings__descriptor =
 {
@@ -4102,7 +4289,7 @@ const ProtobufCMessageDescriptor kv__settings__descriptor =
   "Kv__Settings",
   "kv",
   sizeof(Kv__Settings),
-  11,
+  13,
   kv__settings__field_descriptors,
   kv__settings__field_indices_by_name,
   1,  kv__settings__number_ranges,

@@ -1528,7 +1528,7 @@ void   kv__member__free_unpacked
   assert(message->base.descriptor == &kv__member__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
-static const ProtobufCFieldDescriptor kv__get_request__field_descriptors[5] =
+static const ProtobufCFieldDescriptor kv__get_request__field_descriptors[6] =
 {
   {
     "key",
@@ -1590,8 +1590,21 @@ static const ProtobufCFieldDescriptor kv__get_request__field_descriptors[5] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "any_layout",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetRequest, any_layout),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_request__field_indices_by_name[] = {
+  5,   /* field[5] = any_layout */
   0,   /* field[0] = key */
   2,   /* field[2] = metadata_only */
   3,   /* field[3] = stale_allowed */
@@ -1601,7 +1614,7 @@ static const unsigned kv__get_request__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__get_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor kv__get_request__descriptor =
 {
@@ -1611,7 +1624,7 @@ const ProtobufCMessageDescriptor kv__get_request__descriptor =
   "Kv__GetRequest",
   "kv",
   sizeof(Kv__GetRequest),
-  5,
+  6,
   kv__get_request__field_descriptors,
   kv__get_request__field_indices_by_name,
   1,  kv__get_request__number_ranges,
@@ -2948,7 +2961,7 @@ const ProtobufCMessageDescriptor kv__transact_request__operation__descriptor =
   (ProtobufCMessageInit) kv__transact_request__operation__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__transact_request__field_descriptors[6] =
+static const ProtobufCFieldDescriptor kv__transact_request__field_descriptors[7] =
 {
   {
     "checks",
@@ -3022,8 +3035,21 @@ static const ProtobufCFieldDescriptor kv__transact_request__field_descriptors[6]
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "any_layout",
+    8,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TransactRequest, any_layout),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__transact_request__field_indices_by_name[] = {
+  6,   /* field[6] = any_layout */
   4,   /* field[4] = call */
   0,   /* field[0] = checks */
   2,   /* field[2] = otherwise */
@@ -3035,7 +3061,7 @@ static const ProtobufCIntRange kv__transact_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 7, 5 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor kv__transact_request__descriptor =
 {
@@ -3045,7 +3071,7 @@ const ProtobufCMessageDescriptor kv__transact_request__descriptor =
   "Kv__TransactRequest",
   "kv",
   sizeof(Kv__TransactRequest),
-  6,
+  7,
   kv__transact_request__field_descriptors,
   kv__transact_request__field_indices_by_name,
   2,  kv__transact_request__number_ranges,
@@ -3533,7 +3559,7 @@ const ProtobufCMessageDescriptor kv__run_request__descriptor =
   (ProtobufCMessageInit) kv__run_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__scan_request__field_descriptors[5] =
+static const ProtobufCFieldDescriptor kv__scan_request__field_descriptors[7] =
 {
   {
     "prefix",
@@ -3595,11 +3621,37 @@ static const ProtobufCFieldDescriptor kv__scan_request__field_descriptors[5] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "name_prefix",
+    41,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanRequest, name_prefix),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "any_layout",
+    42,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanRequest, any_layout),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__scan_request__field_indices_by_name[] = {
+  6,   /* field[6] = any_layout */
   4,   /* field[4] = begins_deletion */
   2,   /* field[2] = keys_only */
   3,   /* field[3] = max_page_bytes */
+  5,   /* field[5] = name_prefix */
   1,   /* field[1] = page_token */
   0,   /* field[0] = prefix */
 };
@@ -3607,7 +3659,7 @@ static const ProtobufCIntRange kv__scan_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 40, 4 },
-  { 0, 5 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor kv__scan_request__descriptor =
 {
@@ -3617,7 +3669,7 @@ const ProtobufCMessageDescriptor kv__scan_request__descriptor =
   "Kv__ScanRequest",
   "kv",
   sizeof(Kv__ScanRequest),
-  5,
+  7,
   kv__scan_request__field_descriptors,
   kv__scan_request__field_indices_by_name,
   2,  kv__scan_request__number_ranges,
@@ -3778,7 +3830,7 @@ const ProtobufCMessageDescriptor kv__scan_response__descriptor =
   (ProtobufCMessageInit) kv__scan_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__watch_request__field_descriptors[6] =
+static const ProtobufCFieldDescriptor kv__watch_request__field_descriptors[7] =
 {
   {
     "key",
@@ -3852,19 +3904,32 @@ static const ProtobufCFieldDescriptor kv__watch_request__field_descriptors[6] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "name_prefix",
+    7,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BYTES,
+    0,   /* quantifier_offset */
+    offsetof(Kv__WatchRequest, name_prefix),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__watch_request__field_indices_by_name[] = {
   3,   /* field[3] = after */
   2,   /* field[2] = cursor */
   1,   /* field[1] = is_prefix */
   0,   /* field[0] = key */
+  6,   /* field[6] = name_prefix */
   5,   /* field[5] = wait_ms */
   4,   /* field[4] = with_existing */
 };
 static const ProtobufCIntRange kv__watch_request__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 6 }
+  { 0, 7 }
 };
 const ProtobufCMessageDescriptor kv__watch_request__descriptor =
 {
@@ -3874,7 +3939,7 @@ const ProtobufCMessageDescriptor kv__watch_request__descriptor =
   "Kv__WatchRequest",
   "kv",
   sizeof(Kv__WatchRequest),
-  6,
+  7,
   kv__watch_request__field_descriptors,
   kv__watch_request__field_indices_by_name,
   1,  kv__watch_request__number_ranges,

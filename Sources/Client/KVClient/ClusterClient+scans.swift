@@ -1,7 +1,7 @@
 package import KVWire
 internal import Synchronization
 
-/// Scans and watches. Any node can serve their requests.
+/// Scans, watches and the layouts of Redis databases. Any node can serve their requests.
 extension ClusterClient {
     /// Reads one page of a scan.
     /// - Parameters:
@@ -49,6 +49,20 @@ extension ClusterClient {
     package func watch(_ request: WatchRequest, timeoutMilliseconds: UInt64) async throws(CallFailure) -> WatchResponse
     {
         try await end(of: call(request, timeoutMilliseconds))
+    }
+
+    /// Asks whether a Redis database is sharded, with a Run that has no commands. Any node can say that it is, so the
+    /// keys of such a database stay available while the shard of its layout record is down.
+    package func isSharded(database: Int, timeoutMilliseconds: UInt64) async throws(CallFailure) -> Bool {
+        let request = RunRequest(database: database, readOnly: true)
+        let call = RunningCall(plan(request, timeoutMilliseconds), client: self) { () throws(CallFailure) in
+            try Self.requireAnyNode(self.routing.withLock { $0.route(ofKey: RedisPartition(whole: database).tag) })
+        }
+        do { _ = try await end(of: call) } catch {
+            guard error.replicas.last?.error.reason == .shardedDatabase else { throw error }
+            return true
+        }
+        return false
     }
 
     private func call(

@@ -2,11 +2,12 @@ internal import KVWire
 
 /// How a client classifies an error.
 extension RPCError {
-    /// Whether asking another node is pointless, because the request is invalid, cancelled, or not permitted.
+    /// Whether asking another node is pointless, because the request is invalid, cancelled, or not permitted, or names
+    /// the wrong layout of a Redis database.
     var endsCall: Bool {
         switch code {
         case .invalidArgument, .cancelled, .permissionDenied, .unauthenticated: true
-        default: false
+        default: reason.isWrongLayout
         }
     }
 

@@ -220,7 +220,7 @@ struct WritePlan<Request: MutationRequest>: CallPlan {
     private mutating func handleFailure(_ attempt: WriteAttempt, _ error: RPCError, _ context: CallContext) {
         failures.removeAll { $0.node == attempt.node }
         failures.append(CallFailure.Replica(node: attempt.node, error: error))
-        if error.reason == .stepRefused {
+        if error.reason == .stepRefused || error.reason == .shardedDatabase {
             // The refusal is the result of the whole call, so unanswered attempts leave no doubt about the outcome.
             outcome = .failure(.unanswered([CallFailure.Replica(node: attempt.node, error: error)]))
             return

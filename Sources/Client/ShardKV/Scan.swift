@@ -29,7 +29,9 @@ public struct Scan: AsyncSequence, Sendable {
         /// The store's opaque page token, which is empty for the first page.
         public var token: [UInt8] = []
         /// The shard of the next page.
-        var shard = 1
+        package var shard = 1
+        /// For the records of a sharded Redis database: what the names of the wanted keys begin with.
+        var namePrefix: [UInt8] = []
     }
 
     /// One page of results, for use in a custom ``KeyValueStore``.

@@ -23,6 +23,7 @@ public final class ShardKVClient: Sendable {
     let logger: Logger
     let configuration: Configuration
     let timeoutMilliseconds: UInt64
+    package let layouts: RedisLayouts
 
     /// Creates a client. It loads the shard map if its source is a file or JSON, and opens no connection yet.
     /// - Parameters:
@@ -92,6 +93,10 @@ public final class ShardKVClient: Sendable {
         newRun.handle { [weak cluster] name in
             logger.info("the local cluster has restarted without its data", metadata: ["cluster": "\(name)"])
             cluster?.followNewRun()
+        }
+        layouts = RedisLayouts(timeout: configuration.timeout, now: { .now }) {
+            [cluster] database, timeout throws(CallFailure) in
+            try await cluster.isSharded(database: database, timeoutMilliseconds: timeout.milliseconds)
         }
         self.file = Mutex(file)
         self.logger = logger

@@ -107,6 +107,9 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
     public private(set) var refusedStep: Transaction.RefusedStep?
     /// Whether another owner kept a lock for the whole wait. The code is DEADLINE_EXCEEDED, but this is not an outage.
     public internal(set) var isLockBusy = false
+    /// Whether the call has named a Redis key by its record, such as `{db0}:cart`, and the database has the other
+    /// layout. The code is FAILED_PRECONDITION. A ``RedisDatabaseStore`` follows the layout instead.
+    public private(set) var isWrongLayout = false
 
     /// Creates an error, for use in tests or in a custom ``KeyValueStore``.
     public init(
@@ -153,6 +156,7 @@ public struct ShardKVError: Error, Hashable, Sendable, CustomStringConvertible {
                 return failure
             }
         )
+        isWrongLayout = !isIndeterminate && failure.replicas.last?.error.reason.isWrongLayout == true
         refusedStep = failure.replicas.last?.error.refusedStep.map { Transaction.RefusedStep($0) }
     }
 

@@ -36,6 +36,8 @@ public struct Watch: AsyncSequence, Sendable {
         public var start: Start
         /// The store's opaque record of the watch's progress, which is empty at first.
         public var cursor: [UInt8] = []
+        /// For the records of a sharded Redis database: what the names of the wanted keys begin with.
+        var namePrefix: [UInt8] = []
     }
 
     /// One batch of events, for use in a custom ``KeyValueStore``.

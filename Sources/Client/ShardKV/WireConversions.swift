@@ -23,7 +23,7 @@ extension WriteCondition {
 }
 
 extension GetRequest {
-    init(_ key: [UInt8], _ options: ReadOptions, withMetadata: Bool = false) {
+    package init(_ key: [UInt8], _ options: ReadOptions, withMetadata: Bool = false) {
         self.init(
             key: key,
             withMetadata: withMetadata,
@@ -46,7 +46,7 @@ extension Entry {
 
 extension KeyOperation {
     /// Returns the request that performs this operation outside a transaction.
-    func mutation() throws(ShardKVError) -> any MutationRequest {
+    package func mutation() throws(ShardKVError) -> any MutationRequest {
         try check()
         return switch request {
         case .set(let set): set
@@ -83,7 +83,7 @@ extension KeyOperation {
 }
 
 extension KeyOperation.Outcome {
-    init(_ response: MutationResponse, of operation: KeyOperation) {
+    package init(_ response: MutationResponse, of operation: KeyOperation) {
         self.init(
             isRefused: response.isConditionFailed,
             wasFound: response.wasFound,
@@ -96,7 +96,7 @@ extension KeyOperation.Outcome {
 }
 
 extension TransactRequest {
-    init(_ transaction: Transaction) throws(ShardKVError) {
+    package init(_ transaction: Transaction) throws(ShardKVError) {
         try transaction.check()
         self.init(
             checks: transaction.checks.map { Check(key: $0.key, condition: WriteCondition($0.condition)) },
@@ -107,7 +107,7 @@ extension TransactRequest {
 }
 
 extension Transaction.Outcome {
-    init(_ response: MutationResponse, of transaction: Transaction) throws(ShardKVError) {
+    package init(_ response: MutationResponse, of transaction: Transaction) throws(ShardKVError) {
         let operations = response.isConditionFailed ? transaction.otherwise : transaction.then
         guard response.results.count == operations.count else {
             let message = "the server returned \(response.results.count) results for \(operations.count) operations"
@@ -140,7 +140,7 @@ extension RefusedStep {
 }
 
 extension LockRequest {
-    init(_ claim: LockClaim) {
+    package init(_ claim: LockClaim) {
         self.init(
             key: claim.key,
             owner: claim.owner,
@@ -152,7 +152,7 @@ extension LockRequest {
 }
 
 extension LockClaim.Outcome {
-    init(_ response: MutationResponse) {
+    package init(_ response: MutationResponse) {
         self =
             response.isConditionFailed
             ? .refused(owner: response.value, ticket: response.ticket) : .granted(token: response.version.rawValue)
@@ -160,13 +160,14 @@ extension LockClaim.Outcome {
 }
 
 extension ScanRequest {
-    init(_ position: Scan.Position) {
+    package init(_ position: Scan.Position) {
         self.init(prefix: position.prefix, pageToken: position.token, keysOnly: !position.withValues)
+        namePrefix = position.namePrefix
     }
 }
 
 extension Scan.Page {
-    init(_ response: ScanResponse, of position: Scan.Position) {
+    package init(_ response: ScanResponse, of position: Scan.Position) {
         var next = position
         next.token = response.nextPageToken
         next.shard = response.nextShard
@@ -181,6 +182,7 @@ extension Scan.Page {
 extension WatchRequest {
     init(_ position: Watch.Position) {
         self.init(key: position.key, isPrefix: position.isPrefix, cursor: position.cursor, waitMilliseconds: 20_000)
+        namePrefix = position.namePrefix
         guard cursor.isEmpty else { return }
         withExisting = position.start == .existing
         if case .after(let version) = position.start { after = Version(rawValue: version) }

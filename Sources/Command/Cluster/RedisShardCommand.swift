@@ -15,7 +15,7 @@ struct RedisShardCommand: AsyncParsableCommand {
             Cluster. A transaction or script that spans several slots fails with CROSSSLOT. If the database contains \
             keys, the command reports whether applications have sent such requests, and asks for confirmation.
 
-            The command copies the keys, so the nodes need enough memory for both copies. Redis commands pause briefly \
+            The command copies the keys, so the nodes need enough memory for both copies. Its calls pause briefly \
             during the cutover. An interruption loses no data: run the command again to finish, or add --cancel. \
             Requires the write and administer permissions.
 
@@ -87,15 +87,12 @@ struct RedisShardCommand: AsyncParsableCommand {
             StandardStream.note(description(of: outlook))
             try confirmation.require(isJSON: json.isOn)
         }
-        if outlook?.keyCount != 0 { sharding.onProgress = Self.makeProgressPrinter() }
-        let outcome = try await sharding.run()
-        if outcome.leftCount > 0 {
-            StandardStream.note(
-                "warning: a native client wrote \(outcome.leftCount) keys after the cutover, and Redis clients "
-                    + "cannot see them: list them with shardkv keys '{db\(database)}:'"
-            )
+        if outlook?.adoptsSlots == true {
+            let effect = "make the stranded keys of database \(database) its keys, and shard it permanently"
+            try confirmation.require(toAccept: [effect], isJSON: json.isOn)
         }
-        guard let pause = outcome.pause, outlook?.keyCount != 0 else { return "is sharded" }
+        if outlook?.keyCount != 0 { sharding.onProgress = Self.makeProgressPrinter() }
+        guard let pause = try await sharding.run(), outlook?.keyCount != 0 else { return "is sharded" }
         return "is sharded; its commands waited for \((pause / .milliseconds(100)).rounded(.up) / 10) s"
     }
 
@@ -111,7 +108,7 @@ struct RedisShardCommand: AsyncParsableCommand {
         }
         return """
             database \(database) has \(outlook.keyCount) keys, and sharding it cannot be undone
-            native clients will no longer find them under {db\(database)}:
+            native clients must select the database: calls for {db\(database)}:KEY will be refused
             \(finding)
             """
     }

@@ -69,7 +69,7 @@ struct DeleteCommand: AsyncParsableCommand {
         try await options.withAccess(in: database, replicate.apply) { access in
             guard let key else { return try await deleteAll(access) }
             let delete = KeyOperation.delete(RawArgument.bytes(of: key), if: conditions.condition, returnsValue: get)
-            try await replicate.prepare(access.client, for: access.scope.record(of: delete.key), options)
+            try await replicate.prepare(access, for: delete.key, options)
             let result = try await access.perform(delete)
             try json.print(KeyDocument(delete, result))
             if result.isRefused { throw CommandFailure.conditionFailed }
@@ -82,29 +82,42 @@ struct DeleteCommand: AsyncParsableCommand {
 
     private func deleteAll(_ access: KeyValueAccess) async throws {
         let wanted = RawArgument.bytes(of: prefix ?? "")
-        let recordPrefix = access.scope.recordPrefix(of: wanted)
+        let recordPrefix = try await access.recordPrefix(of: wanted)
         try await requireUnprotected(recordPrefix, access.session)
-        let scan = try access.keys(withPrefix: wanted).map { access.scope.record(of: $0.key) }.filter {
-            $0.withUnsafeBytes(DatabaseLayout.database(controlledBy:)) == nil
+        let isNative = database.number == nil
+        let scan = access.keys(withPrefix: wanted).map(\.key).filter { key in
+            !isNative || key.withUnsafeBytes(DatabaseLayout.database(controlledBy:)) == nil
         }
         if !confirmation.isGiven { try confirm(count: try await scan.reduce(0) { count, _ in count + 1 }) }
         var announcement = ScanRequest(prefix: recordPrefix, keysOnly: true, maxPageBytes: 1)
         announcement.beginsDeletion = true
+        // The scan of the keys checks their layout.
+        announcement.anyLayout = true
         _ = try await access.session.scan(announcement, shard: 1)
         var batch = [[UInt8]]()
         var count = 0
+        var strandedCount = 0
         defer { StandardStream.note("keys deleted: \(count)") }
         func deleteBatch() async throws {
             let results = try await access.store.deleteMany(batch, timeout: options.timeouts.plain)
             count += results.count { (try? $0.get()) == true }
             batch = []
-            for result in results { _ = try result.get() }
+            for case .failure(let error) in results {
+                guard error.isWrongLayout else { throw error }
+                strandedCount += 1
+            }
         }
-        for try await record in scan {
-            batch.append(record)
+        for try await key in scan {
+            batch.append(key)
             if batch.count == Self.batchCount { try await deleteBatch() }
         }
         try await deleteBatch()
+        guard strandedCount == 0 else {
+            throw CommandFailure(
+                "\(strandedCount) keys remain, because they are stranded or their database is being sharded: see "
+                    + "shardkv status"
+            )
+        }
         try json.print(["deleted": count])
     }
 

@@ -62,7 +62,7 @@ struct GetCommand: AsyncParsableCommand {
         let output = try await options.withAccess(in: database, staleAllowed: stale) { access -> [UInt8]? in
             guard let value = try await value(of: key, access) else { return nil }
             if raw || json.isOn { return value }
-            let record = access.scope.record(of: key)
+            let record = try await access.record(of: key)
             return try await CollectionText.lines(
                 key: record,
                 value: value,

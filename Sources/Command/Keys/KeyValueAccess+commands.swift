@@ -18,9 +18,7 @@ extension ClientOptions {
     ) async throws(CommandFailure) -> Result {
         try await withSession(configure) { session throws(CommandFailure) in
             do {
-                return try await database.withScope(in: session) {
-                    try await body(KeyValueAccess(session, scope: $0, staleAllowed: staleAllowed))
-                }
+                return try await body(KeyValueAccess(session, database: database.number, staleAllowed: staleAllowed))
             } catch {
                 throw error as? CommandFailure ?? (error as? ShardKVError).map { CommandFailure($0) }
                     ?? CommandFailure("\(error)")

@@ -20,7 +20,7 @@ struct ReplicateOption: ParsableArguments {
     func apply(to configuration: inout ShardKVClient.Configuration) { configuration.replicatesWrites = isOn }
 
     /// Fetches the key's replicas, because a client sends its writes to the primary alone until it knows them.
-    func prepare(_ client: ShardKVClient, for key: [UInt8], _ options: ClientOptions) async throws {
-        if isOn { _ = try await client.explain(key, timeout: options.timeouts.plain) }
+    func prepare(_ access: KeyValueAccess, for key: [UInt8], _ options: ClientOptions) async throws {
+        if isOn { _ = try await access.client.explain(access.record(of: key), timeout: options.timeouts.plain) }
     }
 }

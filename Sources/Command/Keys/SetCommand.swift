@@ -89,7 +89,7 @@ struct SetCommand: AsyncParsableCommand {
         var set = KeyOperation.set(key, value, ttl: ttl?.duration, keepsTTL: keepTtl, if: condition, returnsValue: get)
         set.returnsVersion = showVersion || json.isOn
         let result = try await options.withAccess(in: database, replicate.apply) { access in
-            try await replicate.prepare(access.client, for: access.scope.record(of: key), options)
+            try await replicate.prepare(access, for: key, options)
             return try await access.perform(set)
         }
         try json.print(KeyDocument(set, result))

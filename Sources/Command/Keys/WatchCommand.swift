@@ -56,28 +56,9 @@ struct WatchCommand: AsyncParsableCommand {
         let start = after.map(Watch.Start.after) ?? (existing ? .existing : .now)
         let bytes = RawArgument.bytes(of: key ?? prefix ?? "")
         try await options.withAccess(in: database, { $0.timeout = options.timeouts.read }) { access in
-            let store = try access.store
-            let scope = access.scope
-            let watch =
-                try await key == nil
-                ? store.watch(prefix: scope.recordPrefix(of: bytes), from: start)
-                : store.watch(scope.record(of: bytes), from: start)
-            for try await event in watch.compactMap({ Self.shown($0, in: scope, prefix: bytes) }).prefix(count ?? .max)
-            {
-                try StandardStream.output.write(line(event))
-            }
-        }
-    }
-
-    /// Returns nil for the event of a record that is no key with this prefix.
-    private static func shown(_ event: Watch.Event, in scope: KeyScope, prefix: [UInt8]) -> Watch.Event? {
-        func key(of record: [UInt8]) -> [UInt8]? {
-            scope.key(of: record).flatMap { $0.starts(with: prefix) ? $0 : nil }
-        }
-        switch event {
-        case .set(let record, let entry): return key(of: record).map { .set(key: $0, scope.shown(entry)) }
-        case .deleted(let record, let version): return key(of: record).map { .deleted(key: $0, version: version) }
-        case .reset: return event
+            let store = access.store
+            let watch = try await key == nil ? store.watch(prefix: bytes, from: start) : store.watch(bytes, from: start)
+            for try await event in watch.prefix(count ?? .max) { try StandardStream.output.write(line(event)) }
         }
     }
 

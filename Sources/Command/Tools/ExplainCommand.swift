@@ -37,9 +37,10 @@ struct ExplainCommand: AsyncParsableCommand {
     func run() async throws {
         try await options.withSession { session throws(CommandFailure) in
             _ = try await session.shardMap()
-            let record = try await database.scope(in: session).record(of: RawArgument.bytes(of: key))
             let (text, isAnswered): (String, Bool)
             do throws(ShardKVError) {
+                let access = try KeyValueAccess(session, database: database.number)
+                let record = try await access.record(of: RawArgument.bytes(of: key))
                 (text, isAnswered) = try await explain(session.client, record)
             } catch { throw CommandFailure(error) }
             try StandardStream.output.write(text)

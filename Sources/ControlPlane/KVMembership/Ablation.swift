@@ -210,6 +210,10 @@ public enum Ablation: String, Sendable, CaseIterable {
     case expiredChanges = "expired-changes"
     /// C3: a replica reports changes although it cannot know all of them.
     case changeGaps = "change-gaps"
+    /// M7: a native call may use the layout that its Redis database does not have.
+    case oneLayout = "one-layout"
+    /// M8: a primary does not write a lost layout record again, and treats its database as unsharded.
+    case layoutNote = "layout-note"
     /// A2: no full backup follows a gap.
     case backupAfterGap = "backup-after-gap"
     /// A3: a restore applies rounds although an earlier one is missing.

@@ -38,7 +38,9 @@ extension SettingsReport {
             protectedDatabases: settings.protectedDatabases,
             continuousBackups: settings.hasContinuousBackups,
             firstBackupMilliseconds: settings.firstBackupMilliseconds ?? 0,
-            recoveryWindowShort: settings.isRecoveryWindowShort
+            recoveryWindowShort: settings.isRecoveryWindowShort,
+            shardedDatabases: settings.shardedDatabases,
+            nodesIgnoringLayouts: settings.nodes.filter { !$0.enforcesLayouts }.map(\.node)
         )
     }
 

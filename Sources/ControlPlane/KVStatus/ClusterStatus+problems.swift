@@ -30,6 +30,7 @@ extension ClusterStatus {
         }
         problems += statuses.flatMap(currentProblems).map { reassessed($0.onOneLine, absent: Set(absent)) }
         problems += shardsWithOneCopy + shardsWaitingForDisks + differenceProblems + tokenProblems
+        problems += strandedKeys.map(Problem.strandedKeys)
         problems += shardsAheadOfTheClock + (faultTolerance?.warnings ?? [])
         problems += etcdMembers.filter { !$0.failure.isEmpty }.map {
             Problem.etcdMemberDown($0.name, address: $0.address, $0.failure).onOneLine

@@ -43,6 +43,8 @@ package struct ClusterStatus: Sendable {
     package private(set) var nodes: [Node]
     /// Shards whose replicas differ for longer than a write takes.
     package var differing: [Int] = []
+    /// The quoted names of a few stranded keys of each database, if the caller has listed them.
+    package var strandedKeyNames: [Int: [String]] = [:]
 
     package init(map: ShardMap, nodes: [Node]) {
         self.map = map

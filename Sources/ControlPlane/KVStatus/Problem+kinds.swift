@@ -54,6 +54,7 @@ extension Problem {
         case redisLimit = "redis_limit"
         case scriptFails = "script_fails"
         case shardingUnfinished = "sharding_unfinished"
+        case strandedKeys = "stranded_keys"
         case backupsBehind = "backups_behind"
         case recoveryWindowShort = "recovery_window_short"
 
@@ -185,6 +186,21 @@ extension Problem {
             remedy:
                 "if the sharding was interrupted, run shardkv redis shard \(database) again; before the cutover, you "
                 + "can add --cancel instead"
+        )
+    }
+
+    package static func strandedKeys(_ keys: StrandedKeyCount) -> Problem {
+        let count = keys.count == 1 ? "1 stranded key" : "\(keys.count) stranded keys"
+        let names = keys.examples + (keys.examples.count < keys.count ? ["…"] : [])
+        let examples = keys.examples.isEmpty ? "" : ": \(names.joined(separator: ", "))"
+        let command = "shardkv redis stranded \(keys.database)"
+        let adoption = "; if the database was sharded before a loss, run shardkv redis shard \(keys.database) instead"
+        return Problem(
+            .strandedKeys,
+            .notice,
+            "database \(keys.database) has \(count) that no client can see\(examples)",
+            remedy: "read them with \(command), and remove them with \(command) --delete"
+                + (keys.areInSlots ? adoption : "")
         )
     }
 

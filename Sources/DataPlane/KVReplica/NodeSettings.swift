@@ -1,5 +1,6 @@
 package import KVCore
 package import KVMetadata
+package import KVRedisKeys
 package import KVRegistry
 package import KVServerProtocol
 import KVShardMap
@@ -23,6 +24,8 @@ package final class NodeSettings: Sendable {
 
     /// The size limit of a client's request. It leaves room for a stored key that exceeds a lowered limit.
     package let requestLimit = RequestLimit(bytes: 0)
+    /// The sharded databases of the settings, and those of which the node has learned in another way.
+    package let shardedDatabases = ShardedDatabases()
 
     private let known: Mutex<Known>
     private let maxKeyBytes = Atomic(0)
@@ -73,6 +76,15 @@ package final class NodeSettings: Sendable {
 
     package var report: SettingsReport { known.withLock { SettingsReport($0.value, revision: $0.revision) } }
 
+    /// The write that adds these sharded databases to the registry's settings, or nil if it has them.
+    package func change(noting databases: [Int]) -> RegistryChange? {
+        known.withLock { known in
+            guard known.revision > 0, !databases.allSatisfy(known.value.shardedDatabases.contains) else { return nil }
+            let value = known.value.noting(shardedDatabases: databases)
+            return RegistryChange(key: ClusterSettings.key, expected: known.revision, value: value.json)
+        }
+    }
+
     /// Applies the cluster's settings if `entries` contains a newer revision of them.
     package func take(_ entries: [RegistryEntry]) {
         for entry in entries where entry.key == ClusterSettings.key {
@@ -98,6 +110,7 @@ package final class NodeSettings: Sendable {
             guard limit.bytes.exchange(bytes, ordering: .relaxed) != bytes else { continue }
             limit.leastUsedBytes.store(.max, ordering: .relaxed)
         }
+        value.shardedDatabases.forEach(shardedDatabases.insert)
         hasDatabaseLimits.store(!value.databaseLimits.isEmpty, ordering: .relaxed)
         let request = Limits(maxKeyBytes: stored.maxKeyBytes, maxValueBytes: limits.maxValueBytes)
         requestLimit.bytes = min(request.maxPayloadBytes, Limits.largestPayloadBytes)

@@ -13,6 +13,9 @@ package enum Refusal: Error {
         static var emptyCondition: Mistake {
             "the condition is empty: set absent, present, a version above 0, or a value"
         }
+        package static var wrongSlot: Mistake {
+            "the key's tag has another hash slot than its Redis name: select the database in the client"
+        }
         package static var longTransaction: Mistake {
             "too many checks or operations (limit 128 for each list): split the transaction"
         }
@@ -31,6 +34,9 @@ package enum Refusal: Error {
     case longEntry(bytes: Int)
     case redisLimit(RedisLimitViolation)
     case shardedDatabase
+    /// The request names a hash slot of a database that this node does not know to be sharded. `LayoutService` asks the
+    /// shard of the layout record before it answers.
+    case unconfirmedLayout(database: Int)
     /// The caller of a Run may not store scripts in its database.
     case scriptDenied
     case notACounter
@@ -80,6 +86,7 @@ package enum Refusal: Error {
         case .awaitsMemory, .disksNearlyFull, .databaseFull, .tooManyMessages: false
         // The first reaches no caller, and the second rests on a committed record.
         case .lockIsHeld, .shardedDatabase: false
+        case .unconfirmedLayout: false
         default: true
         }
     }

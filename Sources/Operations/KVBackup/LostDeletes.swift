@@ -155,7 +155,7 @@ final class LostDeletes {
 
     /// - Returns: false if the token may not list these keys.
     private func scan(_ prefix: [UInt8]) async throws -> Bool {
-        var request = ScanRequest(prefix: prefix, keysOnly: true)
+        var request = ScanRequest(prefix: prefix, keysOnly: true, anyLayout: true)
         var shard = 1
         repeat {
             let page = try await transfer.retry { [session, request, shard] () async throws -> ScanResponse? in

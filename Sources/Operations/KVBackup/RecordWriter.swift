@@ -91,7 +91,7 @@ struct RecordWriter: Sendable {
             var attemptCount = 0
             let response = try await transfer.persist { factor throws(CommandFailure) -> MutationResponse in
                 let now = time.milliseconds
-                var request = TransactRequest()
+                var request = TransactRequest(anyLayout: batch.contains(where: \.isStranded))
                 attemptCount += 1
                 for index in open {
                     let record = batch[index]
@@ -116,7 +116,7 @@ struct RecordWriter: Sendable {
                 sets.allSatisfy({ $0.1.version == first.1.version && $0.1.version > batch[$0.0].version })
             {
                 let record = batch[first.0]
-                let found = try await transfer.retry { try await session.get(GetRequest(key: record.key)) }
+                let found = try await transfer.retry { try await session.get(GetRequest(key: record.key, anyLayout: true)) }
                 if found.value == record.value {
                     open.removeAll { index in sets.contains { $0.0 == index } }
                     continue

@@ -18,7 +18,7 @@ package struct RedisDatabase: Sendable {
 
     /// The prefix of the records that hold the database's keys. Those of a sharded one share it with their pages.
     package func keyPrefix(isSharded: Bool) -> [UInt8] {
-        isSharded ? DatabaseTag.slotPrefix(of: number) : RecordSpace.key.prefix(in: RedisPartition(whole: number))
+        RedisKeyspace(database: number, isSharded: isSharded).recordPrefix(of: [])
     }
 
     /// Asks with an empty Run, which a sharded database refuses. A token for some of the database's keys may send that,
@@ -49,7 +49,12 @@ package struct RedisDatabase: Sendable {
         }
     }
 
-    func hasOrdinaryKeys() async throws(CommandFailure) -> Bool {
-        try await CommandFailure.catching { try await session.hasKeys(withPrefix: keyPrefix(isSharded: false)) }
+    /// Whether one layout has any key, whether or not it is in force.
+    func hasKeys(inSlots: Bool) async throws(CommandFailure) -> Bool {
+        try await CommandFailure.catching {
+            try await session.hasRecord(withPrefix: keyPrefix(isSharded: inSlots)) {
+                RecordGroup(ofRecord: $0)?.kind == .key
+            }
+        }
     }
 }

@@ -2,6 +2,7 @@ import KVAdmin
 import KVCore
 import KVMetadata
 package import KVOperations
+import KVRedisKeys
 import KVShardMap
 import KVStatus
 import KVWire
@@ -133,7 +134,7 @@ package struct Restore: Sendable {
     package func clusterHasKeys(_ transfer: Transfer) async throws(CommandFailure) -> Bool {
         try await transfer.retry {
             do {
-                return try await session.hasKeys(withPrefix: [])
+                return try await session.hasRecord(withPrefix: []) { DatabaseLayout.database(controlledBy: $0) == nil }
             } catch let error as ShardKVError where error.code == .permissionDenied {
                 throw CommandFailure(
                     "nothing was changed: this token cannot see whether the cluster has keys; add --yes"
@@ -290,6 +291,7 @@ package struct Restore: Sendable {
                     // Versions can be compared only within one shard of one cluster.
                     if !isOwn || key != record.key { record.version = .none }
                     record.key = key
+                    record.isStranded = layout.isStranded(key)
                     records.append(record)
                 case .nowhere: break
                 case .refused(let reason): fail("key \(Quoting.excerpt(record.key)): \(reason)")

@@ -31,7 +31,7 @@ struct RestoreLayout: Sendable {
         for number in sharded.union(archive.survey.selectedDatabases.compactMap(\.self)).sorted() {
             let database = RedisDatabase(chosen ?? number, in: session)
             guard var isSharded = try await database.isSharded() else { continue }
-            if !isSharded, chosen == nil, sharded.contains(number), try await !database.hasOrdinaryKeys() {
+            if !isSharded, chosen == nil, sharded.contains(number), try await !database.hasKeys(inSlots: false) {
                 databasesToShard.append(database)
                 isSharded = true
             }
@@ -45,6 +45,14 @@ struct RestoreLayout: Sendable {
         where try await RedisDatabase(number, in: session).isSharded() == true {
             throw CommandFailure("database \(number) was sharded during the restore")
         }
+    }
+
+    /// Whether a record that `place` has returned holds a Redis key where the clients of its database do not look.
+    func isStranded(_ record: [UInt8]) -> Bool {
+        guard let named = record.withUnsafeBytes(NamedLayout.init(key:)),
+            let target = targets.values.first(where: { $0.number == named.database })
+        else { return false }
+        return named.hasWrongSlot || named.isSharded != target.isSharded
     }
 
     func place(_ record: RecordArchive.Record) -> Place {

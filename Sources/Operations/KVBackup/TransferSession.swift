@@ -38,13 +38,14 @@ package protocol TransferSession: Sendable {
 extension TransferSession {
     /// The version of the key's value, or `.none` if it has no value.
     func version(of key: [UInt8]) async throws(ShardKVError) -> Version {
-        let response = try await get(GetRequest(key: key, metadataOnly: true))
+        let response = try await get(GetRequest(key: key, metadataOnly: true, anyLayout: true))
         return response.wasFound ? response.version : .none
     }
 
-    /// Passes the keys with this prefix to `body`, page by page, until it returns false. A key may come twice.
+    /// Passes the keys of the records with this prefix to `body`, page by page, until it returns false. A key may come
+    /// twice. It includes the records of a layout that is not in force.
     func scan(prefix: [UInt8], _ body: ([ScanResponse.Item]) async throws -> Bool) async throws {
-        var request = ScanRequest(prefix: prefix, keysOnly: true)
+        var request = ScanRequest(prefix: prefix, keysOnly: true, anyLayout: true)
         var shard = 1
         while true {
             let page = try await scan(request, shard: shard)
@@ -54,13 +55,14 @@ extension TransferSession {
         }
     }
 
-    func hasKeys(withPrefix prefix: [UInt8]) async throws -> Bool {
-        var isEmpty = true
+    /// Whether a record with this prefix passes `test`.
+    func hasRecord(withPrefix prefix: [UInt8], where test: (UnsafeRawBufferPointer) -> Bool) async throws -> Bool {
+        var isFound = false
         try await scan(prefix: prefix) { items in
-            isEmpty = items.isEmpty
-            return isEmpty
+            isFound = items.contains { $0.key.withUnsafeBytes(test) }
+            return !isFound
         }
-        return !isEmpty
+        return isFound
     }
 
     /// Makes the future versions of these shards greater than `version`.

@@ -21,10 +21,7 @@ package struct RedisKey: Sendable {
     /// The key of this name in an ordinary or a sharded database.
     package init(_ name: [UInt8], database: Int, isSharded: Bool) {
         self.name = name
-        partition =
-            isSharded
-            ? RedisPartition(sharded: database, slot: name.withUnsafeBytes(HashSlot.of(key:)))
-            : RedisPartition(whole: database)
+        partition = RedisKeyspace(database: database, isSharded: isSharded).partition(of: name)
     }
 
     /// The key of the record that holds the value.

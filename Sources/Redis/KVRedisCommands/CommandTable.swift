@@ -115,6 +115,7 @@ package enum CommandTable {
                 command("exists", -2, keys: .through(last: -1), run: KeyCommands.exists),
                 command("touch", -2, keys: .through(last: -1), run: KeyCommands.exists),
                 command("type", 2, run: KeyCommands.type),
+                command("keyversion", 2, run: KeyCommands.version),
                 command("rename", 3, .write, keys: .through(last: 2)) { try KeyCommands.rename($0, overwriting: true) },
                 command("renamenx", 3, .write, keys: .through(last: 2)) {
                     try KeyCommands.rename($0, overwriting: false)

@@ -1,3 +1,5 @@
+import KVWire
+
 /// The type of a Redis value.
 ///
 /// A typed value begins with the magic number `FF 52 44 53` and this byte. A string is stored plain, so that native
@@ -6,7 +8,7 @@ package enum ValueType: UInt8, Sendable {
     case string, hash, set, list, zset
 
     static var headerBytes: Int { 5 }
-    private static var magic: UInt32 { UInt32(0xFF52_4453).bigEndian }
+    private static var magic: UInt32 { RedisString.mark }
 
     /// Splits a stored value into its type and its content. A value without a valid header is a string.
     package static func split(_ value: Bytes) -> (type: ValueType, content: Bytes) {
@@ -14,12 +16,6 @@ package enum ValueType: UInt8, Sendable {
             return (.string, value)
         }
         return (type, value.part(headerBytes..<value.count))
-    }
-
-    /// The stored value of a string. Only one that could be mistaken for a header gets a header.
-    package static func stored(string: [UInt8]) -> [UInt8] {
-        guard string.withUnsafeBytes(hasMagic) else { return string }
-        return withUnsafeBytes(of: magic) { Array($0) } + [ValueType.string.rawValue] + string
     }
 
     static func hasMagic(_ value: Bytes) -> Bool { value.count >= 4 && value.loadUnaligned(as: UInt32.self) == magic }

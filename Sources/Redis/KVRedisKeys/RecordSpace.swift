@@ -43,6 +43,13 @@ package enum RecordSpace: UInt8, Sendable {
         guard let tag = DatabaseTag(of: key), key[tag.count...].first == UInt8(ascii: ":") else { return nil }
         return aclPrefix(of: tag.database) + key[(tag.count + 1)...]
     }
+
+    /// Whether a record passes the `name_prefix` of a Scan or a Watch.
+    package static func record(_ key: UnsafeRawBufferPointer, hasNamePrefix prefix: [UInt8]) -> Bool {
+        if prefix.isEmpty { return true }
+        guard let tag = DatabaseTag(of: key), key[tag.count...].first == UInt8(ascii: ":") else { return false }
+        return key[(tag.count + 1)...].starts(with: prefix)
+    }
 }
 
 /// The part of a Redis database's memory that a record belongs to.
@@ -106,9 +113,9 @@ package enum DatabaseLayout: String, Sendable {
     case sharded
 
     /// The key of the record that holds a database's layout.
-    package static func key(of database: Int) -> [UInt8] {
-        RecordSpace.layout.prefix(in: RedisPartition(whole: database))
-    }
+    package static func key(of database: Int) -> [UInt8] { keys[database] }
+
+    private static let keys = (0..<RedisPartition.databaseCount).map { RecordSpace.layout.prefix(in: .init(whole: $0)) }
 
     /// The key of a record that exists while a database may have its keys in both layouts. It is in the shard of the
     /// ordinary layout, so each node that has both knows why.

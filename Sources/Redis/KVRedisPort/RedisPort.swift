@@ -2,6 +2,7 @@ package import KVCore
 package import KVEventLoop
 package import KVMetadata
 package import KVRedisCommands
+package import KVRedisKeys
 package import KVServerProtocol
 
 /// What the port needs to know of its node, apart from the answers to requests. Any thread may ask.
@@ -15,6 +16,7 @@ package protocol RedisHost: Sendable {
     var expensiveCalls: [SlowCall] { get }
     /// The databases that refuse flushes.
     var protectedDatabases: [Int] { get }
+    var shardedDatabases: ShardedDatabases { get }
     var audit: AuditLog { get }
     var masters: RedisMasters { get }
 
@@ -36,7 +38,7 @@ package struct RedisPort: Port {
     let host: any RedisHost
     let discovery: Discovery
     let fence: SentinelFence
-    let layouts = DatabaseLayouts()
+    let layouts: DatabaseLayouts
     let scripts = ScriptCache()
     let clients = ClientList()
     let slowLog = SlowLogView()
@@ -47,6 +49,7 @@ package struct RedisPort: Port {
 
     package init(host: any RedisHost) {
         self.host = host
+        layouts = DatabaseLayouts(host.shardedDatabases)
         statistics = PortStatistics(startedAt: host.now)
         let fence = SentinelFence()
         self.fence = fence

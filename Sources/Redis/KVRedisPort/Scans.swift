@@ -195,7 +195,10 @@ struct Scans {
         _ visit: @escaping (Page, _ readOn: @escaping () -> Void) -> Void
     ) {
         let token = withUnsafeBytes(of: cursor.littleEndian) { [UInt8]($0) }
-        database.send(ScanRequest(prefix: prefix, pageToken: token, keysOnly: true, maxPageBytes: pageBytes)) { page in
+        var request = ScanRequest(prefix: prefix, pageToken: token, keysOnly: true, maxPageBytes: pageBytes)
+        // `readKeys` checks the layout itself, and starts again after a cutover.
+        request.anyLayout = true
+        database.send(request) { page in
             let next = page.nextPageToken.reversed().reduce(0) { $0 << 8 | UInt64($1) }
             client.calls.continueInTurn {
                 visit((page.items.map(\.key), next)) { readRecords(prefix, from: next, pageBytes: pageBytes, visit) }

@@ -1,16 +1,18 @@
 internal import KVCore
 internal import KVMetadata
+internal import KVRedisKeys
 internal import KVWire
 internal import Synchronization
 
-/// Which Redis databases this node knows to be sharded, that is, spread over many shards. A sharded database never
-/// becomes unsharded.
+/// Which Redis databases are sharded, that is, spread over many shards. A sharded database never becomes unsharded.
 final class DatabaseLayouts: Sendable {
-    private let sharded = Atomic<UInt32>(0)
+    private let sharded: ShardedDatabases
     private let partitionsOfShards = Mutex<[Int: [RedisPartition]]>([:])
 
-    func isSharded(_ database: Int) -> Bool { sharded.load(ordering: .relaxed) >> database & 1 == 1 }
-    func markSharded(_ database: Int) { sharded.bitwiseOr(1 << database, ordering: .relaxed) }
+    init(_ sharded: ShardedDatabases) { self.sharded = sharded }
+
+    func isSharded(_ database: Int) -> Bool { sharded.contains(database) }
+    func markSharded(_ database: Int) { sharded.insert(database) }
 
     /// One partition for each shard that can have keys of the database.
     func partitionOfEachShard(of database: Int, _ host: any RedisHost) -> [RedisPartition] {

@@ -3,6 +3,7 @@ import KVEventLoop
 import KVMetadata
 import KVNode
 import KVRedisCommands
+import KVRedisKeys
 import KVRedisPort
 import KVReplica
 import KVServerProtocol
@@ -83,6 +84,7 @@ private struct NodeAsRedisHost: RedisHost {
     var subscribers: any SubscriberRegistry { node.redis.subscribers }
     var expensiveCalls: [SlowCall] { node.expensiveCalls }
     var protectedDatabases: [Int] { node.protectedDatabases }
+    var shardedDatabases: ShardedDatabases { node.settings.shardedDatabases }
     var audit: AuditLog { node.audit }
     var masters: RedisMasters { node.redisMasters.current }
 

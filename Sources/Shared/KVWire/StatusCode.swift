@@ -78,12 +78,17 @@ package enum Reason: UInt8, Sendable, CaseIterable {
     case wrongClock = 15
     /// INVALID_ARGUMENT: the shard remembers this id from a different request. Nothing was written.
     case idReused = 16
-    /// FAILED_PRECONDITION: a batch of Redis commands treats its database as unsharded, but it is sharded. Nothing was
-    /// written.
+    /// FAILED_PRECONDITION: the call treats a Redis database as unsharded, but it is sharded. No attempt of the call has
+    /// written anything, or ever will.
     case shardedDatabase = 17
     /// UNAVAILABLE, only between nodes: a forwarded Lock is still waiting. The forwarding node resends it at once.
     case lockIsHeld = 18
     /// FAILED_PRECONDITION: a condition or a limit has refused a step of a transaction. This is the call's result, so
     /// no attempt of the call has written anything, or ever will.
     case stepRefused = 19
+    /// FAILED_PRECONDITION: the call names a hash slot of a Redis database that is not sharded. Nothing was written.
+    case unshardedDatabase = 20
+
+    /// Whether the call has named the layout that its Redis database does not have.
+    package var isWrongLayout: Bool { self == .shardedDatabase || self == .unshardedDatabase }
 }

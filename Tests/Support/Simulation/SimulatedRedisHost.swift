@@ -2,6 +2,7 @@ internal import KVCore
 internal import KVMetadata
 internal import KVNode
 internal import KVRedisCommands
+import KVRedisKeys
 internal import KVRedisPort
 import KVReplica
 import KVServerProtocol
@@ -21,6 +22,7 @@ struct SimulatedRedisHost: RedisHost {
     var expensiveCalls: [SlowCall] { node.expensiveCalls }
     var subscribers: any SubscriberRegistry { node.redis.subscribers }
     var protectedDatabases: [Int] { node.protectedDatabases }
+    var shardedDatabases: ShardedDatabases { node.settings.shardedDatabases }
     var audit: AuditLog { node.audit }
     var masters: RedisMasters { node.redisMasters.current }
 

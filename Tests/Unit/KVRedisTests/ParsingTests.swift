@@ -1,6 +1,7 @@
 import KVRedisCommands
 import KVRedisKeys
 import KVShardMap
+import KVWire
 import Testing
 
 struct ParsingTests {

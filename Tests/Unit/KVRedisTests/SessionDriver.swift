@@ -2,6 +2,7 @@ import KVCore
 import KVEventLoop
 import KVMetadata
 import KVRedisCommands
+import KVRedisKeys
 import KVServerProtocol
 import KVWire
 import Synchronization
@@ -17,6 +18,7 @@ final class SessionDriver {
     }
 
     private final class Host: RedisHost {
+        let shardedDatabases = ShardedDatabases()
         let known = Mutex(RedisMasters(count: 1))
         let stopwatch = Mutex(StopwatchTime.zero)
 

@@ -11,11 +11,13 @@ from pathlib import Path
 from frames import frames
 from keys import keys
 from numbers_of_the_protocol import numbers
+from redis_keys import redis
 from shard_maps import shard_maps
 from values import ttl
 
 FILES = {
     "numbers.json": numbers, "frames.json": frames, "keys.json": keys, "shardmaps.json": shard_maps, "ttl.json": ttl,
+    "redis.json": redis,
 }  # fmt: skip
 
 

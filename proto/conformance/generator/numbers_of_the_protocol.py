@@ -15,7 +15,7 @@ REASONS = [
     ("overloaded", 11, "RESOURCE_EXHAUSTED"), ("stalePage", 12, "FAILED_PRECONDITION"), ("refused", 13, "UNAVAILABLE"),
     ("wrongPeer", 14, "UNAVAILABLE"), ("wrongClock", 15, "FAILED_PRECONDITION"), ("idReused", 16, "INVALID_ARGUMENT"),
     ("shardedDatabase", 17, "FAILED_PRECONDITION"), ("lockIsHeld", 18, "UNAVAILABLE"),
-    ("stepRefused", 19, "FAILED_PRECONDITION"),
+    ("stepRefused", 19, "FAILED_PRECONDITION"), ("unshardedDatabase", 20, "FAILED_PRECONDITION"),
 ]  # fmt: skip
 
 

@@ -18,6 +18,7 @@ PROTOBUF_C__BEGIN_DECLS
 
 typedef struct Kv__GetStatusRequest Kv__GetStatusRequest;
 typedef struct Kv__GetStatusResponse Kv__GetStatusResponse;
+typedef struct Kv__LayoutReport Kv__LayoutReport;
 typedef struct Kv__EventReport Kv__EventReport;
 typedef struct Kv__HostUsage Kv__HostUsage;
 typedef struct Kv__TokensInForce Kv__TokensInForce;
@@ -264,10 +265,42 @@ struct  Kv__GetStatusResponse
    * Absent in the first seconds, and at a node of 0.3.0.
    */
   Kv__HostUsage *host;
+  /*
+   * The node refuses calls that name a key in the layout that its Redis database does not have.
+   */
+  protobuf_c_boolean enforces_layouts;
+  /*
+   * What the shards of which this node is the primary say about the layouts of the Redis databases.
+   */
+  size_t n_layouts;
+  Kv__LayoutReport **layouts;
 };
 #define KV__GET_STATUS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_response__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, NULL, 0,NULL, 0, NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, NULL, 0,NULL, 0, NULL, 0, 0,NULL }
+
+
+/*
+ * The keys of a Redis database in each layout. Those in the layout that is not in force are stranded.
+ */
+struct  Kv__LayoutReport
+{
+  ProtobufCMessage base;
+  uint32_t database;
+  /*
+   * The node is the primary of the database's layout record, and no sharding is unfinished.
+   */
+  protobuf_c_boolean is_settled;
+  protobuf_c_boolean is_sharded;
+  uint64_t unsharded_keys;
+  /*
+   * It is 0 if the node knows that the database is sharded.
+   */
+  uint64_t slot_keys;
+};
+#define KV__LAYOUT_REPORT__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__layout_report__descriptor) \
+    , 0, 0, 0, 0, 0 }
 
 
 /*
@@ -841,10 +874,20 @@ struct  Kv__Settings
    * The series keeps less history than it is configured to.
    */
   protobuf_c_boolean recovery_window_short;
+  /*
+   * The Redis databases that are sharded.
+   */
+  size_t n_sharded_databases;
+  uint32_t *sharded_databases;
+  /*
+   * The nodes that last started with a release without GetStatusResponse.enforces_layouts.
+   */
+  size_t n_nodes_ignoring_layouts;
+  char **nodes_ignoring_layouts;
 };
 #define KV__SETTINGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__settings__descriptor) \
-    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0, 0,NULL, 0,NULL, 0, 0, 0 }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0, 0,NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL }
 
 
 /*
@@ -1346,6 +1389,25 @@ Kv__GetStatusResponse *
                       const uint8_t       *data);
 void   kv__get_status_response__free_unpacked
                      (Kv__GetStatusResponse *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__LayoutReport methods */
+void   kv__layout_report__init
+                     (Kv__LayoutReport         *message);
+size_t kv__layout_report__get_packed_size
+                     (const Kv__LayoutReport   *message);
+size_t kv__layout_report__pack
+                     (const Kv__LayoutReport   *message,
+                      uint8_t             *out);
+size_t kv__layout_report__pack_to_buffer
+                     (const Kv__LayoutReport   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__LayoutReport *
+       kv__layout_report__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__layout_report__free_unpacked
+                     (Kv__LayoutReport *message,
                       ProtobufCAllocator *allocator);
 /* Kv__EventReport methods */
 void   kv__event_report__init
@@ -1959,6 +2021,9 @@ typedef void (*Kv__GetStatusRequest_Closure)
 typedef void (*Kv__GetStatusResponse_Closure)
                  (const Kv__GetStatusResponse *message,
                   void *closure_data);
+typedef void (*Kv__LayoutReport_Closure)
+                 (const Kv__LayoutReport *message,
+                  void *closure_data);
 typedef void (*Kv__EventReport_Closure)
                  (const Kv__EventReport *message,
                   void *closure_data);
@@ -2172,6 +2237,7 @@ extern const ProtobufCEnumDescriptor    kv__placement_mode__descriptor;
 extern const ProtobufCEnumDescriptor    kv__recovery_outcome__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_status_response__descriptor;
+extern const ProtobufCMessageDescriptor kv__layout_report__descriptor;
 extern const ProtobufCMessageDescriptor kv__event_report__descriptor;
 extern const ProtobufCMessageDescriptor kv__host_usage__descriptor;
 extern const ProtobufCMessageDescriptor kv__tokens_in_force__descriptor;

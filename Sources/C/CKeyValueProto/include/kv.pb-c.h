@@ -98,10 +98,17 @@ struct  Kv__GetRequest
    * per_attempt
    */
   uint64_t view;
+  /*
+   * As in TransactRequest.
+   */
+  /*
+   * per_attempt
+   */
+  protobuf_c_boolean any_layout;
 };
 #define KV__GET_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_request__descriptor) \
-    , {0,NULL}, 0, 0, 0, 0 }
+    , {0,NULL}, 0, 0, 0, 0, 0 }
 
 
 struct  Kv__GetResponse
@@ -602,10 +609,18 @@ struct  Kv__TransactRequest
    * per_attempt
    */
   char *request_id;
+  /*
+   * For sharding, restores and stranded keys: use the records as they are named, even if their Redis database has the
+   * other layout, in which no other caller sees them. Applications never set it.
+   */
+  /*
+   * per_attempt
+   */
+  protobuf_c_boolean any_layout;
 };
 #define KV__TRANSACT_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__transact_request__descriptor) \
-    , 0,NULL, 0,NULL, 0,NULL, 0, NULL, (char *)protobuf_c_empty_string }
+    , 0,NULL, 0,NULL, 0,NULL, 0, NULL, (char *)protobuf_c_empty_string, 0 }
 
 
 typedef enum {
@@ -751,8 +766,8 @@ struct  Kv__RunRequest
    */
   ProtobufCBinaryData commands;
   /*
-   * For a sharded database: 1 + the hash slot of all keys, or 16,385 if the commands have none. Otherwise 0; a sharded
-   * database refuses that with the reason shardedDatabase.
+   * For a sharded database: 1 + the hash slot of all keys, or 16,385 if the commands have none. Otherwise 0. A database
+   * with the other layout refuses the Run with the reason shardedDatabase or unshardedDatabase.
    */
   uint32_t partition;
   /*
@@ -846,10 +861,19 @@ struct  Kv__ScanRequest
    * Tells the audit log that the caller is about to delete the keys that it scans. Set it for one page only.
    */
   protobuf_c_boolean begins_deletion;
+  /*
+   * With the prefix `{dbN.` of a sharded Redis database: only the keys whose Redis names begin with these bytes. A
+   * token needs access only to those. A node may ignore the field, so check the names.
+   */
+  ProtobufCBinaryData name_prefix;
+  /*
+   * As in TransactRequest.
+   */
+  protobuf_c_boolean any_layout;
 };
 #define KV__SCAN_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__scan_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, 0 }
+    , {0,NULL}, {0,NULL}, 0, 0, 0, {0,NULL}, 0 }
 
 
 struct  Kv__ScanResponse__Item
@@ -918,10 +942,14 @@ struct  Kv__WatchRequest
    * How long to wait for a change before an answer without one; 0, or more than 20,000, counts as 20,000.
    */
   uint32_t wait_ms;
+  /*
+   * As in ScanRequest. Its limit is that of a prefix.
+   */
+  ProtobufCBinaryData name_prefix;
 };
 #define KV__WATCH_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__watch_request__descriptor) \
-    , {0,NULL}, 0, {0,NULL}, 0, 0, 0 }
+    , {0,NULL}, 0, {0,NULL}, 0, 0, 0, {0,NULL} }
 
 
 struct  Kv__WatchResponse__Change

@@ -64,7 +64,8 @@ struct StatusCommand: AsyncParsableCommand {
                 note: StandardStream.note
             )
             if watch { return try await show(&reader) }
-            let status = await reader.ask(untilReadyOr: deadline)
+            var status = await reader.ask(untilReadyOr: deadline)
+            await status.nameStrandedKeys(in: session)
             let report = StatusReport(status, showsAll: all)
             try StandardStream.output.write(json ? status.document.jsonText : report.text)
             if let failure = waitReady == nil ? report.failure : report.readinessFailure { throw failure }

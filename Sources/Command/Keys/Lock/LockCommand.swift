@@ -86,7 +86,7 @@ struct LockCommand: AsyncParsableCommand {
         }
         return try await options.withAccess(in: database, configure) { access in
             do {
-                let key = access.scope.record(of: RawArgument.bytes(of: name))
+                let key = RawArgument.bytes(of: name)
                 return try await access.store.withLock(key, owner: owner, ttl: ttl, wait: wait) { lock in
                     try await program.run(environment: ["SHARDKV_LOCK_TOKEN": "\(lock.token)"])
                 }

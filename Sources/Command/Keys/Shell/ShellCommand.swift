@@ -85,12 +85,7 @@ struct ShellCommand: AsyncParsableCommand {
                 // Piped input, such as the output of `shardkv contents`, would get a hint for every line.
                 if StandardStream.input.isTerminal { StandardStream.hint(hint) }
             }
-            if [.nothing, .quit, .help].contains(request) {
-                return try await perform(request, KeyValueAccess(session))
-            }
-            return try await database.withScope(in: session) {
-                try await perform(request, KeyValueAccess(session, scope: $0))
-            }
+            return try await perform(request, KeyValueAccess(session, database: database.number))
         } catch let failure as CommandFailure {
             return .failure(code: "UNKNOWN", message: failure.message)
         } catch let error as ShellSyntaxError {
@@ -115,16 +110,10 @@ struct ShellCommand: AsyncParsableCommand {
             let words = keys.sorted { $0.lexicographicallyPrecedes($1) }.map { Quoting.reply($0) }
             return .line(words.isEmpty ? [Quoting.reply(nil)] : words)
         case .watch(let key):
-            _ = try await access.store.watch(access.scope.record(of: key)).first { _ in true }
+            _ = try await access.store.watch(key).first { _ in true }
             return .line([Quoting.reply(try await access.get(key))])
         case .lock(let key, let owner, let ttl):
-            let claim = LockClaim(
-                key: access.scope.record(of: key),
-                owner: owner,
-                ttl: ttl,
-                wait: .seconds(10),
-                ticket: 0
-            )
+            let claim = LockClaim(key: key, owner: owner, ttl: ttl, wait: .seconds(10), ticket: 0)
             guard case .granted(let token) = try await access.store.claim(claim, options: CallOptions()) else {
                 return .line([Array("(refused)".utf8)])
             }

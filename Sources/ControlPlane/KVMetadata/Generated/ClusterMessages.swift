@@ -107,6 +107,10 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     package var wallMilliseconds: UInt64
     /// Absent in the first seconds, and at a node of 0.3.0.
     package var host: HostUsage?
+    /// The node refuses calls that name a key in the layout that its Redis database does not have.
+    package var enforcesLayouts: Bool
+    /// What the shards of which this node is the primary say about the layouts of the Redis databases.
+    package var layouts: [LayoutReport]
 
     package init(
         node: String = "",
@@ -137,7 +141,9 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         tokens: TokensInForce? = nil,
         events: [EventReport] = [],
         wallMilliseconds: UInt64 = 0,
-        host: HostUsage? = nil
+        host: HostUsage? = nil,
+        enforcesLayouts: Bool = false,
+        layouts: [LayoutReport] = []
     ) {
         self.node = node
         self.serverVersion = serverVersion
@@ -168,6 +174,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.events = events
         self.wallMilliseconds = wallMilliseconds
         self.host = host
+        self.enforcesLayouts = enforcesLayouts
+        self.layouts = layouts
     }
 
     package init(_ message: Kv__GetStatusResponse) {
@@ -200,10 +208,12 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.events = UnsafeBufferPointer(start: message.events, count: message.n_events).map { EventReport($0!.pointee) }
         self.wallMilliseconds = message.wall_ms
         self.host = message.host == nil ? nil : HostUsage(message.host!.pointee)
+        self.enforcesLayouts = message.enforces_layouts != 0
+        self.layouts = UnsafeBufferPointer(start: message.layouts, count: message.n_layouts).map { LayoutReport($0!.pointee) }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 210
+        var count = 220
         count += self.node.utf8.count
         count += self.serverVersion.utf8.count
         count += 7 * self.shards.count
@@ -231,6 +241,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         count += 7 * self.events.count
         for element in self.events { count += element.maxEncodedBytes }
         count += self.host?.maxEncodedBytes ?? 0
+        count += 7 * self.layouts.count
+        for element in self.layouts { count += element.maxEncodedBytes }
         return count
     }
 
@@ -284,6 +296,66 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         message.events = arena.list(self.events) { element, arena in element.stored(in: &arena) }
         message.wall_ms = self.wallMilliseconds
         message.host = self.host?.stored(in: &arena)
+        message.enforces_layouts = self.enforcesLayouts ? 1 : 0
+        message.n_layouts = self.layouts.count
+        message.layouts = arena.list(self.layouts) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+/// The keys of a Redis database in each layout. Those in the layout that is not in force are stranded.
+package struct LayoutReport: GeneratedMessage, Hashable {
+    package var database: Int
+    /// The node is the primary of the database's layout record, and no sharding is unfinished.
+    package var isSettled: Bool
+    package var isSharded: Bool
+    package var unshardedKeys: UInt64
+    /// It is 0 if the node knows that the database is sharded.
+    package var slotKeys: UInt64
+
+    package init(
+        database: Int = 0,
+        isSettled: Bool = false,
+        isSharded: Bool = false,
+        unshardedKeys: UInt64 = 0,
+        slotKeys: UInt64 = 0
+    ) {
+        self.database = database
+        self.isSettled = isSettled
+        self.isSharded = isSharded
+        self.unshardedKeys = unshardedKeys
+        self.slotKeys = slotKeys
+    }
+
+    package init(_ message: Kv__LayoutReport) {
+        self.database = Int(clamping: message.database)
+        self.isSettled = message.is_settled != 0
+        self.isSharded = message.is_sharded != 0
+        self.unshardedKeys = message.unsharded_keys
+        self.slotKeys = message.slot_keys
+    }
+
+    package var maxEncodedBytes: Int {
+        37
+    }
+
+    @inline(__always)
+    static var blank: Kv__LayoutReport {
+        var message = Kv__LayoutReport()
+        kv__layout_report__init(&message)
+        return message
+    }
+
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__LayoutReport {
+        var message = Self.blank
+        message.database = UInt32(clamping: self.database)
+        message.is_settled = self.isSettled ? 1 : 0
+        message.is_sharded = self.isSharded ? 1 : 0
+        message.unsharded_keys = self.unshardedKeys
+        message.slot_keys = self.slotKeys
         return message
     }
 }
@@ -1615,6 +1687,10 @@ package struct SettingsReport: GeneratedMessage, Hashable {
     package var firstBackupMilliseconds: UInt64
     /// The series keeps less history than it is configured to.
     package var recoveryWindowShort: Bool
+    /// The Redis databases that are sharded.
+    package var shardedDatabases: [Int]
+    /// The nodes that last started with a release without GetStatusResponse.enforces_layouts.
+    package var nodesIgnoringLayouts: [String]
 
     package init(
         durability: DurabilityLevel = .sameLevel,
@@ -1627,7 +1703,9 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         protectedDatabases: [Int] = [],
         continuousBackups: Bool = false,
         firstBackupMilliseconds: UInt64 = 0,
-        recoveryWindowShort: Bool = false
+        recoveryWindowShort: Bool = false,
+        shardedDatabases: [Int] = [],
+        nodesIgnoringLayouts: [String] = []
     ) {
         self.durability = durability
         self.maxKeyBytes = maxKeyBytes
@@ -1640,6 +1718,8 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         self.continuousBackups = continuousBackups
         self.firstBackupMilliseconds = firstBackupMilliseconds
         self.recoveryWindowShort = recoveryWindowShort
+        self.shardedDatabases = shardedDatabases
+        self.nodesIgnoringLayouts = nodesIgnoringLayouts
     }
 
     package init(_ message: Kv__Settings) {
@@ -1654,13 +1734,18 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         self.continuousBackups = message.continuous_backups != 0
         self.firstBackupMilliseconds = message.first_backup_ms
         self.recoveryWindowShort = message.recovery_window_short != 0
+        self.shardedDatabases = UnsafeBufferPointer(start: message.sharded_databases, count: message.n_sharded_databases).map { Int(clamping: $0) }
+        self.nodesIgnoringLayouts = UnsafeBufferPointer(start: message.nodes_ignoring_layouts, count: message.n_nodes_ignoring_layouts).map { String(cString: $0!) }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 75
+        var count = 89
         count += 7 * self.databaseLimits.count
         for element in self.databaseLimits { count += element.maxEncodedBytes }
         count += 7 * self.protectedDatabases.count
+        count += 7 * self.shardedDatabases.count
+        count += 7 * self.nodesIgnoringLayouts.count
+        for element in self.nodesIgnoringLayouts { count += element.utf8.count }
         return count
     }
 
@@ -1689,6 +1774,10 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         message.continuous_backups = self.continuousBackups ? 1 : 0
         message.first_backup_ms = self.firstBackupMilliseconds
         message.recovery_window_short = self.recoveryWindowShort ? 1 : 0
+        message.n_sharded_databases = self.shardedDatabases.count
+        message.sharded_databases = arena.list(self.shardedDatabases) { element, arena in UInt32(clamping: element) }
+        message.n_nodes_ignoring_layouts = self.nodesIgnoringLayouts.count
+        message.nodes_ignoring_layouts = arena.list(self.nodesIgnoringLayouts) { element, arena in arena.text(element) }
         return message
     }
 }

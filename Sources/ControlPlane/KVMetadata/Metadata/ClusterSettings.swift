@@ -44,6 +44,9 @@ package struct ClusterSettings: Sendable, Hashable {
     package private(set) var isRecoveryWindowShort = false
     /// The Redis databases that refuse flushes, in ascending order.
     package private(set) var protectedDatabases: [Int] = []
+    /// The Redis databases that are sharded, in ascending order. The nodes note them here, where the loss of a shard
+    /// cannot erase them (rule M8 of docs/internals/change-capture.md).
+    package private(set) var shardedDatabases: [Int] = []
     /// The most bytes that a Redis database may take at each node, for the databases that have a limit.
     package private(set) var databaseLimits: [Int: Int] = [:]
     package var unknownFields = UnknownFields()
@@ -86,6 +89,12 @@ package struct ClusterSettings: Sendable, Hashable {
         return next
     }
 
+    package func noting(shardedDatabases databases: [Int]) -> ClusterSettings {
+        var next = self
+        next.shardedDatabases = Set(shardedDatabases + databases).sorted()
+        return next
+    }
+
     /// The reason why these settings are invalid, or nil if they are valid.
     package var fault: String? {
         let key = limits.maxKeyBytes
@@ -96,6 +105,9 @@ package struct ClusterSettings: Sendable, Hashable {
         }
         if protectedDatabases.contains(where: { RedisPartition(database: $0, number: 0) == nil }) {
             return "only the databases 0 to 15 can be protected"
+        }
+        if shardedDatabases.contains(where: { RedisPartition(database: $0, number: 0) == nil }) {
+            return "only the databases 0 to 15 can be sharded"
         }
         if key < 1 { return "--max-key-bytes must be above 0" }
         if value < 1 { return "--max-value-bytes must be above 0" }
@@ -134,6 +146,8 @@ package struct NodeCapacity: Sendable, Hashable {
     package let requestBytes: Int
     /// The formats that the node's program can read and write.
     package let formats: ClosedRange<Int>
+    /// Whether the node's program keeps rule M7 of docs/internals/change-capture.md.
+    package private(set) var enforcesLayouts = true
     package var unknownFields = UnknownFields()
 
     package init(
@@ -245,6 +259,7 @@ extension ClusterSettings: RegistryValue {
         databaseLimits = try fields.takeIfPresent("databaseLimits") ?? [:]
         hasContinuousBackups = try fields.takeIfPresent("continuousBackups") ?? false
         protectedDatabases = try fields.takeIfPresent("protectedDatabases") ?? []
+        shardedDatabases = try fields.takeIfPresent("shardedDatabases") ?? []
         backupPath = try fields.takeIfPresent("backupPath")
         if let fault { throw RegistryValueError(fault) }
         guard max(storedLimits.maxKeyBytes, storedLimits.maxValueBytes) <= Limits.largestPayloadBytes else {
@@ -264,6 +279,7 @@ extension ClusterSettings: RegistryValue {
         fields.put("databaseLimits", databaseLimits.isEmpty ? nil : databaseLimits)
         fields.put("continuousBackups", hasContinuousBackups ? true : nil)
         fields.put("protectedDatabases", protectedDatabases.isEmpty ? nil : protectedDatabases)
+        fields.put("shardedDatabases", shardedDatabases.isEmpty ? nil : shardedDatabases)
         fields.put("backupPath", backupPath)
         fields.put("firstBackupMilliseconds", firstBackupMilliseconds)
         fields.put("recoveryWindowShort", isRecoveryWindowShort ? true : nil)
@@ -279,12 +295,14 @@ extension NodeCapacity: RegistryObject {
         let newest: Int = try fields.takeIfPresent("newestFormat") ?? oldest
         guard oldest <= newest else { throw RegistryValueError("\"oldestFormat\" is above \"newestFormat\"") }
         formats = oldest...newest
+        enforcesLayouts = try fields.takeIfPresent("enforcesLayouts") ?? false
     }
 
     package func write(to fields: inout RegistryFieldEncoder) {
         fields.put("node", node)
         fields.put("disk", hasDisk)
         fields.put("requestBytes", requestBytes)
+        fields.put("enforcesLayouts", enforcesLayouts ? true : nil)
         fields.put("oldestFormat", formats.lowerBound)
         fields.put("newestFormat", formats.upperBound)
     }

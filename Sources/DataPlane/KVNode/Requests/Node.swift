@@ -35,6 +35,7 @@ package final class Node: Sendable {
     package let redis: RedisSupport
     package let redisMasters = RedisMasterTracker()
     let subscriberReporter: SubscriberReporter
+    private let layouts: LayoutKeeper
     private let copies: ShardCopyManager
     private let quarantine: QuarantineWriter
     private let checkpointer: Checkpointer?
@@ -139,6 +140,7 @@ package final class Node: Sendable {
             log: context.report
         )
         subscriberReporter = SubscriberReporter(context, membership: membership, directory: subscribers)
+        layouts = LayoutKeeper(context, replicas: replicas, membership: membership)
         reporter = StatusReporter(
             context,
             info: info,
@@ -148,6 +150,7 @@ package final class Node: Sendable {
             copies: copies,
             disk: disk,
             scrubber: scrubber,
+            layouts: layouts,
             quarantine: quarantine
         )
         planner = PlannerDriver(context, membership: membership, reporter: reporter)
@@ -179,6 +182,7 @@ package final class Node: Sendable {
         membership.read(redisMasters.update)
         forwarder.tick()
         subscriberReporter.advance()
+        layouts.tick(now: environment.now)
         redis.noteUsedMemory(bytes: usedMemoryBytes)
         membership.memory.makeRoom(membership)
         replicas.saveCommitMarksIfDue()

@@ -67,7 +67,7 @@ package final class NodeHandler: RequestHandler {
         decoder = BatchDecoder(loop, deadlines: deadlines)
         decodedRequests = decoder.decodedRequests
         identifiedRequests = decoder.identifiedRequests
-        reads = ReadService(gate: gate, locator: KeyLocator(loop.table))
+        reads = ReadService(loop: loop, gate: gate, locator: KeyLocator(loop.table))
         maintenance = LoopMaintenance(loop, gate: gate)
         locks = LockService(loop, gate: gate, router: router, waiting: waiting, maintenance: maintenance)
         redisService = RunService(loop, executor: redisExecutor, gate: gate)

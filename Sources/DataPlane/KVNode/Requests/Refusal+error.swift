@@ -36,7 +36,19 @@ extension Refusal {
             )
         case .redisLimit(let limit): RPCError(.resourceExhausted, limit.message, reason: .tooLarge)
         case .shardedDatabase:
-            RPCError(.failedPrecondition, "the database is sharded: specify a partition", reason: .shardedDatabase)
+            RPCError(
+                .failedPrecondition,
+                "the Redis database is sharded, so its keys have other native names: select the database in the "
+                    + "client, or with --database",
+                reason: .shardedDatabase
+            )
+        case .unconfirmedLayout(let database):
+            RPCError(
+                .unavailable,
+                "\(node.name) has not learned the layout of database \(database) yet: retry",
+                reason: .notReady,
+                retryAfterMilliseconds: 10
+            )
         case .scriptDenied:
             RPCError(.permissionDenied, "storing a script needs the permission to write some key of its database")
         case .notACounter:

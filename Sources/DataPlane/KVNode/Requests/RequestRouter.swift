@@ -38,6 +38,8 @@ final class RequestRouter {
         switch refusal {
         case .memoryFull: node.reporter.recordRefusal(by: .node, now: active.now)
         case .databaseFull(let database): node.reporter.recordRefusal(by: .database(database), now: active.now)
+        case .unconfirmedLayout(let database):
+            return LayoutService(loop).answerAfterAsking(about: database, active.request.pointee)
         case .overloaded, .tooManyWaiters: node.budget.noteRefusal()
         case .expired where active.request.pointee.refusalDelayMilliseconds > 0:
             let reply = loop.responder.deferReply(to: active.request.pointee)

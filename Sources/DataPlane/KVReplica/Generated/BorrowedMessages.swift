@@ -28,6 +28,7 @@ extension GetRequest {
         @inline(__always) package var metadataOnly: Bool { pointer.pointee.metadata_only != 0 }
         @inline(__always) package var staleAllowed: Bool { pointer.pointee.stale_allowed != 0 }
         @inline(__always) package var view: UInt64 { pointer.pointee.view }
+        @inline(__always) package var anyLayout: Bool { pointer.pointee.any_layout != 0 }
 
         package func copied() -> GetRequest { GetRequest(pointer.pointee) }
 
@@ -321,6 +322,7 @@ extension TransactRequest {
         @inline(__always) package var view: UInt64 { pointer.pointee.view }
         @inline(__always) package var call: CallID { CallID(pointer.pointee.call) }
         @inline(__always) package var requestID: String { String(cString: pointer.pointee.request_id!) }
+        @inline(__always) package var anyLayout: Bool { pointer.pointee.any_layout != 0 }
 
         package func copied() -> TransactRequest { TransactRequest(pointer.pointee) }
 

@@ -52,8 +52,6 @@ package final class RunExecutor {
     private var current: RunRequest.Borrowed?
     private var caller: Caller?
     private var location: Location
-    /// Whether the current Run was refused because its database's layout is `changing`.
-    package private(set) var isBlocked = false
     /// The `start` of the replica that executes the current Run: where its last recovery has begun the log.
     package var logStart = Version.none
 
@@ -78,7 +76,7 @@ package final class RunExecutor {
         interpreter.costliest = nil
         interpreter.mayUpdateLock = false
         guard let request = unpack(content) else { throw .malformed }
-        guard table.settings.routing.hashTags || table.shardCount == 1 else {
+        guard table.settings.hasRedisDatabases else {
             throw .invalid("Redis commands need a cluster with hashTags, or with one shard")
         }
         guard let partition = RedisPartition(database: request.database, number: request.partition) else {
@@ -104,6 +102,7 @@ package final class RunExecutor {
 
     var request: RunRequest.Borrowed { current! }
     package var database: Int { location.partition.database }
+    package var namesSlot: Bool { location.partition.isSharded }
     var scriptsToRenew: [[UInt8]] { keyspace.scriptsToRenew }
     package var shard: Int { location.shard }
     /// The hash tag that all keys of the Run begin with.
@@ -221,15 +220,16 @@ package final class RunExecutor {
         }
     }
 
-    /// Refuses to treat a database as unsharded if its layout record says that it is sharded or `changing`. An expired
-    /// `changing` record counts until it is deleted, because it may not have expired by the next primary's clock.
+    /// Refuses to treat a database as unsharded if it is sharded, or its layout is `changing`.
     private func checkLayout(in store: ShardStore) throws(Refusal) {
         let hash = location.layoutHashes.hash
-        guard let record = store.stripe(hash).find(location.layoutKey, hash: hash), record.kind == .live else { return }
-        isBlocked = record.expiresAt != 0
-        let isCommitted = record.version.rawValue <= table.gate(shard).pointee.readable.load(ordering: .acquiring)
-        throw isCommitted && record.value.elementsEqual(DatabaseLayout.sharded.rawValue.utf8)
-            ? .shardedDatabase : .notReady(shard: shard)
+        let layout = DatabaseLayout(
+            of: database,
+            record: store.stripe(hash).find(location.layoutKey, hash: hash),
+            readable: table.gate(shard).pointee.readable.load(ordering: .acquiring),
+            table.settings
+        )
+        if let layout { throw layout.refusal(in: shard) }
     }
 
     /// The Run's costliest command, or its first one if it has not run here.
@@ -243,13 +243,6 @@ package final class RunExecutor {
 
     /// The address of the client, if the Run has one. Only another node's word counts for that.
     package var clientHost: String { current?.clientHost ?? "" }
-
-    /// Deletes the `changing` record that has refused the current Run, if it has expired. The sweep might take longer
-    /// than the Redis port retries (M4).
-    package func removeExpiredBlock(in replica: inout ShardReplica, now: MonotonicTime) {
-        isBlocked = false
-        replica.expire([Array(location.layoutKey)], now: now)
-    }
 
     /// Calls `body` with the first key of each of the first 128 commands, for `shardkv top`.
     package func forEachCommand(_ body: (_ key: Bytes, _ isWrite: Bool) -> Void) {

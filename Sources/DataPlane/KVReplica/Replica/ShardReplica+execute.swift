@@ -90,6 +90,7 @@ extension ShardReplica {
     ) -> RequestDisposition {
         guard role.isPrimary, let store else { return .needsPrimary() }
         if let disposition = admit(write, now: now, writer) { return disposition }
+        if let refusal = layoutRefusal(of: mutation) { return .refuse(refusal) }
         let header = nextHeader(call: write.call, flags: [])
         let steps = mutation.steps
         return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: steps + 1), alignment: 8) { scratch in

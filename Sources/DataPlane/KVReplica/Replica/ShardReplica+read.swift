@@ -57,7 +57,8 @@ extension ShardReplica {
     ) -> RequestDisposition {
         // If an earlier attempt of this call was executed as a write, a retry must return that result (S5).
         guard role.isPrimary, hasLease(at: now), let store,
-            write.hasAssignedID || calls.find(write.call, digest: write.digest).isNew
+            write.hasAssignedID || calls.find(write.call, digest: write.digest).isNew,
+            layoutRefusal(of: .touch(touch)) == nil
         else { return .needsPrimary() }
         return withUnsafeTemporaryAllocation(byteCount: Draft.scratchBytes(steps: 2), alignment: 8) { scratch in
             var draft = Draft(

@@ -17,6 +17,8 @@ struct RecordArchive: Sendable {
         var isJoined = false
         /// Whether the record is a tombstone.
         var isDeleted = false
+        /// Whether the record is to be written although clients of its Redis database cannot see it.
+        var isStranded = false
 
         /// The record's approximate size on the wire and in memory.
         var bytes: Int { key.count + value.count + 128 }

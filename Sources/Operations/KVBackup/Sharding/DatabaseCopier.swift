@@ -17,7 +17,7 @@ final class DatabaseCopier {
     private static let collectionInterval = Duration.seconds(5)
 
     /// The version of the ordinary layout's shard up to which changes are collected.
-    private(set) var position = Version.none
+    private var position = Version.none
     private(set) var hasRecords = false
 
     private let database: Int
@@ -26,6 +26,9 @@ final class DatabaseCopier {
     private let guards: ShardGuards
     private let transfer: Transfer
     private var records: ShardedRecords
+    /// The newest version that has been read, and the view above which the other shards' versions are known to be.
+    private var newest = Version.none
+    private var raisedView: UInt64 = 0
     private var collected = ChangeSet()
     private var collectedAt: ContinuousClock.Instant
     private var unwritten: (changes: [RecordChange], bytes: Int) = ([], 0)
@@ -88,6 +91,7 @@ final class DatabaseCopier {
 
     private func changes(in page: [ShardValue]) -> [RecordChange] {
         let now = now
+        newest = page.reduce(newest) { max($0, $1.version) }
         return page.filter { ShardedRecords.isData($0.key, of: database, inSlots: false) }.map {
             RecordChange($0, arrivedAt: now)
         }
@@ -122,5 +126,13 @@ final class DatabaseCopier {
         try await collectIfDue()
     }
 
-    private func flush() async throws { try await guards.write(exchange(&unwritten, with: ([], 0)).changes) }
+    /// Writes the changes with versions above all that the ordinary layout has had so far (M3).
+    private func flush() async throws {
+        newest = max(newest, position)
+        if newest.view > raisedView {
+            try await reader.session.raiseVersions(of: guards.shards.filter { $0 != shard }, above: newest, transfer)
+            raisedView = newest.view
+        }
+        try await guards.write(exchange(&unwritten, with: ([], 0)).changes)
+    }
 }

@@ -4,6 +4,7 @@ import KVMetadata
 package import KVOperations
 import KVRedisKeys
 import KVShardMap
+import KVStatus
 import KVWire
 import ShardKV
 
@@ -11,14 +12,10 @@ import ShardKV
 ///
 /// One write switches the layout. Until then the ordinary records are untouched, so the command may die at any step.
 /// The database's marker record has the id of the newest attempt, and after the switch the version of its block.
-/// It is removed when only one layout is left.
+/// It is removed when only one layout is left. Without a marker, keys in slots are no copy, and are never deleted (M9).
 package struct DatabaseSharding: Sendable {
-    package struct Outcome: Sendable {
-        /// For how long commands have waited, or nil if another run has made the switch.
-        package var pause: Duration?
-        /// How many of the old records stay, because native clients have written them after the last round.
-        package var leftCount = 0
-    }
+    /// The slots have keys, although no attempt at sharding is unfinished.
+    private struct UnclaimedSlots: Error {}
 
     package static let defaultPause = Duration.seconds(3)
     private static let maxAttempts = 4
@@ -38,6 +35,7 @@ package struct DatabaseSharding: Sendable {
     /// The shard of the ordinary layout.
     private let home: Int
 
+    private var keys: RedisDatabase { RedisDatabase(database, in: session) }
     private var layoutKey: [UInt8] { DatabaseLayout.key(of: database) }
     private var markerKey: [UInt8] { DatabaseLayout.markerKey(of: database) }
 
@@ -60,8 +58,10 @@ package struct DatabaseSharding: Sendable {
             )
         }
         return try await transfer.retry {
-            guard try await value(of: layoutKey) != Self.sharded else { return nil }
-            let outlook = try await ShardingOutlook(of: database, in: home, reader.map, session)
+            guard try await keys.isSharded() != true else { return nil }
+            var outlook = try await ShardingOutlook(of: database, in: home, reader.map, session)
+            outlook.adoptsSlots = try await hasUnclaimedSlots()
+            if outlook.adoptsSlots, try await keys.hasKeys(inSlots: false) { throw hasBothLayouts }
             // The copy of an interrupted run takes memory that the next one gets back.
             if let shortage = outlook.shortage, try await value(of: markerKey) == nil {
                 throw CommandFailure("nothing was changed: \(shortage)")
@@ -71,17 +71,21 @@ package struct DatabaseSharding: Sendable {
     }
 
     /// Shards the database, or finishes what an earlier run has begun.
-    package func run() async throws(CommandFailure) -> Outcome {
-        var outcome = Outcome()
-        if try await inspect() != nil {
-            do { outcome.pause = try await copyAndSwitch() } catch { throw await giveUp(after: error) }
+    /// - Returns: for how long commands have waited, or nil if another run has made the switch.
+    package func run() async throws(CommandFailure) -> Duration? {
+        var pause: Duration?
+        if let outlook = try await inspect() {
+            do { pause = try await outlook.adoptsSlots ? adoptSlots() : copyAndSwitch() } catch {
+                throw await giveUp(after: error)
+            }
         }
-        do { outcome.leftCount = try await removeOldRecords() } catch {
-            throw CommandFailure(
-                "\(error); database \(database) is sharded, but its old records remain: run this again"
-            )
+        do {
+            try await awaitNote()
+            try await removeOldRecords()
+        } catch {
+            throw CommandFailure("\(error); database \(database) is sharded, but this is unfinished: run it again")
         }
-        return outcome
+        return pause
     }
 
     /// Stops any other run, and removes the copy.
@@ -95,6 +99,8 @@ package struct DatabaseSharding: Sendable {
                 _ = try await transact(if: [.init(markerKey, hasValue: guards.id)], then: [.delete(markerKey)])
                 return
             }
+        } catch is UnclaimedSlots {
+            return
         } catch { throw error is ShardGuards.TakenOver ? takenOver : CommandFailure(wrapping: error) }
         throw CommandFailure("database \(database) is sharded, which cannot be undone: leave out --cancel to finish")
     }
@@ -105,9 +111,18 @@ package struct DatabaseSharding: Sendable {
         return failure
     }
 
+    private var hasBothLayouts: CommandFailure {
+        CommandFailure(
+            "nothing was changed: database \(database) is unsharded, but has stranded keys in hash slots too, which "
+                + "sharding would replace; read them with shardkv redis stranded \(database), and remove them with "
+                + "--delete"
+        )
+    }
+
     /// Frees the copy's memory, unless the cluster does not answer.
     private func giveUp(after error: any Error) async -> CommandFailure {
         if error is ShardGuards.TakenOver { return takenOver }
+        if error is UnclaimedSlots { return hasBothLayouts }
         if transfer.progress.failure == nil, (try? await cancel()) != nil {
             return CommandFailure("\(error); database \(database) is unchanged")
         }
@@ -127,7 +142,7 @@ package struct DatabaseSharding: Sendable {
             let copier = DatabaseCopier(of: database, in: home, reader, guards, transfer)
             do {
                 try await copier.copySnapshot { onProgress("copying: \($0) of \(max($0, outlook.keyCount)) keys") }
-                try await catchUp(copier, guards)
+                try await catchUp(copier)
                 // On a slow cluster, an empty database should not need --pause.
                 return try await switchLayout(copier, guards, within: copier.hasRecords ? pause : pause * attemptCount)
             } catch let spoiled as DatabaseCopier.Spoiled {
@@ -142,7 +157,9 @@ package struct DatabaseSharding: Sendable {
     }
 
     /// Locks all other runs out, and empties the sharded layout. Returns nil if that layout is in force.
+    /// - Throws: `UnclaimedSlots` instead of emptying slots that no attempt has filled.
     private func claim() async throws -> ShardGuards? {
+        if try await transfer.retry(hasUnclaimedSlots) { throw UnclaimedSlots() }
         let guards = ShardGuards(of: database, routing: reader.map.routing, session, transfer)
         // The marker comes first, so that a run notices if it is cancelled while it writes its guards.
         let marking = TransactRequest.Operation.set(markerKey, to: guards.id)
@@ -159,91 +176,126 @@ package struct DatabaseSharding: Sendable {
         return guards
     }
 
+    /// Whether the slots have keys that are neither in force nor the copy of an attempt. They may be the whole database,
+    /// if its layout record was lost before a node had noted the layout.
+    private func hasUnclaimedSlots() async throws -> Bool {
+        guard try await value(of: markerKey) == nil, try await keys.hasKeys(inSlots: true) else { return false }
+        // Another run may have begun or ended during the scan.
+        guard try await value(of: markerKey) == nil else { return false }
+        return try await keys.isSharded() != true
+    }
+
     /// Copies rounds until one is quick enough for the pause.
-    private func catchUp(_ copier: DatabaseCopier, _ guards: ShardGuards) async throws {
+    private func catchUp(_ copier: DatabaseCopier) async throws {
         onProgress("copying the latest changes")
-        var raisedView: UInt64 = 0
         for _ in 0..<Self.maxRounds {
-            // A new collection is named after its version, which must differ from those of the copied ones (M3).
-            if copier.hasRecords, copier.position.view > raisedView {
-                raisedView = copier.position.view
-                try await session.raiseVersions(
-                    of: guards.shards.filter { $0 != home },
-                    above: copier.position,
-                    transfer
-                )
-            }
             let began = session.clock.now
             try await copier.copyRound()
-            let isRaised = !copier.hasRecords || copier.position.view == raisedView
-            if isRaised, began.duration(to: session.clock.now) < pause / 3 { return }
+            if began.duration(to: session.clock.now) < pause / 3 { return }
         }
         throw CommandFailure("the database changes too fast to be copied within the pause: \(Self.busyAdvice)")
     }
 
-    /// Blocks the database, copies the rest, and makes it sharded if the block has lasted.
-    /// - Returns: how long that has taken.
+    // MARK: The switch
+
+    /// Copies the rest while the database is blocked, and makes it sharded.
     private func switchLayout(_ copier: DatabaseCopier, _ guards: ShardGuards, within pause: Duration) async throws
         -> Duration
     {
+        let waited = try await switchLayout(within: pause, markedBy: guards) { block in
+            onProgress("switching")
+            try await copier.copyRound()
+            try await copier.copyRoots()
+            return try await guards.release() ? [.set(markerKey, to: ShardGuards.digits(block.rawValue))] : nil
+        }
+        guard let waited else {
+            throw DatabaseCopier.Spoiled(reason: "the cutover took longer than --pause allows: \(Self.busyAdvice)")
+        }
+        return waited
+    }
+
+    /// Makes a database without keys sharded, with the keys that its slots have.
+    private func adoptSlots() async throws -> Duration {
+        let others = reader.map.shards.filter { $0 != home }
+        for attempt in 1...Self.maxAttempts {
+            let waited = try await switchLayout(within: pause * attempt, markedBy: nil) { block in
+                guard try await transfer.retry({ try await value(of: markerKey) }) == nil else {
+                    throw ShardGuards.TakenOver()
+                }
+                if try await transfer.retry({ try await keys.hasKeys(inSlots: false) }) { throw UnclaimedSlots() }
+                try await session.raiseVersions(of: others, above: block, transfer)
+                return []
+            }
+            if let waited { return waited }
+        }
+        throw CommandFailure("the cutover took longer than --pause allows: \(Self.busyAdvice)")
+    }
+
+    /// Blocks the database, and makes it sharded if the block outlasts `prepare`.
+    /// - Parameter prepare: gets the block's version, and returns the writes that accompany the switch, or nil to give up.
+    /// - Returns: how long that has taken, or nil if the layout is unchanged.
+    private func switchLayout(
+        within pause: Duration,
+        markedBy guards: ShardGuards?,
+        _ prepare: (Version) async throws -> [TransactRequest.Operation]?
+    ) async throws -> Duration? {
         let began = session.clock.now
-        let changing = Array(DatabaseLayout.changing.rawValue.utf8)
         let blocking = TransactRequest.Operation.set(
             layoutKey,
-            to: changing,
+            to: Array(DatabaseLayout.changing.rawValue.utf8),
             ttlMilliseconds: Int64(pause / .milliseconds(1))
         )
         guard let version = try await whenOrdinary(blocking, markedBy: guards) else { throw ShardGuards.TakenOver() }
         let isBlocked = [TransactRequest.Check(layoutKey, hasVersion: version)]
+        var failure: (any Error)?
         do {
-            onProgress("switching")
-            try await copier.copyRound()
-            try await copier.copyRoots()
-            if try await guards.release() {
-                // Only native clients can have written after the block began, and those records must stay.
-                let marker = ShardGuards.digits(version.rawValue)
-                let response = try await transact(
-                    if: isBlocked,
-                    then: [.set(layoutKey, to: Self.sharded), .set(markerKey, to: marker)]
-                )
+            if let writes = try await prepare(version) {
+                let response = try await transact(if: isBlocked, then: [.set(layoutKey, to: Self.sharded)] + writes)
                 if !response.isConditionFailed || response.results.first?.value == Self.sharded {
                     return began.duration(to: session.clock.now)
                 }
             }
-            throw DatabaseCopier.Spoiled(reason: "the cutover took longer than --pause allows: \(Self.busyAdvice)")
-        } catch {
-            let release = TransactRequest(checks: isBlocked, then: [.delete(layoutKey)])
-            _ = try? await session.write(release, timeout: session.timeouts.plain)
-            throw error
+        } catch { failure = error }
+        let release = TransactRequest(checks: isBlocked, then: [.delete(layoutKey)])
+        _ = try? await session.write(release, timeout: session.timeouts.plain)
+        if let failure { throw failure }
+        return nil
+    }
+
+    /// Waits until the nodes have noted the layout in the cluster's settings (M8).
+    private func awaitNote() async throws {
+        try await transfer.retry {
+            let statuses = await session.status(of: reader.map).statuses
+            if statuses.contains(where: { $0.settings?.shardedDatabases.contains(database) == true }) { return }
+            // Such nodes note it after their upgrade.
+            if statuses.contains(where: { !$0.enforcesLayouts }) { return }
+            var failure = CommandFailure("the registry has not noted the layout yet")
+            failure.isTransient = true
+            throw failure
         }
     }
 
-    /// Deletes the ordinary records that were copied, and then the marker.
-    /// - Returns: the number of newer keys, which stay.
-    private func removeOldRecords() async throws -> Int {
-        guard let marker = try await transfer.retry({ try await value(of: markerKey) }) else { return 0 }
+    /// Deletes the ordinary records that were copied, and then the marker. A newer record stays: it is the work of the
+    /// collector, which goes on with its collection, or a stranded key.
+    private func removeOldRecords() async throws {
+        guard let marker = try await transfer.retry({ try await value(of: markerKey) }) else { return }
         onProgress("deleting the old records")
         let block = Version(rawValue: UInt64(String(decoding: marker, as: UTF8.self), radix: 16) ?? 0)
         let writer = await RecordWriter(session, transfer, rule: .ifOlder, routing: reader.map.routing)
-        var left: Set<[UInt8]> = []
         try await forEachPortion(inSlots: false) { items in
             let deletes = items.map {
-                RecordArchive.Record(key: $0.key, value: [], deadline: 0, version: block, isDeleted: true)
+                RecordArchive.Record(key: $0.key, value: [], deadline: 0, version: block, isDeleted: true, isStranded: true)
             }
-            for (key, fate) in try await writer.write(deletes) where try fate.get() == .newer {
-                // A newer root or page is the work of the collector, which goes on with it.
-                if key.withUnsafeBytes(TreeRecordKey.init) == nil { left.insert(key) }
-            }
+            for (_, fate) in try await writer.write(deletes) { _ = try fate.get() }
         }
         _ = try await transact(if: [], then: [.delete(markerKey)])
-        return left.count
     }
 
     // MARK: Requests
 
     /// Passes the keys, roots and pages of one layout to `body`. After a failover some come again.
     private func forEachPortion(inSlots: Bool, _ body: ([ScanResponse.Item]) async throws -> Void) async throws {
-        var request = ScanRequest(prefix: Array("{db\(database)\(inSlots ? "." : "}")".utf8), keysOnly: true)
+        var request = ScanRequest(prefix: Array("{db\(database)\(inSlots ? "." : "}")".utf8), keysOnly: true, anyLayout: true)
         var shard = inSlots ? 1 : home
         repeat {
             let page = try await transfer.retry { try await session.scan(request, shard: shard) }

@@ -99,7 +99,8 @@ final class ShardGuards: Sendable {
             let request = TransactRequest(
                 checks: [.init(key, hasValue: value(of: shard))],
                 then: changes.map { $0.operation(at: now) } + [.set(key, to: next)],
-                otherwise: [.get(key)]
+                otherwise: [.get(key)],
+                anyLayout: true
             )
             return try await session.write(request, timeout: session.timeouts.read)
         }

@@ -18,11 +18,16 @@ package struct ShardingOutlook: Sendable {
     package let observedSeconds: UInt64
     /// Why a second copy does not fit, if it does not.
     let shortage: String?
+    /// Whether the database has no keys, but its slots have stranded ones, which sharding makes its keys.
+    package var adoptsSlots = false
 
-    /// - Throws: if a node runs release 0.3.0, which would count and restore the keys of both layouts.
+    /// - Throws: if a node has a release that would go on serving the unsharded names of the keys.
     init(of database: Int, in shard: Int, _ map: ShardMap, _ session: any TransferSession) async throws {
         let status = await session.status(of: map)
-        let oldNodes = status.statuses.filter { !$0.servesChanges }.map(\.node)
+        let oldNodes = map.nodeNames.filter { name in
+            if let own = status.statuses.first(where: { $0.node == name }) { return !own.enforcesLayouts }
+            return status.statuses.contains { $0.settings?.nodesIgnoringLayouts.contains(name) == true }
+        }
         guard oldNodes.isEmpty else {
             throw CommandFailure("nothing was changed: sharding a database needs a newer release at \(oldNodes.listed)")
         }

@@ -52,6 +52,12 @@ enum KeyCommands {
         call.reply.status(call.find(call.key).map { "\(ValueType.split($0.value).type)" } ?? "none")
     }
 
+    /// KEYVERSION, which only ShardKV has. The reply is a string, because Lua and JavaScript would round an integer.
+    static func version(_ call: Call) {
+        guard let record = call.find(call.key) else { return call.reply.null() }
+        call.reply.bulk(String(record.version))
+    }
+
     static func rename(_ call: Call, overwriting: Bool) throws {
         guard let record = call.find(call.key) else { throw CommandError.noSuchKey }
         if !overwriting, call.find(call[2]) != nil { return call.reply.integer(0) }

@@ -1,6 +1,7 @@
 import KVOperations
 import KVRedisCommands
 import KVRedisKeys
+import KVWire
 
 /// One primary of a running source, until the next interruption.
 final class Primary {

@@ -18,19 +18,23 @@ package struct GetRequest: GeneratedMessage, Hashable {
     /// The number of the shard's view (its replica list) that the client knows. If it is 0, a replica that cannot answer
     /// forwards the read to the primary. Otherwise that replica returns an error with the current view.
     package var view: UInt64
+    /// As in TransactRequest.
+    package var anyLayout: Bool
 
     package init(
         key: [UInt8] = [],
         withMetadata: Bool = false,
         metadataOnly: Bool = false,
         staleAllowed: Bool = false,
-        view: UInt64 = 0
+        view: UInt64 = 0,
+        anyLayout: Bool = false
     ) {
         self.key = key
         self.withMetadata = withMetadata
         self.metadataOnly = metadataOnly
         self.staleAllowed = staleAllowed
         self.view = view
+        self.anyLayout = anyLayout
     }
 
     package init(_ message: Kv__GetRequest) {
@@ -39,10 +43,11 @@ package struct GetRequest: GeneratedMessage, Hashable {
         self.metadataOnly = message.metadata_only != 0
         self.staleAllowed = message.stale_allowed != 0
         self.view = message.view
+        self.anyLayout = message.any_layout != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 26
+        var count = 29
         count += self.key.count
         return count
     }
@@ -64,6 +69,7 @@ package struct GetRequest: GeneratedMessage, Hashable {
         message.metadata_only = self.metadataOnly ? 1 : 0
         message.stale_allowed = self.staleAllowed ? 1 : 0
         message.view = self.view
+        message.any_layout = self.anyLayout ? 1 : 0
         return message
     }
 }
@@ -741,6 +747,9 @@ package struct TransactRequest: GeneratedMessage, Hashable {
     package var view: UInt64
     package var call: CallID
     package var requestID: String
+    /// For sharding, restores and stranded keys: use the records as they are named, even if their Redis database has the
+    /// other layout, in which no other caller sees them. Applications never set it.
+    package var anyLayout: Bool
 
     package init(
         checks: [TransactRequest.Check] = [],
@@ -748,7 +757,8 @@ package struct TransactRequest: GeneratedMessage, Hashable {
         otherwise: [TransactRequest.Operation] = [],
         view: UInt64 = 0,
         call: CallID = .none,
-        requestID: String = ""
+        requestID: String = "",
+        anyLayout: Bool = false
     ) {
         self.checks = checks
         self.then = then
@@ -756,6 +766,7 @@ package struct TransactRequest: GeneratedMessage, Hashable {
         self.view = view
         self.call = call
         self.requestID = requestID
+        self.anyLayout = anyLayout
     }
 
     package init(_ message: Kv__TransactRequest) {
@@ -765,10 +776,11 @@ package struct TransactRequest: GeneratedMessage, Hashable {
         self.view = message.view
         self.call = CallID(message.call)
         self.requestID = String(cString: message.request_id!)
+        self.anyLayout = message.any_layout != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 45
+        var count = 48
         count += 7 * self.checks.count
         for element in self.checks { count += element.maxEncodedBytes }
         count += 7 * self.then.count
@@ -801,6 +813,7 @@ package struct TransactRequest: GeneratedMessage, Hashable {
         message.view = self.view
         message.call = self.call.stored(in: &arena)
         message.request_id = arena.text(self.requestID)
+        message.any_layout = self.anyLayout ? 1 : 0
         return message
     }
 }
@@ -1091,8 +1104,8 @@ package struct RunRequest: GeneratedMessage, Hashable {
     package var database: Int
     /// RESP arrays of bulk strings, one after the other.
     package var commands: [UInt8]
-    /// For a sharded database: 1 + the hash slot of all keys, or 16,385 if the commands have none. Otherwise 0; a sharded
-    /// database refuses that with the reason shardedDatabase.
+    /// For a sharded database: 1 + the hash slot of all keys, or 16,385 if the commands have none. Otherwise 0. A database
+    /// with the other layout refuses the Run with the reason shardedDatabase or unshardedDatabase.
     package var partition: Int
     /// The next three fields are those of SetRequest.
     package var view: UInt64
@@ -1267,19 +1280,28 @@ package struct ScanRequest: GeneratedMessage, Hashable {
     package var maxPageBytes: Int
     /// Tells the audit log that the caller is about to delete the keys that it scans. Set it for one page only.
     package var beginsDeletion: Bool
+    /// With the prefix `{dbN.` of a sharded Redis database: only the keys whose Redis names begin with these bytes. A
+    /// token needs access only to those. A node may ignore the field, so check the names.
+    package var namePrefix: [UInt8]
+    /// As in TransactRequest.
+    package var anyLayout: Bool
 
     package init(
         prefix: [UInt8] = [],
         pageToken: [UInt8] = [],
         keysOnly: Bool = false,
         maxPageBytes: Int = 0,
-        beginsDeletion: Bool = false
+        beginsDeletion: Bool = false,
+        namePrefix: [UInt8] = [],
+        anyLayout: Bool = false
     ) {
         self.prefix = prefix
         self.pageToken = pageToken
         self.keysOnly = keysOnly
         self.maxPageBytes = maxPageBytes
         self.beginsDeletion = beginsDeletion
+        self.namePrefix = namePrefix
+        self.anyLayout = anyLayout
     }
 
     package init(_ message: Kv__ScanRequest) {
@@ -1288,12 +1310,15 @@ package struct ScanRequest: GeneratedMessage, Hashable {
         self.keysOnly = message.keys_only != 0
         self.maxPageBytes = Int(clamping: message.max_page_bytes)
         self.beginsDeletion = message.begins_deletion != 0
+        self.namePrefix = [UInt8](message.name_prefix.view)
+        self.anyLayout = message.any_layout != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 27
+        var count = 37
         count += self.prefix.count
         count += self.pageToken.count
+        count += self.namePrefix.count
         return count
     }
 
@@ -1314,6 +1339,8 @@ package struct ScanRequest: GeneratedMessage, Hashable {
         message.keys_only = self.keysOnly ? 1 : 0
         message.max_page_bytes = UInt32(clamping: self.maxPageBytes)
         message.begins_deletion = self.beginsDeletion ? 1 : 0
+        message.name_prefix = arena.bytes(self.namePrefix)
+        message.any_layout = self.anyLayout ? 1 : 0
         return message
     }
 }
@@ -1446,6 +1473,8 @@ package struct WatchRequest: GeneratedMessage, Hashable {
     package var withExisting: Bool
     /// How long to wait for a change before an answer without one; 0, or more than 20,000, counts as 20,000.
     package var waitMilliseconds: Int
+    /// As in ScanRequest. Its limit is that of a prefix.
+    package var namePrefix: [UInt8]
 
     package init(
         key: [UInt8] = [],
@@ -1453,7 +1482,8 @@ package struct WatchRequest: GeneratedMessage, Hashable {
         cursor: [UInt8] = [],
         after: Version = .none,
         withExisting: Bool = false,
-        waitMilliseconds: Int = 0
+        waitMilliseconds: Int = 0,
+        namePrefix: [UInt8] = []
     ) {
         self.key = key
         self.isPrefix = isPrefix
@@ -1461,6 +1491,7 @@ package struct WatchRequest: GeneratedMessage, Hashable {
         self.after = after
         self.withExisting = withExisting
         self.waitMilliseconds = waitMilliseconds
+        self.namePrefix = namePrefix
     }
 
     package init(_ message: Kv__WatchRequest) {
@@ -1470,12 +1501,14 @@ package struct WatchRequest: GeneratedMessage, Hashable {
         self.after = Version(rawValue: message.after)
         self.withExisting = message.with_existing != 0
         self.waitMilliseconds = Int(clamping: message.wait_ms)
+        self.namePrefix = [UInt8](message.name_prefix.view)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 37
+        var count = 44
         count += self.key.count
         count += self.cursor.count
+        count += self.namePrefix.count
         return count
     }
 
@@ -1497,6 +1530,7 @@ package struct WatchRequest: GeneratedMessage, Hashable {
         message.after = self.after.rawValue
         message.with_existing = self.withExisting ? 1 : 0
         message.wait_ms = UInt32(clamping: self.waitMilliseconds)
+        message.name_prefix = arena.bytes(self.namePrefix)
         return message
     }
 }

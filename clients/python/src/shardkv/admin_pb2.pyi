@@ -219,17 +219,19 @@ class GetStatusRequest(_message.Message):
     def __init__(self, with_load: bool = ..., node: _Optional[str] = ..., with_details: bool = ...) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ["cluster", "connections", "cross_slot_uses", "databases", "draining", "etcd_members", "events", "has_disk", "host", "is_planned", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "server_version", "serves_changes", "settings", "shards", "tokens", "uptime_ms", "wall_ms"]
+    __slots__ = ["cluster", "connections", "cross_slot_uses", "databases", "draining", "enforces_layouts", "etcd_members", "events", "has_disk", "host", "is_planned", "layouts", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "server_version", "serves_changes", "settings", "shards", "tokens", "uptime_ms", "wall_ms"]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
     CROSS_SLOT_USES_FIELD_NUMBER: _ClassVar[int]
     DATABASES_FIELD_NUMBER: _ClassVar[int]
     DRAINING_FIELD_NUMBER: _ClassVar[int]
+    ENFORCES_LAYOUTS_FIELD_NUMBER: _ClassVar[int]
     ETCD_MEMBERS_FIELD_NUMBER: _ClassVar[int]
     EVENTS_FIELD_NUMBER: _ClassVar[int]
     HAS_DISK_FIELD_NUMBER: _ClassVar[int]
     HOST_FIELD_NUMBER: _ClassVar[int]
     IS_PLANNED_FIELD_NUMBER: _ClassVar[int]
+    LAYOUTS_FIELD_NUMBER: _ClassVar[int]
     LOAD_FIELD_NUMBER: _ClassVar[int]
     MAP_EPOCH_FIELD_NUMBER: _ClassVar[int]
     MAP_ERROR_FIELD_NUMBER: _ClassVar[int]
@@ -254,11 +256,13 @@ class GetStatusResponse(_message.Message):
     cross_slot_uses: _containers.RepeatedCompositeFieldContainer[CrossSlotUse]
     databases: _containers.RepeatedCompositeFieldContainer[DatabaseMemory]
     draining: bool
+    enforces_layouts: bool
     etcd_members: _containers.RepeatedCompositeFieldContainer[EtcdMember]
     events: _containers.RepeatedCompositeFieldContainer[EventReport]
     has_disk: bool
     host: HostUsage
     is_planned: bool
+    layouts: _containers.RepeatedCompositeFieldContainer[LayoutReport]
     load: _containers.RepeatedCompositeFieldContainer[LoadSample]
     map_epoch: int
     map_error: str
@@ -278,7 +282,7 @@ class GetStatusResponse(_message.Message):
     tokens: TokensInForce
     uptime_ms: int
     wall_ms: int
-    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ..., is_planned: bool = ..., has_disk: bool = ..., etcd_members: _Optional[_Iterable[_Union[EtcdMember, _Mapping]]] = ..., databases: _Optional[_Iterable[_Union[DatabaseMemory, _Mapping]]] = ..., serves_changes: bool = ..., cross_slot_uses: _Optional[_Iterable[_Union[CrossSlotUse, _Mapping]]] = ..., tokens: _Optional[_Union[TokensInForce, _Mapping]] = ..., events: _Optional[_Iterable[_Union[EventReport, _Mapping]]] = ..., wall_ms: _Optional[int] = ..., host: _Optional[_Union[HostUsage, _Mapping]] = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ..., is_planned: bool = ..., has_disk: bool = ..., etcd_members: _Optional[_Iterable[_Union[EtcdMember, _Mapping]]] = ..., databases: _Optional[_Iterable[_Union[DatabaseMemory, _Mapping]]] = ..., serves_changes: bool = ..., cross_slot_uses: _Optional[_Iterable[_Union[CrossSlotUse, _Mapping]]] = ..., tokens: _Optional[_Union[TokensInForce, _Mapping]] = ..., events: _Optional[_Iterable[_Union[EventReport, _Mapping]]] = ..., wall_ms: _Optional[int] = ..., host: _Optional[_Union[HostUsage, _Mapping]] = ..., enforces_layouts: bool = ..., layouts: _Optional[_Iterable[_Union[LayoutReport, _Mapping]]] = ...) -> None: ...
 
 class GetTopRequest(_message.Message):
     __slots__ = ["node"]
@@ -372,6 +376,20 @@ class HostUsage(_message.Message):
     disk_free_bytes: int
     flush_microseconds: int
     def __init__(self, disk_bytes: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., flush_microseconds: _Optional[int] = ..., busy_percent: _Optional[int] = ...) -> None: ...
+
+class LayoutReport(_message.Message):
+    __slots__ = ["database", "is_settled", "is_sharded", "slot_keys", "unsharded_keys"]
+    DATABASE_FIELD_NUMBER: _ClassVar[int]
+    IS_SETTLED_FIELD_NUMBER: _ClassVar[int]
+    IS_SHARDED_FIELD_NUMBER: _ClassVar[int]
+    SLOT_KEYS_FIELD_NUMBER: _ClassVar[int]
+    UNSHARDED_KEYS_FIELD_NUMBER: _ClassVar[int]
+    database: int
+    is_settled: bool
+    is_sharded: bool
+    slot_keys: int
+    unsharded_keys: int
+    def __init__(self, database: _Optional[int] = ..., is_settled: bool = ..., is_sharded: bool = ..., unsharded_keys: _Optional[int] = ..., slot_keys: _Optional[int] = ...) -> None: ...
 
 class LoadSample(_message.Message):
     __slots__ = ["age_ms", "duration_ms", "median_microseconds", "memory_bytes", "p99_microseconds", "ports", "requests"]
@@ -558,7 +576,7 @@ class ReplicaMove(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., source: _Optional[str] = ..., target: _Optional[str] = ...) -> None: ...
 
 class Settings(_message.Message):
-    __slots__ = ["continuous_backups", "database_limits", "durability", "first_backup_ms", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "protected_databases", "recovery_window_short", "revision"]
+    __slots__ = ["continuous_backups", "database_limits", "durability", "first_backup_ms", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "nodes_ignoring_layouts", "protected_databases", "recovery_window_short", "revision", "sharded_databases"]
     CONTINUOUS_BACKUPS_FIELD_NUMBER: _ClassVar[int]
     DATABASE_LIMITS_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
@@ -567,9 +585,11 @@ class Settings(_message.Message):
     LAST_BACKUP_MS_FIELD_NUMBER: _ClassVar[int]
     MAX_KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    NODES_IGNORING_LAYOUTS_FIELD_NUMBER: _ClassVar[int]
     PROTECTED_DATABASES_FIELD_NUMBER: _ClassVar[int]
     RECOVERY_WINDOW_SHORT_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    SHARDED_DATABASES_FIELD_NUMBER: _ClassVar[int]
     continuous_backups: bool
     database_limits: _containers.RepeatedCompositeFieldContainer[DatabaseLimit]
     durability: Durability
@@ -578,10 +598,12 @@ class Settings(_message.Message):
     last_backup_ms: int
     max_key_bytes: int
     max_value_bytes: int
+    nodes_ignoring_layouts: _containers.RepeatedScalarFieldContainer[str]
     protected_databases: _containers.RepeatedScalarFieldContainer[int]
     recovery_window_short: bool
     revision: int
-    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protected_databases: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ..., first_backup_ms: _Optional[int] = ..., recovery_window_short: bool = ...) -> None: ...
+    sharded_databases: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protected_databases: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ..., first_backup_ms: _Optional[int] = ..., recovery_window_short: bool = ..., sharded_databases: _Optional[_Iterable[int]] = ..., nodes_ignoring_layouts: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ShardStatus(_message.Message):
     __slots__ = ["awaited", "bytes", "copied_bytes", "copied_keys", "copy_elapsed_ms", "copy_remaining_ms", "digest", "epoch", "ids_refused_ms", "joining", "keys", "last_version", "members", "shard", "source", "state", "tombstones"]

@@ -85,18 +85,20 @@ class Error(_message.Message):
     def __init__(self, message: _Optional[str] = ..., server_time_ms: _Optional[int] = ..., view: _Optional[_Union[View, _Mapping]] = ..., call_floor_ms: _Optional[int] = ..., refused_step: _Optional[_Union[RefusedStep, _Mapping]] = ...) -> None: ...
 
 class GetRequest(_message.Message):
-    __slots__ = ["key", "metadata_only", "stale_allowed", "view", "with_metadata"]
+    __slots__ = ["any_layout", "key", "metadata_only", "stale_allowed", "view", "with_metadata"]
+    ANY_LAYOUT_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     METADATA_ONLY_FIELD_NUMBER: _ClassVar[int]
     STALE_ALLOWED_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     WITH_METADATA_FIELD_NUMBER: _ClassVar[int]
+    any_layout: bool
     key: bytes
     metadata_only: bool
     stale_allowed: bool
     view: int
     with_metadata: bool
-    def __init__(self, key: _Optional[bytes] = ..., with_metadata: bool = ..., metadata_only: bool = ..., stale_allowed: bool = ..., view: _Optional[int] = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., with_metadata: bool = ..., metadata_only: bool = ..., stale_allowed: bool = ..., view: _Optional[int] = ..., any_layout: bool = ...) -> None: ...
 
 class GetResponse(_message.Message):
     __slots__ = ["ttl_ms_remaining", "value", "version", "was_found"]
@@ -341,18 +343,22 @@ class RunRequest(_message.Message):
     def __init__(self, database: _Optional[int] = ..., commands: _Optional[bytes] = ..., partition: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ..., resp3: bool = ..., atomic: bool = ..., read_only: bool = ..., with_version: bool = ..., watched: _Optional[_Iterable[_Union[RunRequest.WatchedKey, _Mapping]]] = ..., transaction_sizes: _Optional[_Iterable[int]] = ..., client_host: _Optional[str] = ..., watch_version: _Optional[int] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
-    __slots__ = ["begins_deletion", "keys_only", "max_page_bytes", "page_token", "prefix"]
+    __slots__ = ["any_layout", "begins_deletion", "keys_only", "max_page_bytes", "name_prefix", "page_token", "prefix"]
+    ANY_LAYOUT_FIELD_NUMBER: _ClassVar[int]
     BEGINS_DELETION_FIELD_NUMBER: _ClassVar[int]
     KEYS_ONLY_FIELD_NUMBER: _ClassVar[int]
     MAX_PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    NAME_PREFIX_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     PREFIX_FIELD_NUMBER: _ClassVar[int]
+    any_layout: bool
     begins_deletion: bool
     keys_only: bool
     max_page_bytes: int
+    name_prefix: bytes
     page_token: bytes
     prefix: bytes
-    def __init__(self, prefix: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., keys_only: bool = ..., max_page_bytes: _Optional[int] = ..., begins_deletion: bool = ...) -> None: ...
+    def __init__(self, prefix: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., keys_only: bool = ..., max_page_bytes: _Optional[int] = ..., begins_deletion: bool = ..., name_prefix: _Optional[bytes] = ..., any_layout: bool = ...) -> None: ...
 
 class ScanResponse(_message.Message):
     __slots__ = ["items", "next_page_token", "next_shard"]
@@ -459,7 +465,7 @@ class TouchRequest(_message.Message):
     def __init__(self, key: _Optional[bytes] = ..., with_value: bool = ..., ttl_ms: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., condition: _Optional[_Union[Condition, _Mapping]] = ..., request_id: _Optional[str] = ..., persist: bool = ..., slack_ms: _Optional[int] = ...) -> None: ...
 
 class TransactRequest(_message.Message):
-    __slots__ = ["call", "checks", "otherwise", "request_id", "then", "view"]
+    __slots__ = ["any_layout", "call", "checks", "otherwise", "request_id", "then", "view"]
     class Check(_message.Message):
         __slots__ = ["condition", "key"]
         CONDITION_FIELD_NUMBER: _ClassVar[int]
@@ -480,19 +486,21 @@ class TransactRequest(_message.Message):
         set: SetRequest
         touch: TouchRequest
         def __init__(self, get: _Optional[_Union[GetRequest, _Mapping]] = ..., set: _Optional[_Union[SetRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteRequest, _Mapping]] = ..., increment: _Optional[_Union[IncrementRequest, _Mapping]] = ..., touch: _Optional[_Union[TouchRequest, _Mapping]] = ...) -> None: ...
+    ANY_LAYOUT_FIELD_NUMBER: _ClassVar[int]
     CALL_FIELD_NUMBER: _ClassVar[int]
     CHECKS_FIELD_NUMBER: _ClassVar[int]
     OTHERWISE_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     THEN_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
+    any_layout: bool
     call: CallId
     checks: _containers.RepeatedCompositeFieldContainer[TransactRequest.Check]
     otherwise: _containers.RepeatedCompositeFieldContainer[TransactRequest.Operation]
     request_id: str
     then: _containers.RepeatedCompositeFieldContainer[TransactRequest.Operation]
     view: int
-    def __init__(self, checks: _Optional[_Iterable[_Union[TransactRequest.Check, _Mapping]]] = ..., then: _Optional[_Iterable[_Union[TransactRequest.Operation, _Mapping]]] = ..., otherwise: _Optional[_Iterable[_Union[TransactRequest.Operation, _Mapping]]] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, checks: _Optional[_Iterable[_Union[TransactRequest.Check, _Mapping]]] = ..., then: _Optional[_Iterable[_Union[TransactRequest.Operation, _Mapping]]] = ..., otherwise: _Optional[_Iterable[_Union[TransactRequest.Operation, _Mapping]]] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ..., any_layout: bool = ...) -> None: ...
 
 class View(_message.Message):
     __slots__ = ["epoch", "joining", "members", "shard"]
@@ -507,20 +515,22 @@ class View(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., epoch: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., joining: _Optional[_Iterable[_Union[Member, _Mapping]]] = ...) -> None: ...
 
 class WatchRequest(_message.Message):
-    __slots__ = ["after", "cursor", "is_prefix", "key", "wait_ms", "with_existing"]
+    __slots__ = ["after", "cursor", "is_prefix", "key", "name_prefix", "wait_ms", "with_existing"]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     IS_PREFIX_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
+    NAME_PREFIX_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     WITH_EXISTING_FIELD_NUMBER: _ClassVar[int]
     after: int
     cursor: bytes
     is_prefix: bool
     key: bytes
+    name_prefix: bytes
     wait_ms: int
     with_existing: bool
-    def __init__(self, key: _Optional[bytes] = ..., is_prefix: bool = ..., cursor: _Optional[bytes] = ..., after: _Optional[int] = ..., with_existing: bool = ..., wait_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., is_prefix: bool = ..., cursor: _Optional[bytes] = ..., after: _Optional[int] = ..., with_existing: bool = ..., wait_ms: _Optional[int] = ..., name_prefix: _Optional[bytes] = ...) -> None: ...
 
 class WatchResponse(_message.Message):
     __slots__ = ["begin_again", "changes", "cursor", "existing_complete"]

@@ -260,11 +260,15 @@ final class AccessControl: Authenticator {
             key.withUnsafeBytes { allows($0, to: permission, on: frame.connection) }
         }
         if keys.allSatisfy(isAllowed) { return true }
-        // A scan of a sharded database asks for all of its slots. Its pages leave out what else has that prefix.
-        guard case .scan(let scan) = request, let database = DatabaseTag.database(ofSlotPrefix: scan.prefix) else {
-            return false
+        // A scan or a watch of a sharded database asks for all of its slots. Its answers leave out what else is there.
+        func allowsNames(_ names: [UInt8], under prefix: [UInt8]) -> Bool {
+            DatabaseTag.database(ofSlotPrefix: prefix).map { isAllowed(RecordSpace.aclPrefix(of: $0) + names) } ?? false
         }
-        return isAllowed(RecordSpace.aclPrefix(of: database))
+        switch request {
+        case .scan(let scan): return allowsNames(scan.namePrefix, under: scan.prefix)
+        case .watch(let watch): return watch.isPrefix && allowsNames(watch.namePrefix, under: watch.key)
+        default: return false
+        }
     }
 
     @inline(__always)

@@ -324,7 +324,7 @@ final class Forwarder: Sendable {
     private func fail(_ call: ForwardedCall, _ error: RPCError) {
         // These reasons hold for all attempts. `tooOld` does not, even with UNKNOWN: a caller that has no doubt of its
         // own could conclude that nothing was written, and repeat the write with a new id.
-        let coversAllAttempts = [.idReused, .stepRefused, .indeterminate].contains(error.reason)
+        let coversAllAttempts = [.idReused, .stepRefused, .shardedDatabase, .indeterminate].contains(error.reason)
         guard call.isInDoubt, !coversAllAttempts else { return end(call, .failure(error)) }
         let mayRepeat = call.assignedID == nil && (error.code == .unavailable || error.reason == .overloaded)
         let cause = error.reason == .tooOld ? "the shard no longer remembers the request id" : error.message

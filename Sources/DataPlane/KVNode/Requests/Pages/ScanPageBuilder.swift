@@ -1,5 +1,6 @@
 import KVCore
 import KVMembership
+import KVRedisKeys
 import KVReplica
 import KVServerProtocol
 import KVStorage
@@ -71,6 +72,7 @@ final class ScanPageBuilder: ShardPage {
     private let request: ScanRequest
     /// The caller, if it may not read all keys with the request's prefix.
     private let limitedCaller: Caller?
+    private let namedLayout: NamedLayout?
     private let lastShard: Int
     /// The encoder of Redis-style numeric page tokens, or nil if the caller uses ordinary tokens.
     private let numeric: NumericCursor?
@@ -95,6 +97,7 @@ final class ScanPageBuilder: ShardPage {
         self.service = service
         self.request = request
         limitedCaller = request.prefix.withUnsafeBytes(caller.mayRead(record:)) ? nil : caller
+        namedLayout = service.namedLayout(of: request)
         self.place = place
         expiry = PageExpiry(loop)
         lastShard = shards.upperBound
@@ -115,6 +118,10 @@ final class ScanPageBuilder: ShardPage {
                 bytes += slice.bytes
                 return false
             }
+        }
+        // Sharding deletes the old records only after its cutover, so a layout that still holds has held throughout.
+        if let namedLayout, let refusal = loop.withReplica(place.shard, { $0.refusal(of: namedLayout) }) {
+            throw refusal.error(method: .scan, node: loop.node)
         }
         finish(parts)
         return true
@@ -143,7 +150,8 @@ final class ScanPageBuilder: ShardPage {
             var added = 0
             var expired: [[UInt8]] = []
             func take(_ record: RecordView) -> Bool {
-                guard record.key.begins(with: request.prefix), limitedCaller?.mayRead(record: record.key) != false
+                guard record.key.begins(with: request.prefix), limitedCaller?.mayRead(record: record.key) != false,
+                    RecordSpace.record(record.key, hasNamePrefix: request.namePrefix)
                 else { return false }
                 // Count omitted records too: a key's absence must not be revealed before its deletion is committed.
                 place.dependency.include(record.version)

@@ -32,6 +32,7 @@ struct ScanService {
                 "invalid page token: use the token from the previous page, with the same prefix"
             )
         }
+        if let named = namedLayout(of: request), try !LayoutService(loop).admit(named, frame) { return nil }
         if exchange(&request.beginsDeletion, with: false) {
             try requireUnprotected(request.prefix, frame)
             auditDeletion(of: request.prefix, frame)
@@ -60,6 +61,11 @@ struct ScanService {
         let call = request.encoded().withUnsafeBytes { ForwardedCall(.scan, $0, identity: .read, for: origin) }
         node.forwarder.forward(call)
         return nil
+    }
+
+    /// The layout that the scan's Redis database must have, or nil if it needs none (M7).
+    func namedLayout(of request: ScanRequest) -> NamedLayout? {
+        request.anyLayout || !loop.table.settings.enforcesLayouts ? nil : NamedLayout(prefix: request.prefix)
     }
 
     /// Throws PERMISSION_DENIED if deleting the keys with this prefix could affect a protected database.

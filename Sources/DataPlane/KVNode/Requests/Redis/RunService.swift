@@ -1,6 +1,7 @@
 import KVCore
 import KVMembership
 import KVMetadata
+import KVRedisKeys
 import KVReplica
 import KVServerProtocol
 import KVWire
@@ -11,11 +12,13 @@ final class RunService {
     private let loop: LoopContext
     private let runs: RunExecutor
     private let gate: CommitGate
+    private let sharded: ShardedDatabases
 
     init(_ loop: LoopContext, executor: RunExecutor, gate: CommitGate) {
         self.loop = loop
         runs = executor
         self.gate = gate
+        sharded = loop.settings.shardedDatabases
     }
 
     @inline(never)
@@ -27,11 +30,9 @@ final class RunService {
         } catch { return error }
         active.request.pointee.hasCallID = mutation.options.hasID
         defer { if runs.end() { auditDenial(active) } }
+        if runs.namesSlot != sharded.contains(runs.database), let refusal = layoutRefusal(active) { return refusal }
         guard loop.table.hasReplica(runs.shard) || active.request.pointee.isRouted else {
             return .notHosted(shard: runs.shard)
-        }
-        defer {
-            if runs.isBlocked { loop.withReplica(runs.shard) { runs.removeExpiredBlock(in: &$0, now: active.now) } }
         }
         guard runs.mayWrite else { return read(mutation.options, active) }
         if active.request.pointee.hasExpired { return .expired(shard: runs.shard) }
@@ -39,6 +40,18 @@ final class RunService {
             runs.logStart = replica.start
             return replica.execute(mutation, at: .unknown, as: write, now: active.now, writer: writer)
         }
+    }
+
+    /// Answers a Run whose partition contradicts what this node knows of its database (M7).
+    ///
+    /// Any node refuses a read of the former layout, so that a client learns the layout although the shard of its
+    /// record is down. A write must reach that shard, which may have executed an earlier attempt.
+    @inline(never)
+    private func layoutRefusal(_ active: ActiveRequest) -> Refusal? {
+        guard runs.namesSlot else { return runs.mayWrite ? nil : .shardedDatabase }
+        // The node that has forwarded a Run has checked it.
+        let isChecked = loop.access.isMember(active.request.pointee.connection) || !loop.table.settings.enforcesLayouts
+        return isChecked ? nil : .unconfirmedLayout(database: runs.database)
     }
 
     private func read(_ options: WriteOptions, _ active: ActiveRequest) -> Refusal? {

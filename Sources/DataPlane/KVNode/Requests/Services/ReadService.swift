@@ -1,4 +1,5 @@
 import KVCore
+import KVRedisKeys
 import KVReplica
 import KVStorage
 import KVWire
@@ -6,6 +7,7 @@ import KVWire
 /// Serves Get and other reads of a single key. Any in-sync replica that holds a lease can answer them without appending
 /// a log entry (rule S6 of docs/internals/replication.md).
 struct ReadService {
+    let loop: LoopContext
     let gate: CommitGate
     let locator: KeyLocator
 
@@ -13,14 +15,29 @@ struct ReadService {
     /// - Returns: a refusal that the caller must send, or nil if the request needs no further handling.
     @inline(__always)
     func read(_ get: GetRequest.Borrowed, at location: KeyLocation, _ active: ActiveRequest) -> Refusal? {
+        if NamedLayout.mayApply(to: get.key), !get.anyLayout { return readInLayout(get, at: location, active) }
         if gate.serveIfCommitted(get, at: location, active) { return nil }
         return readUnderLock(get, active)
     }
 
+    /// Reads what may be a Redis key. The shard's lock keeps the layout of its database from changing meanwhile (M7).
+    @inline(never)
+    private func readInLayout(_ get: GetRequest.Borrowed, at location: KeyLocation, _ active: ActiveRequest) -> Refusal? {
+        let isServed = loop.withReplica(location.shard) { replica in
+            replica.layoutRefusal(of: get.key) == nil && gate.serveIfCommitted(get, at: location, active)
+        }
+        return isServed ? nil : readUnderLock(get, active)
+    }
+
     @inline(never)
     private func readUnderLock(_ get: GetRequest.Borrowed, _ active: ActiveRequest) -> Refusal? {
-        let mayForward = get.view == View.Number.none
-        return read(key: get.key, mayForward: mayForward, returnsValue: !get.metadataOnly, active) { record, writer in
+        read(
+            key: get.key,
+            mayForward: get.view == View.Number.none,
+            returnsValue: !get.metadataOnly,
+            inAnyLayout: get.anyLayout,
+            active
+        ) { record, writer in
             writer.write(record, for: get, now: active.now)
         }
     }
@@ -34,6 +51,7 @@ struct ReadService {
         key: UnsafeRawBufferPointer,
         mayForward: Bool = false,
         returnsValue: Bool = false,
+        inAnyLayout: Bool = false,
         _ active: ActiveRequest,
         respond: (RecordView?, borrowing ResponseWriter) -> Void
     ) -> Refusal? {
@@ -43,7 +61,8 @@ struct ReadService {
         case .here(let location):
             let call = CommitGate.Call(shard: location.shard, key: key, mayForward: mayForward)
             return gate.serve(call, active) { replica, writer in
-                replica.read(key: key, at: location.hashes, returnsValue: returnsValue, now: active.now) {
+                if !inAnyLayout, let refusal = replica.layoutRefusal(of: key) { return .refuse(refusal) }
+                return replica.read(key: key, at: location.hashes, returnsValue: returnsValue, now: active.now) {
                     respond($0, writer)
                 }
             }

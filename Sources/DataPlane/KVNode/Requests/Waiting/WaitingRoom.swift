@@ -1,5 +1,6 @@
 import KVCore
 import KVMembership
+import KVRedisKeys
 import KVReplica
 import KVServerProtocol
 import KVShardMap
@@ -82,6 +83,8 @@ final class WaitingRoom {
     /// The listeners that take turns, by watch target.
     private var queues: [ObjectIdentifier: WakeupQueue] = [:]
     private var routes: [Route]
+    /// `ShardedDatabases.mask` when the routes were last refreshed.
+    private var shardedMask: UInt32 = 0
     private var routesDueAt = MonotonicTime.zero
     /// The earliest `dueAt` of any waiter, and the time of the last search for due waiters.
     private var nextDueAt = MonotonicTime.max
@@ -256,6 +259,9 @@ final class WaitingRoom {
             }
             if exchange(&routes[shard - 1], with: route) != route { changed.append(shard) }
         }
+        // The watchers of a database that has become sharded must end.
+        let mask = loop.settings.shardedDatabases.mask
+        if exchange(&shardedMask, with: mask) != mask { changed = Array(1...routes.count) }
         if !changed.isEmpty { notify(waiters.values.filter { $0.concerns(changed) }) }
     }
 

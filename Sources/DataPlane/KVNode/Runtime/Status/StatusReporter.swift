@@ -33,6 +33,7 @@ final class StatusReporter: Sendable {
     private let copies: ShardCopyManager
     private let disk: NodeDisk
     private let scrubber: ScrubberDriver
+    private let layouts: LayoutKeeper
     private let quarantine: QuarantineWriter
     private let probe: ReadinessProbe
     private let inputs = Mutex(Inputs())
@@ -49,6 +50,7 @@ final class StatusReporter: Sendable {
         copies: ShardCopyManager,
         disk: NodeDisk,
         scrubber: ScrubberDriver,
+        layouts: LayoutKeeper,
         quarantine: QuarantineWriter
     ) {
         self.node = node
@@ -60,6 +62,7 @@ final class StatusReporter: Sendable {
         self.quarantine = quarantine
         self.redis = redis
         self.scrubber = scrubber
+        self.layouts = layouts
         probe = ReadinessProbe(node, membership: membership)
     }
 
@@ -129,6 +132,8 @@ final class StatusReporter: Sendable {
         status.memoryParts = node.budget.parts
         status.databases = replicas.table.settings.databases.usage
         status.servesChanges = true
+        status.enforcesLayouts = true
+        status.layouts = layouts.reports
         status.crossSlotUses = redis.crossSlotUses
         status.memoryBudgetBytes = node.budget.totalBytes
         return status

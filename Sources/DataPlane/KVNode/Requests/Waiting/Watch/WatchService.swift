@@ -30,13 +30,13 @@ struct WatchService {
         let key = feed.flatMap { $0.kind == .pushes ? $0.listKey : nil } ?? request.key
         var shards = try loop.shards(of: key, isPrefix: request.isPrefix, for: .watch)
         if request.isPrefix, feed?.spansPartitions == true { shards = 1...loop.table.shardCount }
-        guard !request.isPrefix || request.key.count <= WatchIndex.maxPrefixBytes else {
+        let prefixBytes = max(request.isPrefix ? request.key.count : 0, request.namePrefix.count)
+        guard prefixBytes <= WatchIndex.maxPrefixBytes else {
             let limit = WatchIndex.maxPrefixBytes
-            throw RPCError(
-                .invalidArgument,
-                "the prefix has \(request.key.count) bytes (limit \(limit)): watch a shorter one"
-            )
+            throw RPCError(.invalidArgument, "the prefix has \(prefixBytes) bytes (limit \(limit)): watch a shorter one")
         }
+        let named = loop.table.settings.enforcesLayouts ? NamedLayout(of: request) : nil
+        if let named, try !LayoutService(loop).admit(named, frame) { return }
         let check =
             UInt32(truncatingIfNeeded: request.key.withUnsafeBytes(RoutingHash.fingerprint))
             ^ (request.isPrefix ? 1 : 0)
@@ -65,6 +65,8 @@ struct WatchService {
                 cursor,
                 of: watchTarget,
                 feed: feed,
+                layout: named,
+                namePrefix: request.namePrefix,
                 check: check,
                 for: frame.caller,
                 in: room,

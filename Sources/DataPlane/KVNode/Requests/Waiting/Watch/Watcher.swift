@@ -67,6 +67,9 @@ final class Watcher: Waiter {
     private let beganAt: MonotonicTime
     /// What the Redis port waits for, or nil in an ordinary watch (F1 to F3).
     private let feed: Feed?
+    /// The Redis database that must stay unsharded, because the watch names its keys so (M7).
+    private let unshardedDatabase: Int?
+    private let namePrefix: [UInt8]
     private var watchTarget: WatchTarget
     private var parts: [Part]
     private var batches: [Batch] = []
@@ -88,6 +91,8 @@ final class Watcher: Waiter {
         _ cursor: WatchCursor,
         of watchTarget: WatchTarget,
         feed: Feed?,
+        layout: NamedLayout?,
+        namePrefix: [UInt8],
         check: UInt32,
         for caller: Caller,
         in room: WaitingRoom,
@@ -101,12 +106,15 @@ final class Watcher: Waiter {
         self.check = check
         self.caller = caller
         self.feed = feed
+        unshardedDatabase = layout?.isSharded == false ? layout?.database : nil
+        self.namePrefix = namePrefix
         self.watchTarget = watchTarget
         parts = cursor.shards.map { Part(shard: $0.number, position: $0.position) }
         nextPart = Int(room.random.next() % UInt64(parts.count))
         super.init(in: room)
         takesTurns = feed?.kind == .pushes
-        room.book(1024 + watchTarget.key.count + parts.count * (MemoryLayout<Part>.stride + 16), for: self)
+        let keyBytes = watchTarget.key.count + namePrefix.count
+        room.book(1024 + keyBytes + parts.count * (MemoryLayout<Part>.stride + 16), for: self)
     }
 
     private var node: Node { room.loop.node }
@@ -131,7 +139,9 @@ final class Watcher: Waiter {
     // MARK: Requests
 
     /// Whether the request continues from the cursor of this watcher's last answer.
-    func expects(_ request: WatchRequest) -> Bool { request.cursor == issued && request.key == key }
+    func expects(_ request: WatchRequest) -> Bool {
+        request.cursor == issued && request.key == key && request.namePrefix == namePrefix
+    }
 
     func begin(_ request: WatchRequest, _ frame: NodeRequest, of watchTarget: WatchTarget, now: MonotonicTime) {
         self.watchTarget = watchTarget
@@ -172,6 +182,10 @@ final class Watcher: Waiter {
                     poll.reply.send(notReady(parts[0]))
                 }
             }
+            return end()
+        }
+        if let unshardedDatabase, node.settings.shardedDatabases.contains(unshardedDatabase) {
+            poll.reply.send(Refusal.shardedDatabase.error(method: .watch, node: node))
             return end()
         }
         releaseCommitted()
@@ -327,6 +341,7 @@ final class Watcher: Waiter {
             room.noteLostLease(of: shard)
             needsRound = true
         case .read where isOfFormerLayout(shard): isLost = true
+        case .read where isBeingSharded(shard): expiresAt = now + node.times.heartbeat / 2
         case .read(let found):
             take(found, for: index, now: now)
             return found.cost
@@ -349,6 +364,13 @@ final class Watcher: Waiter {
         }
     }
 
+    /// Whether the cutover of `unshardedDatabase` has begun. The changes may then be the deletions of its old records, so
+    /// the watch waits until the node knows the outcome.
+    private func isBeingSharded(_ shard: Int) -> Bool {
+        guard let unshardedDatabase else { return false }
+        return room.loop.withReplica(shard) { $0.layout(of: unshardedDatabase) != nil }
+    }
+
     private func take(_ found: ShardChanges, for index: Int, now: MonotonicTime) {
         let shard = parts[index].shard
         let changes = gate.admit(wanted(found.changes), after: found.dependency, for: number)
@@ -368,13 +390,22 @@ final class Watcher: Waiter {
 
     /// Of a feed's changes, those that the caller needs and may read. BLPOP needs no value, as it pops the item itself.
     private func wanted(_ changes: [WatchResponse.Change]) -> [WatchResponse.Change] {
-        guard let feed else { return changes }
+        guard let feed else { return named(changes) }
         if feed.kind == .pushes {
             return changes.filter { !$0.deleted }.map { .init(key: $0.key, version: $0.version) }
         }
         if caller.isUnlimited { return changes }
         return changes.filter { change in
             feed.database(of: change.key).map { caller.mayRead(feed.subject(of: change.key), in: $0) } ?? false
+        }
+    }
+
+    /// The changes that have the watch's name prefix, and that the caller may read. A watch of a sharded database covers
+    /// all its records.
+    private func named(_ changes: [WatchResponse.Change]) -> [WatchResponse.Change] {
+        if caller.isUnlimited, namePrefix.isEmpty { return changes }
+        return changes.filter { change in
+            change.key.withUnsafeBytes { RecordSpace.record($0, hasNamePrefix: namePrefix) && caller.mayRead(record: $0) }
         }
     }
 
@@ -456,7 +487,8 @@ final class Watcher: Waiter {
                 key: key,
                 isPrefix: watchTarget.isPrefix,
                 cursor: cursor(of: indices, isRelayed: true),
-                waitMilliseconds: Int(wait)
+                waitMilliseconds: Int(wait),
+                namePrefix: namePrefix
             )
             node.environment.forward(
                 request,
@@ -475,7 +507,11 @@ final class Watcher: Waiter {
         let indices = parts(askedBy: request)
         if indices.isEmpty { return }
         if poll != nil { notice() }
-        let response = try? result.get()
+        if let unshardedDatabase, case .failure(let error) = result, error.reason == .shardedDatabase {
+            node.settings.shardedDatabases.insert(unshardedDatabase)
+        }
+        var response = try? result.get()
+        if feed == nil, let changes = response?.changes { response?.changes = named(changes) }
         if response?.beginAgain == true {
             isLost = true
             return

@@ -1,5 +1,3 @@
-internal import KVWire
-
 /// The hash slots of Redis Cluster, which distribute the keys of a sharded database over the shards.
 package enum HashSlot {
     /// The CRC16 of the key, or of its hash tag if it has one, modulo 16,384.
