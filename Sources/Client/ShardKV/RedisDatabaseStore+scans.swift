@@ -15,7 +15,11 @@ extension RedisDatabaseStore {
             let items = page.items.compactMap { item -> Scan.Item? in
                 guard let name = keyspace.name(of: item.key), name.starts(with: scan.prefix) else { return nil }
                 let entry = item.entry.shown
-                return Scan.Item(key: name, entry: entry, valueBytes: scan.withValues ? entry.value.count : item.valueBytes)
+                return Scan.Item(
+                    key: name,
+                    entry: entry,
+                    valueBytes: scan.withValues ? entry.value.count : item.valueBytes
+                )
             }
             let next = page.next.map { position in
                 var next = scan

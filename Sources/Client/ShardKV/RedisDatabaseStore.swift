@@ -30,7 +30,9 @@ public struct RedisDatabaseStore: KeyValueStore {
 
     /// See `KeyValueStore`.
     public func get(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> [UInt8]? {
-        let stored = try await layouts.call(in: number, timeout: options.timeout) { keyspace, time throws(ShardKVError) in
+        let stored = try await layouts.call(in: number, timeout: options.timeout) {
+            keyspace,
+            time throws(ShardKVError) in
             try await records.get(keyspace.record(of: key), options: options.with(timeout: time))
         }
         return try stored.map(string(in:))
@@ -38,7 +40,9 @@ public struct RedisDatabaseStore: KeyValueStore {
 
     /// See `KeyValueStore`.
     public func getEntry(_ key: [UInt8], options: ReadOptions) async throws(ShardKVError) -> Entry? {
-        let entry = try await layouts.call(in: number, timeout: options.timeout) { keyspace, time throws(ShardKVError) in
+        let entry = try await layouts.call(in: number, timeout: options.timeout) {
+            keyspace,
+            time throws(ShardKVError) in
             try await records.getEntry(keyspace.record(of: key), options: options.with(timeout: time))
         }
         guard let entry else { return nil }
@@ -85,7 +89,9 @@ public struct RedisDatabaseStore: KeyValueStore {
     /// See `KeyValueStore`.
     public func claim(_ claim: LockClaim, options: CallOptions) async throws(ShardKVError) -> LockClaim.Outcome {
         let timeout = options.timeout ?? layouts.timeout
-        return try await layouts.call(in: number, timeout: claim.wait + timeout) { keyspace, time throws(ShardKVError) in
+        return try await layouts.call(in: number, timeout: claim.wait + timeout) {
+            keyspace,
+            time throws(ShardKVError) in
             let stored = LockClaim(
                 key: keyspace.record(of: claim.key),
                 owner: RedisString.stored(claim.owner),
@@ -141,7 +147,9 @@ extension RedisKeyspace {
 }
 
 extension WriteOptions.Condition {
-    fileprivate var stored: Self { if case .value(let value) = self { .value(RedisString.stored(value)) } else { self } }
+    fileprivate var stored: Self {
+        if case .value(let value) = self { .value(RedisString.stored(value)) } else { self }
+    }
 }
 
 extension KeyOperation.Outcome {

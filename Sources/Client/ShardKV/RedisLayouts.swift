@@ -1,11 +1,10 @@
-package import KVClient
 package import KVWire
 internal import Synchronization
 
 /// What a client knows about the layouts of the Redis databases. It makes each call in its database's layout, and
 /// again in the other layout if the cluster refuses that one.
 package final class RedisLayouts: Sendable {
-    package typealias Question = @Sendable (_ database: Int, _ timeout: Duration) async throws(CallFailure) -> Bool
+    package typealias Question = @Sendable (_ database: Int, _ timeout: Duration) async throws(ShardKVError) -> Bool
 
     /// The timeout of a call that has none of its own.
     let timeout: Duration
@@ -14,8 +13,11 @@ package final class RedisLayouts: Sendable {
     /// Whether each database is sharded, or nil if the cluster must be asked.
     private let known = Mutex([Bool?](repeating: nil, count: RedisPartition.databaseCount))
 
-    package init(timeout: Duration, now: @escaping @Sendable () -> ContinuousClock.Instant, isSharded: @escaping Question)
-    {
+    package init(
+        timeout: Duration,
+        now: @escaping @Sendable () -> ContinuousClock.Instant,
+        isSharded: @escaping Question
+    ) {
         self.timeout = timeout
         self.now = now
         self.isSharded = isSharded
@@ -28,7 +30,7 @@ package final class RedisLayouts: Sendable {
         var answer = false
         do { answer = try await isSharded(database, timeout ?? self.timeout) } catch {
             // A token that may only write learns of a sharding from the refusal of its first write.
-            guard error.code == .permissionDenied else { throw ShardKVError(error) }
+            guard error.code == .permissionDenied else { throw error }
         }
         return known.withLock { known in
             // Another call may have learned of a cutover meanwhile.

@@ -32,6 +32,11 @@ public struct Scan: AsyncSequence, Sendable {
         package var shard = 1
         /// For the records of a sharded Redis database: what the names of the wanted keys begin with.
         var namePrefix: [UInt8] = []
+
+        package init(prefix: [UInt8], withValues: Bool) {
+            self.prefix = prefix
+            self.withValues = withValues
+        }
     }
 
     /// One page of results, for use in a custom ``KeyValueStore``.

@@ -95,8 +95,10 @@ public final class ShardKVClient: Sendable {
             cluster?.followNewRun()
         }
         layouts = RedisLayouts(timeout: configuration.timeout, now: { .now }) {
-            [cluster] database, timeout throws(CallFailure) in
-            try await cluster.isSharded(database: database, timeoutMilliseconds: timeout.milliseconds)
+            [cluster] database, timeout throws(ShardKVError) in
+            do throws(CallFailure) {
+                return try await cluster.isSharded(database: database, timeoutMilliseconds: timeout.milliseconds)
+            } catch { throw ShardKVError(error) }
         }
         self.file = Mutex(file)
         self.logger = logger

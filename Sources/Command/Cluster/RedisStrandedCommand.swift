@@ -42,7 +42,10 @@ struct RedisStrandedCommand: AsyncParsableCommand {
         try await options.withSession { session throws(CommandFailure) in
             let keys = try await StrandedKeys(of: database, in: session)
             guard delete else { return try await print(keys) }
-            guard try await RedisDatabase(database, in: session).mayBeSharded(Transfer(giveUpAfter: options.timeouts.read))
+            guard
+                try await RedisDatabase(database, in: session).mayBeSharded(
+                    Transfer(giveUpAfter: options.timeouts.read)
+                )
             else { throw CommandFailure("nothing was changed: this needs the permissions write and administer") }
             try confirmation.require(toAccept: ["delete the stranded keys of database \(database)"], isJSON: json.isOn)
             let count = try await keys.delete()

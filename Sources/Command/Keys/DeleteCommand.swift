@@ -85,7 +85,7 @@ struct DeleteCommand: AsyncParsableCommand {
         let recordPrefix = try await access.recordPrefix(of: wanted)
         try await requireUnprotected(recordPrefix, access.session)
         let isNative = database.number == nil
-        let scan = access.keys(withPrefix: wanted).map(\.key).filter { key in
+        let scan = try access.keys(withPrefix: wanted).map(\.key).filter { key in
             !isNative || key.withUnsafeBytes(DatabaseLayout.database(controlledBy:)) == nil
         }
         if !confirmation.isGiven { try confirm(count: try await scan.reduce(0) { count, _ in count + 1 }) }

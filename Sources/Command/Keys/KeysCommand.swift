@@ -49,7 +49,7 @@ struct KeysCommand: AsyncParsableCommand {
         try await options.withAccess(in: database) { access in
             var lines = [UInt8]()
             var isEmpty = true
-            for try await item in access.keys(withPrefix: RawArgument.bytes(of: wanted)) {
+            for try await item in try access.keys(withPrefix: RawArgument.bytes(of: wanted)) {
                 isEmpty = false
                 lines += wanted.isEmpty && database.number == nil ? line(ofRecord: item) : line(item.key, item)
                 guard lines.count >= Self.bufferBytes else { continue }

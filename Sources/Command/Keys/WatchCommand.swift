@@ -56,7 +56,7 @@ struct WatchCommand: AsyncParsableCommand {
         let start = after.map(Watch.Start.after) ?? (existing ? .existing : .now)
         let bytes = RawArgument.bytes(of: key ?? prefix ?? "")
         try await options.withAccess(in: database, { $0.timeout = options.timeouts.read }) { access in
-            let store = access.store
+            let store = try access.store
             let watch = try await key == nil ? store.watch(prefix: bytes, from: start) : store.watch(bytes, from: start)
             for try await event in watch.prefix(count ?? .max) { try StandardStream.output.write(line(event)) }
         }

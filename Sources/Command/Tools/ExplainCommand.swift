@@ -39,7 +39,7 @@ struct ExplainCommand: AsyncParsableCommand {
             _ = try await session.shardMap()
             let (text, isAnswered): (String, Bool)
             do throws(ShardKVError) {
-                let access = try KeyValueAccess(session, database: database.number)
+                let access = KeyValueAccess(session, database: database.number)
                 let record = try await access.record(of: RawArgument.bytes(of: key))
                 (text, isAnswered) = try await explain(session.client, record)
             } catch { throw CommandFailure(error) }

@@ -116,7 +116,9 @@ struct RecordWriter: Sendable {
                 sets.allSatisfy({ $0.1.version == first.1.version && $0.1.version > batch[$0.0].version })
             {
                 let record = batch[first.0]
-                let found = try await transfer.retry { try await session.get(GetRequest(key: record.key, anyLayout: true)) }
+                let found = try await transfer.retry {
+                    try await session.get(GetRequest(key: record.key, anyLayout: true))
+                }
                 if found.value == record.value {
                     open.removeAll { index in sets.contains { $0.0 == index } }
                     continue

@@ -67,7 +67,7 @@ extension TransferSession {
 
     /// Makes the future versions of these shards greater than `version`.
     func raiseVersions(of shards: [Int], above version: Version, _ transfer: Transfer) async throws {
-        _ = try await shards.concurrentMap(limit: 8) { shard in
+        _ = try await shards.concurrentMap(limit: 64) { shard in
             let request = RaiseVersionsRequest(shard: shard, above: version)
             _ = try await transfer.retry { try await send(request, toShard: shard, timeout: timeouts.read) }
             transfer.advance()

@@ -4,25 +4,27 @@ package import ShardKV
 /// Reads and writes keys, through the whole cluster or through the node that the session has chosen.
 package struct KeyValueAccess: Sendable {
     package let session: ClusterSession
-    package let store: any KeyValueStore
     private let database: Int?
     private let staleAllowed: Bool
 
     /// - Parameters:
     ///   - database: the Redis database whose keys to use, or nil for native keys.
     ///   - staleAllowed: whether reads may return a replica's local, possibly stale value. A chosen node implies it.
-    package init(_ session: ClusterSession, database: Int? = nil, staleAllowed: Bool = false) throws(ShardKVError) {
+    package init(_ session: ClusterSession, database: Int? = nil, staleAllowed: Bool = false) {
         self.session = session
         self.database = database
         self.staleAllowed = staleAllowed || session.node != nil
-        var store: any KeyValueStore = session.client
-        if let node = session.node { store = try session.client.replica(node) }
-        if let database {
-            var keys = try RedisDatabaseStore(database, in: store, layouts: session.client.layouts)
+    }
+
+    package var store: any KeyValueStore {
+        get throws(ShardKVError) {
+            var records: any KeyValueStore = client
+            if let node = session.node { records = try client.replica(node) }
+            guard let database else { return records }
+            var keys = try RedisDatabaseStore(database, in: records, layouts: client.layouts)
             keys.returnsCollections = true
-            store = keys
+            return keys
         }
-        self.store = store
     }
 
     package var client: ShardKVClient { session.client }
@@ -77,8 +79,8 @@ package struct KeyValueAccess: Sendable {
         return try await store.getEntry(key, options: options)
     }
 
-    package func keys(withPrefix prefix: [UInt8]) -> Scan {
-        store.scan(prefix: prefix, withValues: false, timeout: session.timeouts.read)
+    package func keys(withPrefix prefix: [UInt8]) throws(ShardKVError) -> Scan {
+        try store.scan(prefix: prefix, withValues: false, timeout: session.timeouts.read)
     }
 
     /// Performs one operation. Unlike `KeyValueStore.perform`, this also accepts a get.

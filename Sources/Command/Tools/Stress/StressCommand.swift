@@ -139,7 +139,7 @@ struct StressCommand: AsyncParsableCommand {
             // Check for debug builds concurrently with the load, so that a hung server cannot delay the start.
             let warning = Task { await Self.warnOfDebugServers(session) }
             let log = StressLog(isVerbose: StandardStream.error.isTerminal, write: StandardStream.note)
-            let access = try KeyValueAccess(session)
+            let access = KeyValueAccess(session)
             let run = StressRun(configuration, target: ClusterTarget(access), log: log, latencies: latencies)
             let signals = EarlyEnd { run.stop() }
             var summary = await run.run()

@@ -62,7 +62,9 @@ package struct DatabaseBudget {
     package func hasShardedKeys(in database: Int) -> Bool { bytes(of: .key, in: database, inSlots: true) > 0 }
 
     /// A cheap test that is true if this node has the database's layout record.
-    package func mayHaveLayoutRecord(_ database: Int) -> Bool { bytes(of: .structure, in: database, inSlots: false) > 0 }
+    package func mayHaveLayoutRecord(_ database: Int) -> Bool {
+        bytes(of: .structure, in: database, inSlots: false) > 0
+    }
 
     /// The databases whose sharding has begun, and is not finished.
     package var beingSharded: [Int] { Self.databases.filter { bytes(of: .marker, in: $0) > 0 } }

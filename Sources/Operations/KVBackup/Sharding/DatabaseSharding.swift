@@ -284,7 +284,14 @@ package struct DatabaseSharding: Sendable {
         let writer = await RecordWriter(session, transfer, rule: .ifOlder, routing: reader.map.routing)
         try await forEachPortion(inSlots: false) { items in
             let deletes = items.map {
-                RecordArchive.Record(key: $0.key, value: [], deadline: 0, version: block, isDeleted: true, isStranded: true)
+                RecordArchive.Record(
+                    key: $0.key,
+                    value: [],
+                    deadline: 0,
+                    version: block,
+                    isDeleted: true,
+                    isStranded: true
+                )
             }
             for (_, fate) in try await writer.write(deletes) { _ = try fate.get() }
         }
@@ -295,7 +302,11 @@ package struct DatabaseSharding: Sendable {
 
     /// Passes the keys, roots and pages of one layout to `body`. After a failover some come again.
     private func forEachPortion(inSlots: Bool, _ body: ([ScanResponse.Item]) async throws -> Void) async throws {
-        var request = ScanRequest(prefix: Array("{db\(database)\(inSlots ? "." : "}")".utf8), keysOnly: true, anyLayout: true)
+        var request = ScanRequest(
+            prefix: Array("{db\(database)\(inSlots ? "." : "}")".utf8),
+            keysOnly: true,
+            anyLayout: true
+        )
         var shard = inSlots ? 1 : home
         repeat {
             let page = try await transfer.retry { try await session.scan(request, shard: shard) }

@@ -67,7 +67,9 @@ package struct StrandedKeys: Sendable {
     }
 
     private func requireSameLayout() async throws(CommandFailure) {
-        let marker = try await CommandFailure.catching { try await session.version(of: DatabaseLayout.markerKey(of: database)) }
+        let marker = try await CommandFailure.catching {
+            try await session.version(of: DatabaseLayout.markerKey(of: database))
+        }
         guard marker.isNone, try await RedisDatabase(database, in: session).isSharded() == !areInSlots else {
             throw CommandFailure("database \(database) is being sharded: finish that first, with shardkv redis shard")
         }

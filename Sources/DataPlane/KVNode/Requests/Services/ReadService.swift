@@ -22,7 +22,8 @@ struct ReadService {
 
     /// Reads what may be a Redis key. The shard's lock keeps the layout of its database from changing meanwhile (M7).
     @inline(never)
-    private func readInLayout(_ get: GetRequest.Borrowed, at location: KeyLocation, _ active: ActiveRequest) -> Refusal? {
+    private func readInLayout(_ get: GetRequest.Borrowed, at location: KeyLocation, _ active: ActiveRequest) -> Refusal?
+    {
         let isServed = loop.withReplica(location.shard) { replica in
             replica.layoutRefusal(of: get.key) == nil && gate.serveIfCommitted(get, at: location, active)
         }

@@ -33,7 +33,10 @@ struct WatchService {
         let prefixBytes = max(request.isPrefix ? request.key.count : 0, request.namePrefix.count)
         guard prefixBytes <= WatchIndex.maxPrefixBytes else {
             let limit = WatchIndex.maxPrefixBytes
-            throw RPCError(.invalidArgument, "the prefix has \(prefixBytes) bytes (limit \(limit)): watch a shorter one")
+            throw RPCError(
+                .invalidArgument,
+                "the prefix has \(prefixBytes) bytes (limit \(limit)): watch a shorter one"
+            )
         }
         let named = loop.table.settings.enforcesLayouts ? NamedLayout(of: request) : nil
         if let named, try !LayoutService(loop).admit(named, frame) { return }

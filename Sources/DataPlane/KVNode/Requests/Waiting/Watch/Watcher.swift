@@ -405,7 +405,9 @@ final class Watcher: Waiter {
     private func named(_ changes: [WatchResponse.Change]) -> [WatchResponse.Change] {
         if caller.isUnlimited, namePrefix.isEmpty { return changes }
         return changes.filter { change in
-            change.key.withUnsafeBytes { RecordSpace.record($0, hasNamePrefix: namePrefix) && caller.mayRead(record: $0) }
+            change.key.withUnsafeBytes {
+                RecordSpace.record($0, hasNamePrefix: namePrefix) && caller.mayRead(record: $0)
+            }
         }
     }
 
