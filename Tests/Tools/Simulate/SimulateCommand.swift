@@ -182,7 +182,7 @@ struct SimulateCommand: AsyncParsableCommand {
     private static let commonRules: [Ablation] = [
         .membership, .holdWrite, .holdRead, .deduplication, .gather, .inOrder, .flushed, .holders, .receiptFlush,
         .lockQueue, .lockWithdrawal, .subscriberReports, .makingRoom, .detour, .savedWrites, .writeAge, .absences,
-        .callPages, .resumedLog, .resumedPurge,
+        .callPages, .resumedLog, .resumedPurge, .oneLayout,
     ]
 
     /// The checker is checked: it has to notice servers that break a rule.

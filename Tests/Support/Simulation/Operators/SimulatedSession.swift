@@ -130,6 +130,12 @@ struct SimulatedSession: TransferSession {
         }
     }
 
+    func isSharded(_ database: Int, timeout: Duration) async throws(ShardKVError) -> Bool {
+        try await call(timeout) { time throws(CallFailure) in
+            try await client.isSharded(database: database, timeoutMilliseconds: time)
+        }
+    }
+
     func makeTransfer() -> Transfer {
         let cluster = nodes.task.cluster
         return Transfer(giveUpAfter: .milliseconds(10 * cluster.times.lease), clock: clock) {

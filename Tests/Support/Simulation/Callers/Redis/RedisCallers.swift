@@ -1,7 +1,7 @@
 internal import KVHistory
 internal import KVShardMap
 
-/// The callers that use only the Redis port. Each kind has a database of its own.
+/// The callers that use the Redis port. Each kind has a database of its own.
 final class RedisCallers {
     let clients: RedisClients
     private let data: RedisDataCaller
@@ -10,6 +10,7 @@ final class RedisCallers {
     private let events: RedisEventCallers?
     private let sessions: RedisSessionCaller?
     private let probes: RedisProbes
+    private let shared: SharedKeyCallers?
     /// The databases that must be sharded before their callers begin.
     private var unsharded: [Int] = []
 
@@ -21,6 +22,7 @@ final class RedisCallers {
         events = clients.random.chance(0.25) ? RedisEventCallers(clients) : nil
         sessions = clients.random.chance(0.4) ? RedisSessionCaller(clients) : nil
         probes = RedisProbes(clients)
+        shared = clients.random.chance(0.3) && scenario.shardCount <= 20 ? SharedKeyCallers(clients) : nil
         guard clients.isSharded else { return }
         unsharded = [RedisDataCaller.database]
         if queue != nil { unsharded.append(RedisQueueCallers.database) }
@@ -44,7 +46,7 @@ final class RedisCallers {
         if clients.isSharded { rounds.append(("sharder", shardDatabases)) }
         if let sessions { rounds.append(("redisSession", sessions.round)) }
         if clients.scenario.pauses[.hostileToken] != nil { rounds.append(("redisIntruder", intrude)) }
-        return rounds
+        return rounds + (shared?.rounds ?? [])
     }
 
     func waitForReplies() { _ = clients.cluster.run(atMost: 30_000) { clients.openCalls == 0 } }

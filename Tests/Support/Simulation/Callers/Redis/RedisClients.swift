@@ -102,13 +102,13 @@ final class RedisClients {
     /// Something is wrong that no fault explains.
     func fail(_ text: String) { cluster.checkers?.verdict.report(.wrongAnswer, text) }
 
-    /// Something is wrong, unless a shard has lost writes since that instant. The loss of a sharded database's layout
-    /// explains all that follows, because the nodes then disagree on where its keys are.
+    /// Something is wrong, unless a shard has lost writes since that instant. The shards of a sharded database may each
+    /// lose a different part.
     func doubt(_ text: String, since begin: UInt64, needsOlderRecords: Bool = false, needsDeadlines: Bool = false) {
         cluster.log("in doubt: \(text)")
         let doubt = CallHistory.Doubt(
             text,
-            Span(isSharded ? 0 : begin, cluster.instant()),
+            Span(begin, cluster.instant()),
             needsOlderRecords: needsOlderRecords && !isSharded
         )
         if needsDeadlines { deadlineDoubts.append(doubt) } else { doubts.append(doubt) }
