@@ -6,8 +6,11 @@ from typing import Any
 
 import redis
 from harness import Cluster
+from harness.callers import NativeCaller
 from redis.backoff import NoBackoff
 from redis.retry import Retry
+
+from shardkv import kv_pb2
 
 
 def client_options(cluster: Cluster) -> dict[str, Any]:
@@ -20,6 +23,20 @@ def client_options(cluster: Cluster) -> dict[str, Any]:
 
 def connect(cluster: Cluster, node: str = "n1", **options: Any) -> redis.Redis:
     return redis.Redis(cluster.nodes[node].host, cluster.nodes[node].redis_port, **client_options(cluster) | options)
+
+
+def records(cluster: Cluster, prefix: str) -> list[str]:
+    """The keys of the records with a prefix, in whichever layout their database has."""
+    return [key for key in cluster.run("keys", "{db").split() if key.strip("'\"").startswith(prefix)]
+
+
+def plant(cluster: Cluster, values: dict[str, str]) -> None:
+    """Writes records whatever the layout of their database is, as a node of 0.5.0 lets any client do."""
+    with NativeCaller(cluster, "n1") as caller:
+        for key, value in values.items():
+            write = kv_pb2.TransactRequest.Operation(set=kv_pb2.SetRequest(key=key.encode(), value=value.encode()))
+            caller.send_call("Transact", kv_pb2.TransactRequest(then=[write], any_layout=True).SerializeToString(), 60)
+            assert caller.answer().code == "OK"
 
 
 def tree_records(cluster: Cluster) -> list[str]:

@@ -26,27 +26,6 @@ def small() -> Iterator[Cluster]:
         yield started
 
 
-def test_a_stray_key_spoils_no_backup(small: Cluster, tmp_path: Path) -> None:
-    """A native client writes `{db1}:cart`, which is no key of the sharded database 1."""
-    small.run("redis", "shard", 1)
-    values = {f"{{s}}{number}": b"session" for number in range(50)} | {"cart": b"real"}
-    sharded = connect(small, db=1)
-    for key, value in values.items():
-        sharded.set(key, value)
-    small.run("set", "{db1}:cart", "stray")
-    small.run("backup", tmp_path / "backup")
-    sharded.flushdb()
-    small.run("delete", "{db1}:cart")
-
-    small.run("restore", tmp_path / "backup", "--yes")
-    assert sharded.mget(list(values)) == list(values.values())
-    assert small.run("get", "{db1}:cart").strip() == "stray"
-    # In an ordinary database the two keys would be one.
-    into = small.launch("restore", tmp_path / "backup", "--database", 1, "--into", 2, "--yes")
-    assert into.finish() == 2 and 'cannot restore: key "{db1}:cart"' in into.errors
-    assert connect(small, db=2).mget(list(values)) == list(values.values())
-
-
 def test_a_restore_checks_the_size_limits_before_its_first_write(small: Cluster, tmp_path: Path) -> None:
     client = connect(small, db=3)
     client.mset({f"key{number}": number for number in range(20)} | {"long": "x" * 300_000})

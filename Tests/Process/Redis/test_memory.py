@@ -182,7 +182,7 @@ def test_new_scripts_push_out_only_those_that_are_not_used(small: Cluster, datab
             batch.execute()
             assert client.evalsha(sha(charge), 1, "charged") == order
         assert client.script_exists(sha(charge), sha(unused)) == [True, False]
-    assert sum("!s" in key for key in small.run("keys", f"{{db{database}}}").split()) == 500
+    assert len(small.run("keys", f"{{db{database}}}!s").split()) == 500
 
 
 def test_a_restarted_node_still_counts_its_scripts() -> None:

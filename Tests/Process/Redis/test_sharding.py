@@ -11,7 +11,7 @@ import pytest
 import redis
 from harness import Cluster, HarnessError, Process, call, eventually
 from imports import count_wrong, numbered
-from servers import connect
+from servers import connect, records
 from wire import Wire
 from worker import Worker
 
@@ -46,7 +46,7 @@ def check_finished(cluster: Cluster, database: int) -> None:
     assert count_wrong(client, KEYS) == 0
     assert client.dbsize() == len(client.keys())
     assert cluster.run("get", f"{{db{database}}}!layout").strip() == "sharded"
-    eventually("the old records are gone", lambda: len(cluster.run("keys", f"{{db{database}}}").split()) == 1)
+    eventually("the old records are gone", lambda: len(records(cluster, f"{{db{database}}}")) == 1)
 
 
 @pytest.mark.parametrize("step", STEPS)
@@ -103,14 +103,14 @@ def test_a_killed_run_is_reported_and_can_be_cancelled(cluster: Cluster) -> None
     stopped_at("copying the latest", cluster, 6).kill()
     assert "database 6" in str(cluster.problems("sharding_unfinished"))
     cluster.run("redis", "shard", 6, "--cancel")
-    assert cluster.run("keys", "{db6.") == ""
+    assert records(cluster, "{db6.") == []
     assert "database 6" not in str(cluster.problems("sharding_unfinished"))
     assert count_wrong(client, KEYS) == 0
 
     client.set("k" * ((64 << 10) - len("{db6}:")), 1)
     with pytest.raises(HarnessError, match=r"key too large.*database 6 is unchanged"):
         cluster.run("redis", "shard", 6, "--yes")
-    assert cluster.run("keys", "{db6.") == ""
+    assert records(cluster, "{db6.") == []
 
 
 @pytest.mark.parametrize("step", STEPS[:2])
@@ -121,7 +121,7 @@ def test_a_stalled_run_does_not_resume_after_it_was_cancelled(cluster: Cluster, 
     cluster.run("redis", "shard", 9, "--cancel")
     running.send(signal.SIGCONT)
     assert running.finish() == 2
-    assert cluster.run("keys", "{db9}!") == cluster.run("keys", "{db9.") == ""
+    assert records(cluster, "{db9}!") == records(cluster, "{db9.") == []
     assert count_wrong(client, KEYS) == 0
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 from harness import Cluster, eventually
 from servers import connect
@@ -29,9 +31,10 @@ def test_a_token_writes_only_keys_that_count_for_its_database(cluster: Cluster) 
     assert cluster.credentials
     token = add_tenant(cluster, "odd-keys", "{db2}:")
     with native(cluster, token) as tenant, native(cluster, cluster.credentials.token) as operator:
-        for key in ("{db2}:odd", "{db2.0}:odd", "{db2.16383}:odd"):
-            tenant.set(key, "v")
-            tenant.delete(key)
+        tenant.set("{db2}:odd", "v")
+        tenant.delete("{db2}:odd")
+        with pytest.raises(ShardKVError, match="FAILED_PRECONDITION"):
+            tenant.set("{db2.15495}:a", "v")
         for key in ("{db2.7", "{db2.", "{db2.}:k", "{db2.07}:k", "{db2.16384}:k", "{db02}:k", "{db2.*}:k"):
             with pytest.raises(ShardKVError, match="PERMISSION_DENIED"):
                 tenant.set(key, "v")
@@ -86,8 +89,10 @@ def test_the_log_has_no_refused_key(cluster: Cluster) -> None:
     assert "planted" not in logs()
 
 
-def test_the_prefix_of_all_slots_shows_only_keys_of_the_database(cluster: Cluster, sharded: int) -> None:
+def test_the_prefix_of_all_slots_shows_only_keys_of_the_database(cluster: Cluster, sharded: int, tmp_path: Path) -> None:
     token, slots = add_tenant(cluster, "scanner", f"{{db{sharded}}}:"), f"{{db{sharded}."
+    token_file = tmp_path / "token"
+    token_file.write_text(token)
     strays = [slots + rest for rest in ("7", "x}:secret", "07}:secret")]
     with connect(cluster, db=sharded) as operator, native(cluster, token) as tenant:
         operator.flushdb()
@@ -96,8 +101,8 @@ def test_the_prefix_of_all_slots_shows_only_keys_of_the_database(cluster: Cluste
             cluster.run("set", key, "v")
         assert [item.key.partition(b"}")[2] for item in tenant.scan(slots)] == [b":own"]
         assert operator.keys() == [b"own"]
-        with pytest.raises(ShardKVError, match="PERMISSION_DENIED"):
-            tenant.watch(slots, prefix=True)
+        watched = cluster.run("watch", "--prefix", slots, "--existing", "--count", 1, "--token-file", token_file)
+        assert watched.strip().endswith(":own 1")
         listed = cluster.run("keys", slots)
         for key in strays:
             assert key in listed

@@ -113,7 +113,8 @@ struct DatabaseBudgetTests {
         let replicas = Replicas()
         limit(1, to: 1 << 20, at: replicas.n1)
         replicas.publish(replicas.all, isNew: false) { $0.role.fullDatabases = 1 << 1 }
-        let writes = ["{db1.7}:k", "{db2.7}:k"].map { replicas.n1.submit(replicas.set(Array($0.utf8), [1])) }
+        [1, 2].forEach(replicas.n1.node.settings.shardedDatabases.insert)
+        let writes = ["{db1.15495}:a", "{db2.15495}:a"].map { replicas.n1.submit(replicas.set(Array($0.utf8), [1])) }
         replicas.settle()
         #expect(writes.map(\.error?.reason) == [.memoryFull, nil])
     }

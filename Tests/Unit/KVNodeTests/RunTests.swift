@@ -1,5 +1,7 @@
 import KVCore
 import KVHistory
+import KVRedisKeys
+import KVReplica
 import KVWire
 import Testing
 
@@ -69,6 +71,7 @@ struct RunTests {
             _ = send(SetRequest(key: Array("{db0}!layout".utf8), value: Array(layout.utf8)))
             #expect(send(run).error?.reason == reason)
         }
+        replicas.n1.node.settings.shardedDatabases.insert(0)
         run.partition = 1
         #expect(replies(run)?.hasPrefix("-CROSSSLOT") == true)
         run.partition = 1 + 15495
