@@ -133,8 +133,7 @@ await_new_process() {
     done
 }
 
-# Unlike --names, this spelling also works with the previous release, which is installed during a rollback.
-nodes=$("$shardkv" shardmap show --nodes "$map")
+nodes=$("$shardkv" shardmap show --names "$map")
 [ -n "$nodes" ] || fail "the shard map has no node"
 mapfile -t names <<<"$nodes"
 for node in "${names[@]}"; do

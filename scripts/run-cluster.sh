@@ -75,7 +75,7 @@ This is a debug build, which is many times slower than a release build. For full
     ln -sf "../$configuration/shardkv" "$shardkv"
 fi
 
-names=$("$shardkv" shardmap show --nodes "$map")
+names=$("$shardkv" shardmap show --names "$map")
 [ -n "$names" ] || fail "$map has no nodes"
 logs=$(mktemp -d "${TMPDIR:-/tmp}/shardkv-cluster.XXXXXX")
 

@@ -21,11 +21,10 @@ class Stress:
 
     def __init__(self, cluster: Cluster, **options: Any) -> None:
         """The options of `shardkv stress`. Some requests catch up after a pause, but never all at once."""
-        folder = Path(tempfile.mkdtemp(dir=cluster.folder))
-        self._summary, self._log = folder / "summary.json", folder / "latencies.tsv"
+        self._log = Path(tempfile.mkdtemp(dir=cluster.folder), "latencies.tsv")
         rate = max(options.get("get_qps", 0), options.get("set_qps", 0))
-        files = {"json": self._summary, "latency_log": self._log}
-        load = {"qps_burst": max(20, int(rate / 10)), "max_pending": 1000, **options, **files}
+        outputs = {"json": True, "latency_log": self._log}
+        load = {"qps_burst": max(20, int(rate / 10)), "max_pending": 1000, **options, **outputs}
         self.began, self.events = time.time(), dict[str, float]()
         self._process = cluster.launch("stress", *flags(load))
         prefer(self._process.id)
@@ -40,9 +39,9 @@ class Stress:
                 self._read()
 
     def _read(self) -> None:
-        if not self._summary.exists():
+        if not self._process.output:
             raise MeasureError(f"the stress tester failed: {self._process.errors}")
-        self.summary = json.loads(self._summary.read_text())
+        self.summary = json.loads(self._process.output)
         if self.summary["wrong_responses"]:
             raise MeasureError(f"{self.summary['wrong_responses']} wrong answers: {self._process.errors[-1000:]}")
         names, *rows = [line.split("\t") for line in self._log.read_text().splitlines()]

@@ -168,7 +168,7 @@ def try_docker(operator):
     execute(operator, "Run three nodes with Compose")
     operator.report("Compose", "its services form a ready cluster, on read-only roots")
 
-    shardkv = "kubectl -n docker exec n1 -- shardkv {} --nodes n1:9000 --timeout 60s".format
+    shardkv = "kubectl -n docker exec n1 -- shardkv {} --url shardkv://n1:9000 --timeout 60s".format
     operator.run(shardkv("set color blue"))
     assert end_containers(operator, "SIGKILL", "n2") == [137]
     assert operator.run(shardkv("get color")) == "blue"

@@ -44,12 +44,12 @@ extension ProcessTests {
             #expect(withBody.receiveAll().isEmpty)
         }
 
-        @Test(.slow, arguments: ["--shardmap", "--nodes"])
+        @Test(.slow, arguments: ["--shardmap", "--url"])
         func theOneSetOfACommandReachesAReplicaDirectlyIfItIsToBeReplicated(source: String) async throws {
             let port = try freePorts(1)[0]
             let cluster = try await Cluster.own(.mapFile([[1, 2]]), .links, .adminPorts(["n2": port]))
             _ = try await cluster.settledMembers()
-            let place = source == "--shardmap" ? cluster.mapPath : "127.0.0.1:\(cluster.port("n1"))"
+            let place = source == "--shardmap" ? cluster.mapPath : "shardkv://127.0.0.1:\(cluster.port("n1"))"
             #expect(try await shardkv("set", "plain", "value", source, place).exitCode == 0)
             // The command exits at the primary's answer, even before it has connected to n2. So hold that Set back.
             let isHeld = Mutex(true)

@@ -109,9 +109,9 @@ extension ProcessTests {
         @Test func aShardMapIsRefused() async throws {
             let cluster = try await healthy(.own(.mapFile([[1, 2]])))
             try Data(#"{"numShards": 1}"#.utf8).write(to: URL(fileURLWithPath: cluster.mapPath), options: .atomic)
-            let nodes = cluster.nodes.map { "127.0.0.1:\(cluster.port($0))" }.joined(separator: ",")
+            let url = "shardkv://" + cluster.nodes.map { "127.0.0.1:\(cluster.port($0))" }.joined(separator: ",")
             try await eventually("the refusal") {
-                let status = try await shardkv("status", "--nodes", nodes, environment: cluster.credentials)
+                let status = try await shardkv("status", "--url", url, environment: cluster.credentials)
                 let line = status.text.prefix { $0 != "\n" }
                 return line.hasPrefix("! n1, n2: the newest shard map is refused: ") && line.contains("missing")
             }

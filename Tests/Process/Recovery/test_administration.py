@@ -37,7 +37,7 @@ def test_a_token_and_one_address_are_enough() -> None:
         network.cut("operator", [network.addresses[name] for name in ("e1", "n1", "n3", "n4")])
 
         def run(words: str, **variables: str) -> Any:
-            command = [cluster.program, *words.split(), "--json", "--nodes", cluster.nodes["n2"].address]
+            command = [cluster.program, *words.split(), "--json", "--url", f"shardkv://{cluster.nodes['n2'].address}"]
             return json.loads(call(*network.on("operator"), *command, environment=cluster.environment | variables))
 
         for words in ("plan", "policy", "policy --replicas 1", "node remove n4", "node add n4"):

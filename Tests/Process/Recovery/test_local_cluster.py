@@ -248,6 +248,6 @@ def test_a_bare_server_is_a_new_cluster_each_time(cluster: Cluster) -> None:
     address = cluster.nodes["n1"].address
     for _ in range(2):
         with Process(cluster.program, "server", "--listen", address, environment=cluster.environment):
-            status = call(cluster.program, "status", "--nodes", address, "--wait-ready", 60, "--json")
+            status = call(cluster.program, "status", "--url", f"shardkv://{address}", "--wait-ready", 60, "--json")
             assert '"problems"' in status and "records_lost" not in status
-            call(cluster.program, "set", "color", "green", "--nodes", address, "--timeout", "60s")
+            call(cluster.program, "set", "color", "green", "--url", f"shardkv://{address}", "--timeout", "60s")

@@ -41,10 +41,9 @@ def test_replicated_writes_end_on_receipts_and_outlive_a_power_cut() -> None:
         restart_all(cluster)
         check_that_a_receipt_belongs_to_its_token(cluster, other_token)
 
-        summary = cluster.folder / "summary.json"
         load = ["--duration=2s", "--set-qps=100", "--get-qps=100", "--num-keys=5", "--ttl=none", "--timeout=30s"]
-        cluster.run("stress", "--replicate", *load, "--json", summary)
-        assert json.loads(summary.read_text())["sets_ended_on_receipts"] > 0
+        summary = json.loads(cluster.run("stress", "--replicate", *load, "--json"))
+        assert summary["sets_ended_on_receipts"] > 0
         cluster.run("set", "color", "green", "--if-absent", "--replicate", "--timeout=30s")
         assert cluster.run("delete", "key", "--get", "--replicate", "--timeout=30s").strip() == "value"
 

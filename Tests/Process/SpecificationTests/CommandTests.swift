@@ -49,15 +49,15 @@ extension Specification {
         @Test func commandsWorkWithOnlySeedAddresses() async throws {
             let cluster = try await Cluster.shared()
             let key = uniqueKey()
-            let nodes = "127.0.0.1:\(cluster.port("n3")),127.0.0.1:\(cluster.port("n1"))"
-            let set = try await shardkv("set", key, "v", "--nodes", nodes, environment: cluster.credentials)
+            let url = "shardkv://127.0.0.1:\(cluster.port("n3")),127.0.0.1:\(cluster.port("n1"))"
+            let set = try await shardkv("set", key, "v", "--url", url, environment: cluster.credentials)
             #expect(set.exitCode == 0, "\(set.errors)")
-            let get = try await shardkv("get", key, "--nodes", nodes, environment: cluster.credentials)
+            let get = try await shardkv("get", key, "--url", url, environment: cluster.credentials)
             #expect(get.text == "v", "\(get.errors)")
-            let status = try await shardkv("status", "--nodes", nodes, environment: cluster.credentials)
+            let status = try await shardkv("status", "--url", url, environment: cluster.credentials)
             #expect(status.exitCode == 0, "\(status.errors)")
             #expect(status.text.contains("n2"), "\(status.errors)")
-            let failed = try await shardkv("get", key, "--nodes", "127.0.0.1:1", "--timeout", "300ms")
+            let failed = try await shardkv("get", key, "--url", "shardkv://127.0.0.1:1", "--timeout", "300ms")
             #expect(failed.exitCode >= errorExitCode, "\(failed.errors)")
             #expect(failed.errors.contains("cannot be reached"), "\(failed.errors)")
         }

@@ -61,7 +61,7 @@ spec:
             - --every={{ $backups.every }}
             - --keep={{ $keep }}
             - --give-up-after=15m
-            - --nodes={{ range until (int .Values.nodes) }}{{ if . }},{{ end }}{{ $name }}-{{ . }}.{{ $name }}.{{ $domain }}:9000{{ end }}
+            - --url=shardkv://{{ range until (int .Values.nodes) }}{{ if . }},{{ end }}{{ $name }}-{{ . }}.{{ $name }}.{{ $domain }}:9000{{ end }}
             {{- if include "shardkv.isSecure" . }}
             - --tls-ca=/tls/ca.crt
             - --token-file=/tls/backup.token

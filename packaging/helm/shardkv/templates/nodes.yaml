@@ -120,7 +120,7 @@ spec:
                   - node
                   - may-stop
                   - --wait={{ $wait }}s
-                  - --nodes={{ .Release.Name }}.{{ include "shardkv.domain" . }}:9000
+                  - --url=shardkv://{{ .Release.Name }}.{{ include "shardkv.domain" . }}:9000
           livenessProbe:
             httpGet: {path: /healthz, port: admin}
             timeoutSeconds: 5
