@@ -90,7 +90,7 @@ struct RootCommand: AsyncParsableCommand {
             if let fault = UsageAdvice.unknownCommand(in: words) {
                 throw CommandFailure(fault, exitCode: ExitCode.validationFailure.rawValue)
             }
-            var command = try await asyncParseAsRoot(OptionAliases.resolve(in: words))
+            var command = try await asyncParseAsRoot(words)
             if var asyncCommand = command as? any AsyncParsableCommand {
                 try await asyncCommand.run()
             } else {

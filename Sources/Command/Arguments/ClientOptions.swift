@@ -21,10 +21,6 @@ struct ClientOptions: ParsableArguments {
     )
     var shardmap: String?
 
-    /// An older spelling of `--url`, without `shardkv://`.
-    @Option(help: .private)
-    var nodes: String?
-
     @Option(
         parsing: .unconditional,
         help: """
@@ -45,11 +41,7 @@ struct ClientOptions: ParsableArguments {
 
     func validate() throws {
         if let timeout, timeout <= .zero { throw ValidationError("--timeout must be above 0") }
-        if [url, shardmap, nodes].count(where: { $0 != nil }) > 1 {
-            throw ValidationError(
-                "Give only one of --url and --shardmap" + (nodes == nil ? "" : "; --nodes means --url")
-            )
-        }
+        if url != nil, shardmap != nil { throw ValidationError("Give only one of --url and --shardmap") }
     }
 
     var timeouts: CallTimeouts { CallTimeouts(chosen: timeout) }
@@ -78,8 +70,6 @@ struct ClientOptions: ParsableArguments {
             if let shardmap { return .file(path: shardmap) }
             do throws(ShardKVError) {
                 if let url { return try ShardMapSource(url: url) }
-                if let nodes, nodes.contains("/") { return try ShardMapSource(url: nodes) }
-                if let nodes { return .servers(nodes.split(separator: ",").map(String.init)) }
                 return try ClientVariables.ofProcess.source()
             } catch { throw CommandFailure(error) }
         }

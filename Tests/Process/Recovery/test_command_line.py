@@ -119,17 +119,9 @@ def test_no_option_is_both_a_flag_and_a_value_in_the_help(cluster: Cluster) -> N
                 kinds[argument["preferredName"]["name"]].add(argument["kind"])
     assert kinds["json"] == {"flag"}
     assert [name for name in kinds if len(kinds[name]) > 1 or name.endswith("-cert")] == []
-    assert "--nodes" not in call(cluster.program, "get", "--help")
     assert "--generate-completion-script" in call(cluster.program, "--help")
 
 
-def test_previous_spellings_keep_working(cluster: Cluster, tmp_path: Path) -> None:
-    call(cluster.program, "status", "--nodes", cluster.nodes["n1"].address, environment=cluster.environment)
+def test_shardmap_show_lists_the_names_of_the_nodes(cluster: Cluster) -> None:
     shard_map = call(cluster.program, "shardmap", "make", "--nodes", 2, "--shards", 2, "--replicas", 1)
-    for option in ("--nodes", "--names"):
-        assert call(cluster.program, "shardmap", "show", option, "-", given=shard_map) == "n1\nn2\n"
-    cluster.run("plan", "--shards")
-    assert "need a source with rediss://" in run(cluster, "redis import redis://127.0.0.1:1 --source-cert a")[1]
-    stress = ("stress", "--duration", "200ms", "--timeout", "60s", "--json")
-    assert "Get requests" in cluster.run(*stress, tmp_path / "summary")
-    assert json.loads((tmp_path / "summary").read_text()).keys() == json.loads(cluster.run(*stress)).keys()
+    assert call(cluster.program, "shardmap", "show", "--names", "-", given=shard_map) == "n1\nn2\n"

@@ -49,7 +49,7 @@ import Testing
         ["stress", "--get-qps", "-1"], ["stress", "--get-qps", "0", "--set-qps", "0"], ["stress", "--num-keys", "0"],
         ["stress", "--ttl", "2"], ["unknown"], ["set", "k", "v", "--replicate", "--node", "n1"],
         ["set", "k", "v", "--if-absent", "--if-version", "7"],
-        ["set", "k", "v", "--if-version", "x"], ["get", "k", "--shardmap", "f", "--nodes", "h:1"],
+        ["set", "k", "v", "--if-version", "x"], ["get", "k", "--shardmap", "f", "--url", "shardkv://h:1"],
     ])
     func refuses(words: [String]) {
         #expect(throws: (any Error).self) { try RootCommand.parseAsRoot(words) }
@@ -148,8 +148,7 @@ import Testing
             "--check-ttl",
             "--ttl-check-buffer",
             "9ms",
-            "--json-file",
-            "o",
+            "--json",
             "--seed",
             "10",
             "--value-bytes",
@@ -158,25 +157,6 @@ import Testing
         #expect(all.check && all.checkTtl && all.valueBytes?.bytes == 1024 && all.seed == 10)
         let unchecked = try parse(StressCommand.self, "stress", "--no-check", "--no-check-ttl")
         #expect(!unchecked.check && !unchecked.checkTtl)
-    }
-
-    @Test(arguments: [
-        ("stress --check=false --check-ttl=true", "stress --no-check --check-ttl"),
-        ("stress --check=true --check-ttl=false", "stress --check --no-check-ttl"),
-        ("stress --json check=false", "stress --json-file check=false"),
-        ("stress --json=a --hedge", "stress --json-file=a --hedge"),
-        ("stress --json --hedge", "stress --json --hedge"),
-        ("get --json a", "get --json a"),
-        ("plan --shards", "plan --moves"),
-        ("shardmap show --nodes -- --nodes", "shardmap show --names -- --nodes"),
-        ("shardmap make --nodes 3 --shards 9", "shardmap make --nodes 3 --shards 9"),
-        ("export --target-cert=a", "export --target-certificate=a"),
-        ("export --target-certificate a", "export --target-certificate a"),
-        ("redis import --source-cert a", "redis import --source-certificate a"),
-    ])
-    func aliasesResolveToOptions(given: String, resolved: String) {
-        let words = given.split(separator: " ").map(String.init)
-        #expect(OptionAliases.resolve(in: words).joined(separator: " ") == resolved)
     }
 
     @Test(.slow) func everyCommandHasHelpWithExamples() {

@@ -28,7 +28,7 @@ struct AdminOptions: ParsableArguments {
     func commandLine(_ arguments: [String]) -> String {
         let security = client.security
         let options: KeyValuePairs<String, String?> = [
-            "--url": client.url, "--shardmap": client.shardmap, "--nodes": client.nodes,
+            "--url": client.url, "--shardmap": client.shardmap,
             "--tls-ca": security.tlsCa, "--tls-certificate": security.tlsCertificate, "--tls-key": security.tlsKey,
             "--tls-server-name": security.tlsServerName, "--token-file": security.tokenFile,
             "--registry": registry.location, "--etcd-ca": registry.etcdCa,

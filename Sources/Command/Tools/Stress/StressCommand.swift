@@ -82,10 +82,6 @@ struct StressCommand: AsyncParsableCommand {
 
     @OptionGroup var json: JSONOption
 
-    /// The file of `--json FILE`, which receives the summary as JSON. See `OptionAliases`.
-    @Option(help: .private)
-    var jsonFile: String?
-
     @Option(
         help: """
             Write latency over time to this tab-separated file. For each 100 ms interval with completed requests, Gets \
@@ -126,7 +122,6 @@ struct StressCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        if let jsonFile { try checkWritable(jsonFile) }
         let latencies = try openLatencyLog()
         var options = options
         options.timeout = options.timeouts.plain
@@ -154,7 +149,6 @@ struct StressCommand: AsyncParsableCommand {
             do throws(CommandFailure) { try json.print(summary.document, or: summary.text) } catch {
                 fault = fault ?? error
             }
-            if let jsonFile { try write(summary.document.jsonText, to: jsonFile) }
             if let fault { throw fault }
         }
     }
@@ -202,29 +196,12 @@ struct StressCommand: AsyncParsableCommand {
     private func openLatencyLog() throws(CommandFailure) -> LatencyLog? {
         guard let latencyLog else { return nil }
         let file = open(latencyLog, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)
-        guard file >= 0 else { throw Self.cannotWrite(latencyLog) }
+        guard file >= 0 else { throw CommandFailure("cannot write \(latencyLog): \(String(cString: strerror(errno)))") }
         let time = SystemTime()
         return LatencyLog(wallMilliseconds: { time.wallMilliseconds }) { line in
             do throws(CommandFailure) { try StandardStream.write(Array("\(line)\n".utf8), to: file) } catch {
                 StandardStream.note("\(latencyLog): \(error.line)")
             }
         }
-    }
-
-    private static func cannotWrite(_ path: String) -> CommandFailure {
-        CommandFailure("cannot write \(path): \(String(cString: strerror(errno)))")
-    }
-
-    /// Checks the path before the run, so that the result is not lost. Creates a missing file, and keeps existing
-    /// content.
-    private func checkWritable(_ path: String) throws(CommandFailure) {
-        guard let file = fopen(path, "a") else { throw Self.cannotWrite(path) }
-        fclose(file)
-    }
-
-    private func write(_ text: String, to path: String) throws(CommandFailure) {
-        guard let file = fopen(path, "w") else { throw Self.cannotWrite(path) }
-        let isWritten = fputs(text, file) >= 0
-        guard fclose(file) == 0, isWritten else { throw Self.cannotWrite(path) }
     }
 }
