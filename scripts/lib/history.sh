@@ -1,8 +1,8 @@
 # Checks out earlier releases from git's history, for the tests of an upgrade. It needs no tag.
 
-# The commit of 0.4.0.
+# The commit of 0.5.0.
 # shellcheck disable=SC2034
-last_release=413b309a010722916eb4263f8215616f33458075
+last_release=7e05019054574eaaece60226bdae5e0a896b31a6
 
 # check_out REVISION FOLDER makes the folder a checkout of that revision, and keeps the builds in it.
 check_out() {

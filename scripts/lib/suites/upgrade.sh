@@ -2,7 +2,7 @@
 # uses the Python clients of both, at half of the capacity that the run measures first. Nodes are killed and lose their
 # power while their versions are mixed. It fails if a write is lost, a read is stale, or a call of those clients fails
 # outside the faults (docs/internals/testing.md). Continuous backups run throughout, and each program restores them.
-# With the last release, it first runs the Redis tests that are marked `upgrade`.
+# With the last release, it first runs the Redis and recovery tests that are marked `upgrade`.
 #
 #   scripts/test.sh upgrade [REVISION] [--programs OLD NEW] [OPTION…]
 #
@@ -12,8 +12,6 @@
 
 # shellcheck source=scripts/lib/history.sh
 source "$repository/scripts/lib/history.sh"
-# The commit of 0.3.0, next to which the present program refuses to start.
-unsupported_release=45a7e6abc0f08c40c527c66e06d0b20a21c1c834
 
 revision=$last_release
 if [[ ${1:--} != -* ]]; then
@@ -47,12 +45,7 @@ version=$("$old" --version)
 [ "$("$new" --version)" != "$version" ] || fail "both programs are $version, so there is nothing to upgrade"
 
 if [ "$commit" = "$last_release" ]; then
-    step "debug build of 0.3.0"
-    check_out $unsupported_release .build/unsupported
-    swift build --package-path .build/unsupported --product shardkv "${compiler_options[@]}"
-    export SHARDKV_UNSUPPORTED_BINARY=$PWD/.build/unsupported/.build/debug/shardkv
-
-    step "tests with earlier releases"
+    step "tests with the last release"
     SHARDKV_BINARY=$new SHARDKV_OLDER_BINARY=$old check scripts/test.sh redis -m upgrade
     SHARDKV_BINARY=$new SHARDKV_OLDER_BINARY=$old check scripts/test.sh recovery -m upgrade
 fi

@@ -285,6 +285,7 @@ extension NodeCapacity: RegistryObject {
         fields.put("node", node)
         fields.put("disk", hasDisk)
         fields.put("requestBytes", requestBytes)
+        // Release 0.5.0 reads these too. Without them, it assumes format 5, and refuses changes of the settings.
         fields.put("oldestFormat", formats.lowerBound)
         fields.put("newestFormat", formats.upperBound)
     }

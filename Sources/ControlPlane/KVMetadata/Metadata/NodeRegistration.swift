@@ -16,8 +16,8 @@ package struct NodeRegistration: Sendable, Hashable {
     package var redisClusterAddress: NodeAddress?
     /// The process's incarnation, if a rebuild of the registry has given this entry another revision.
     package var incarnation: UInt64?
-    /// Whether the node executes the Redis commands that release 0.3.0 lacks, even if it has no Redis port. Every
-    /// release from 0.4.0 on sets this field, so its absence identifies a node of an unsupported release.
+    /// A marker that every node since release 0.4.0 writes. Release 0.5.0 forwards no Redis command to a node without
+    /// it. Neither that release nor this one starts beside such a node.
     package var hasRecentRedisCommands = false
     package var unknownFields = UnknownFields()
 

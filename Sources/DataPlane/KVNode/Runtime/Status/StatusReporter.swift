@@ -128,6 +128,7 @@ final class StatusReporter: Sendable {
         status.settings = node.settings.report
         status.memoryParts = node.budget.parts
         status.databases = replicas.table.settings.databases.usage
+        // Release 0.5.0 reads this marker. Without it, that release refuses `redis protect` and `redis shard`.
         status.servesChanges = true
         status.crossSlotUses = redis.crossSlotUses
         status.memoryBudgetBytes = node.budget.totalBytes
