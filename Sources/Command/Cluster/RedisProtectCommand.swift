@@ -46,20 +46,8 @@ struct RedisProtectCommand: AsyncParsableCommand {
     func run() async throws {
         var change = SettingsChange()
         if let database { if off { change.unprotect = [database] } else { change.protect = [database] } }
-        let protected = try await options.withAdmin { admin in
-            if database != nil { try requireSupport(await admin.nodes.status(of: nil)) }
-            return try await admin.change(change).protectedDatabases
-        }
+        let protected = try await options.withAdmin { try await $0.change(change).protectedDatabases }
         let list = protected.isEmpty ? "none" : protected.map(String.init).joined(separator: ", ")
         try json.print(Document(protected: protected), or: "protected databases: \(list)\n")
-    }
-
-    /// The Redis port of release 0.3.0 would still flush, and such a node ignores the change. A silent node does not
-    /// prevent the end of a protection.
-    private func requireSupport(_ status: ClusterStatus) throws(CommandFailure) {
-        let others = status.nodes.filter { !($0.status?.servesChanges ?? off) }.map(\.name)
-        if others.isEmpty { return }
-        let cause = status.faults.first ?? "upgrade or start \(others.listed)"
-        throw CommandFailure("nothing was changed: all nodes must be reachable and run a release after 0.3.0: \(cause)")
     }
 }

@@ -108,7 +108,7 @@ struct DeleteCommand: AsyncParsableCommand {
         try json.print(["deleted": count])
     }
 
-    /// Refuses to delete protected keys before the user is asked. Nodes check this too, except those of release 0.4.0.
+    /// Refuses to delete protected keys before the user is asked. Nodes check this too.
     private func requireUnprotected(_ recordPrefix: [UInt8], _ session: ClusterSession) async throws(CommandFailure) {
         let status = await session.status(of: try await session.shardMap())
         guard let settings = status.settings else {

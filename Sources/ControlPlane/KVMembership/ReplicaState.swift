@@ -16,9 +16,6 @@ package struct ReplicaRole: Hashable, Sendable {
     package var fullDatabases: UInt16
     /// Whether a commit needs a disk that is nearly full (R17).
     package var lacksDiskRoom = false
-    /// Whether release 0.3.0 has lowered the view's level while a member's disk cannot record that. A rebuilt registry
-    /// would take the view's entries for durable (R18).
-    package var refusesEntries = false
 
     package init(isMember: Bool = false, isPrimary: Bool = false, isFull: Bool = false, fullDatabases: UInt16 = 0) {
         self.fullDatabases = fullDatabases
@@ -65,8 +62,6 @@ package struct ReplicaState: Sendable, Equatable {
     package var lackOfDisks: String?
     /// The replicas and addresses to which clients are redirected.
     package var redirect: View
-    /// Whether the latest registration of the primary's node was written by release 0.3.0 or older.
-    package var hasUnsupportedPrimary = false
     /// Whether the shard has no keys, because the map gives it to no node and its last members have let it go.
     package var isUnassigned = false
 
@@ -77,8 +72,6 @@ package struct ReplicaState: Sendable, Equatable {
     ///   outcome.
     init(_ replica: Replica, _ known: ClusterState, isBeingDropped: Bool) {
         redirect = replica.clientView(known.roster)
-        let primary = redirect.members.first.flatMap { known.roster.registrations[$0.node] }
-        hasUnsupportedPrimary = primary?.node.hasRecentRedisCommands == false
         guard replica.joined > 0, let shardView = replica.view else {
             let hasMembers = replica.view?.members.isEmpty == false
             isUnassigned = !hasMembers && known.roster.map?.members(of: replica.shard).isEmpty == true
@@ -87,6 +80,7 @@ package struct ReplicaState: Sendable, Equatable {
         }
         let others = replica.others(than: known.node).map(\.node)
         leaseWaitEnd = replica.leaseWaitEnd(known) ?? .zero
+        // A stored view that is not durable must be raised before its primary accepts writes (R18).
         let isLowered = known.isDurable && !shardView.isDurable
         let isHeldBack = isBeingDropped || isLowered || leaseWaitEnd != .zero || replica.pauseEnd(known) != nil
         let needingRoom = known.keeps(.makingRoom) ? shardView.members : shardView.replicas
@@ -99,7 +93,6 @@ package struct ReplicaState: Sendable, Equatable {
             }
         )
         role.lacksDiskRoom = known.lacksDiskRoom(in: shardView)
-        role.refusesEntries = isLowered && shardView.members.contains { known.diskFails(at: $0.node) }
         view = shardView.number
         viewEntry = replica.viewEntry
         joined = replica.joined

@@ -276,7 +276,7 @@ struct ViewRules {
                 isDue = true
             }
             if let loss = view.loss, loss.view <= primary.acknowledgedThrough { next.loss = nil }
-            // A primary of release 0.3.0 may have lowered the level.
+            // A view that release 0.3.0 has stored may not be durable.
             if known.isDurable { next.isDurable = true }
             if view.awaitsCommit {
                 if replica.hasSeenCommit, !postponesRelease(of: view) {

@@ -35,7 +35,6 @@ extension Problem {
         case writesWait = "writes_wait"
 
         // Resources and configuration.
-        case levelLowered = "level_lowered"
         case diskFails = "disk_fails"
         case diskFills = "disk_fills"
         case diskBehind = "disk_behind"
@@ -312,16 +311,6 @@ extension Problem {
 // MARK: Disks
 
 extension Problem {
-    package static func levelLowered(to level: String) -> Problem {
-        Problem(
-            .levelLowered,
-            .critical,
-            "the durability level is \(level), so nodes of release 0.3.0 do not wait for the disks, and newer nodes "
-                + "cannot restart",
-            remedy: "run shardkv settings --durability durable"
-        )
-    }
-
     package static func diskFull(at node: String) -> Problem {
         Problem(
             .diskFails,

@@ -25,7 +25,7 @@ package struct ShardReader: Sendable {
     /// - Parameters:
     ///   - asSnapshot: whether all pages show the shard as it was when the first page was read.
     ///   - staleAllowed: whether a member may answer with records that are not committed.
-    /// - Returns: the position of a snapshot, or `.none` if it is stale or from a node of 0.3.0.
+    /// - Returns: the position of a snapshot, or `.none` if it is stale.
     @discardableResult
     package func read(
         _ shard: Int,
@@ -79,8 +79,6 @@ package struct ShardReader: Sendable {
                     request.maxPageBytes = window.bytes
                     let page = try await session.send(request, to: node, timeout: session.timeouts.read)
                     window.note(window.bytes, took: began.duration(to: session.clock.now))
-                    // A node of 0.3.0 sends no position, and all values.
-                    if page.position.isNone { break }
                     if page.isGap {
                         if since == Self.beginning { return (page.position, true) }
                         gap = gap ?? page.position
@@ -96,7 +94,7 @@ package struct ShardReader: Sendable {
             }
         }
         if let gap { return (gap, true) }
-        var last = failure ?? CommandFailure("no node can report the changes to shard \(shard): upgrade all nodes")
+        var last = failure ?? CommandFailure("UNAVAILABLE: shard \(shard) has no node")
         last.isTransient = true
         throw last
     }

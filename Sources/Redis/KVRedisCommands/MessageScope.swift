@@ -39,7 +39,7 @@ package struct MessageScope: Equatable, Sendable {
 package struct Listener: Hashable, Sendable {
     /// What it may read, as prefixes of an ACL. The channel `news` of database 1 is `{db1}:news` there.
     package let readPrefixes: [[UInt8]]
-    /// The database that it had selected when it subscribed. A node of 0.3.0 does not report that.
+    /// The database that it had selected when it subscribed.
     package let database: Int?
 
     package init(readPrefixes: [[UInt8]], database: Int? = nil) {

@@ -48,7 +48,7 @@ extension Membership {
         if running.isEmpty { return }
         throw StartFailure(
             "\(node) cannot start while release 0.3.0 or older is running on \(running.sorted().listed): "
-                + "first upgrade all nodes to 0.4.0, and then to this release (docs/guides/upgrade.md)"
+                + "upgrade all nodes one release at a time (docs/guides/upgrade.md)"
         )
     }
 

@@ -241,7 +241,6 @@ package final class NodeServer: Sendable {
     private func take(_ snapshot: RegistrySnapshot) {
         node.registryChanged(snapshot.entries)
         settings.follow(node.settings)
-        node.setProblems(settings.problems(under: node.settings.value), from: "settings")
         data?.log.raiseFormat(to: node.settings.value.format)
         environment.update(node.addresses)
         if node.isReplaced || settings.objection(to: node.settings) != nil { dismissals.continuation.yield() }

@@ -34,8 +34,7 @@ package struct RPCError: Error, Sendable, Hashable, CustomStringConvertible {
         self.callCutoffMilliseconds = callCutoffMilliseconds
     }
 
-    /// The result of a transaction that a step has stopped. The message names the step too, because clients and
-    /// forwarding nodes of 0.2.0 keep nothing else.
+    /// The result of a transaction that a step has stopped. The message names the step too.
     package init(_ step: RefusedStep) {
         let name = "\(step.isInOtherwise ? "otherwise" : "then")[\(step.index)]"
         let cause = step.counter.map { "would take its counter from \($0) past its limit" } ?? "failed its condition"

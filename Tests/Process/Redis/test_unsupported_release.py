@@ -1,18 +1,16 @@
-"""How a node treats peers of release 0.3.0. Most tests imitate such a peer by editing its registration in etcd."""
+"""How a node treats peers of release 0.3.0. The tests imitate such a peer by editing its registration in etcd."""
 
 from __future__ import annotations
 
 import json
-import os
 import signal
 from base64 import b64decode, b64encode
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 import redis
-from harness import Cluster, HarnessError, eventually, fetch, server_program
+from harness import Cluster, eventually, fetch
 from servers import connect
 
 
@@ -77,7 +75,7 @@ def test_a_node_refuses_to_start_until_the_old_node_is_dead(pair: Cluster) -> No
     before = registry_keys(), read_entry(pair, "settings")
     pair.start("n2")
     pair.wait_for_exit("n2", codes=(2,))
-    assert "0.3.0 or older is running on n1: first upgrade all nodes to 0.4.0" in pair.nodes["n2"].process.errors
+    assert "0.3.0 or older is running on n1: upgrade all nodes" in pair.nodes["n2"].process.errors
     assert (registry_keys(), read_entry(pair, "settings")) == before
     assert not pair.nodes["n2"].data.exists()
 
@@ -101,53 +99,8 @@ def test_a_removed_node_does_not_prevent_a_start(pair: Cluster) -> None:
     start(pair, "n1")
 
 
-def test_redis_commands_are_not_forwarded_to_an_old_primary(pair: Cluster) -> None:
+def test_a_node_that_does_not_answer_does_not_prevent_a_start(pair: Cluster) -> None:
     mark_as_old(pair, "n1")
-    # A node that does not answer does not prevent a start.
     pair.send(signal.SIGSTOP, "n1")
     start(pair, "n2")
     pair.send(signal.SIGCONT, "n1")
-    refusal = "the primary, n1, runs release 0.3.0"
-    eventually("n2 refuses to forward", lambda: refusal in write_error(pair, "n2"))
-    with pytest.raises(redis.ResponseError, match=refusal):
-        connect(pair, "n2").pipeline().incr("work").execute_command("DELIFEQ", "lock", "ann").execute()
-
-    # The restart replaces n1's old registration, as an upgrade does.
-    pair.kill("n1")
-    start(pair, "n1")
-    eventually("n2 forwards", lambda: accepts_writes(pair, "n2"))
-    assert connect(pair, "n2").get("work") is None
-
-
-@pytest.mark.upgrade
-@pytest.mark.skipif("SHARDKV_UNSUPPORTED_BINARY" not in os.environ, reason="SHARDKV_UNSUPPORTED_BINARY must name 0.3.0")
-def test_unsafe_operations_are_refused_next_to_a_real_old_node() -> None:
-    old = Path(os.environ["SHARDKV_UNSUPPORTED_BINARY"])
-    with Cluster(2, shard_map=[["n1"]], redis=True, etcd_members=1, program=old) as mixed:
-        mixed.kill("n2")
-        mixed.nodes["n1"].program = [old]
-        mixed.nodes["n2"].program = [server_program()]
-        mixed.program = server_program()
-        files = {path: path.stat().st_mtime_ns for path in mixed.nodes["n2"].data.rglob("*")}
-        mixed.start("n2")
-        mixed.wait_for_exit("n2", codes=(2,))
-        assert "0.3.0 or older is running on n1" in mixed.nodes["n2"].process.errors
-        assert files == {path: path.stat().st_mtime_ns for path in mixed.nodes["n2"].data.rglob("*")}
-
-        # Nothing prevents the old node from starting second.
-        mixed.kill("n1")
-        start(mixed, "n2")
-        start(mixed, "n1")
-        mixed.wait_ready()
-        eventually("n2 refuses to forward", lambda: "n1, runs release 0.3.0" in write_error(mixed, "n2"))
-        eventually("n1 accepts writes", lambda: accepts_writes(mixed, "n1"))
-        for words in (["protect", "0"], ["shard", "0", "--yes"]):
-            with pytest.raises(HarnessError, match=r"nothing was changed.*n1"):
-                mixed.run("redis", *words)
-
-        mixed.program = old
-        mixed.run("settings", "--durability", "logged", "--node", "n1")
-        mixed.program = server_program()
-        eventually("status reports the lower durability", lambda: mixed.problems("level_lowered"), pause=0.5)
-        mixed.run("settings", "--durability", "durable", "--node", "n2")
-        eventually("the durability is restored", lambda: not mixed.problems("level_lowered"), pause=0.5)

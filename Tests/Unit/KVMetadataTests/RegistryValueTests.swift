@@ -31,8 +31,13 @@ import Testing
         let expected =
             #"{"copies":1,"durable":true,"format":1,"hints":{"x":[18446744073709551615,null]},"lastWritable":7,"#
             + #""members":[{"incarnation":12,"joined":2,"node":"n1","process":4711,"rack":"a"}],"#
-            + #""membersWait":true,"minMembers":1,"streamStart":2,"view":8}"#
+            + #""minMembers":1,"streamStart":2,"view":8}"#
         #expect(String(decoding: view.json, as: UTF8.self) == expected)
+    }
+
+    @Test func membersWaitIsReadAndDropped() throws {
+        let text = Self.view.replacing(#""streamStart": 2"#, with: #""streamStart": 2, "membersWait": true"#)
+        #expect(try ShardView(json: Array(text.utf8)).json == ShardView(json: Array(Self.view.utf8)).json)
     }
 
     /// Release 0.2.0 wrote its values with `JSONEncoder`.

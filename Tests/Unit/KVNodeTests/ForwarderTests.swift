@@ -72,14 +72,6 @@ import Testing
         #expect(n2.answer(to: id)?.payload == unknownField)
     }
 
-    @Test func aRunIsNotForwardedToAPrimaryOfAnUnsupportedRelease() throws {
-        var state = try #require(n2.node.directory.replicaState(of: 1))
-        state.hasUnsupportedPrimary = true
-        n2.node.replicas.publish(1, state)
-        #expect(n2.submit(RunRequest([["SET", "k", "v"]])).error?.code == .failedPrecondition)
-        #expect(n2.submit(SetRequest(key: [1], value: [1])).isWaiting)
-    }
-
     @Test func aRefusedStepEndsTheDoubt() throws {
         let write = n2.submit(SetRequest(key: [1], value: [1]))
         try nextAttempt().sent.complete(.failure(.connectionLost))

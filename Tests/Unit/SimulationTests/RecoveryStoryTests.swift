@@ -146,15 +146,6 @@ import Testing
         return story
     }
 
-    @Test func noWriteIsAcknowledgedWhileTheDisksCannotRecordTheLevel() throws {
-        let story = try mixedStory()
-        let cluster = story.cluster
-        for name in ["n1", "n3"] { cluster.setDiskFaults(name, failures: 1, isFull: true) }
-        set("first", story)
-        cluster.run(milliseconds: 4000)
-        #expect(cluster.set("second", "value", on: "n1") != "done", story.log)
-    }
-
     /// The disks have not flushed a write when n2 becomes the primary, and makes the view durable.
     @Test(arguments: [nil, Ablation.raisedLevel]) func aRaisedLevelCountsWhenAllHaveFlushed(without rule: Ablation?)
         throws

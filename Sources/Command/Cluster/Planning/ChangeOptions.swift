@@ -64,7 +64,7 @@ struct ChangeOptions: ParsableArguments {
         } catch { throw CommandFailure((["\(error)"] + advice).joined(separator: "; ")) }
     }
 
-    /// Refuses to erase protected keys before the user is asked. Nodes check this too, except those of release 0.4.0.
+    /// Refuses to erase protected keys before the user is asked. Nodes check this too.
     private func requireUnprotected(_ change: MapChange, _ admin: Admin) async throws {
         let erased = change.next.erasedShards(after: change.current)
         if erased.isEmpty { return }

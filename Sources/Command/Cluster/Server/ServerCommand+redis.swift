@@ -21,8 +21,7 @@ extension ServerCommand {
         )
     }
 
-    /// Release 0.3.0 refuses to start with an unknown `SHARDKV_SERVER_` variable. It ignores this one, so a host can be
-    /// rolled back with its settings.
+    /// Reads the variable that `shardkv setup` and the Helm chart set. `--redis-cluster-listen` overrides it.
     private static func defaultRedisClusterListen() throws -> NodeAddress? {
         let name = "SHARDKV_REDIS_CLUSTER_LISTEN"
         guard let text = getenv(name).map({ String(cString: $0) }), !text.isEmpty else { return nil }

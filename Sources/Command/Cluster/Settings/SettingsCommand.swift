@@ -73,12 +73,6 @@ struct SettingsCommand: AsyncParsableCommand {
             return try await admin.change(change)
         }
         try StandardStream.output.write(json ? settings.document.jsonText : settings.table)
-        guard settings.format < DataFormat.newest else { return }
-        // A server that predates the setting ignores it.
-        if upgradeFormat { throw CommandFailure("the format is unchanged: upgrade all nodes first") }
-        StandardStream.note(
-            "note: this program needs format \(DataFormat.newest); with 0.3.0, run: shardkv settings --upgrade-format"
-        )
     }
 }
 

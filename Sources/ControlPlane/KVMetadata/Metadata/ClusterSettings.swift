@@ -9,7 +9,7 @@ package struct ClusterSettings: Sendable, Hashable {
     /// Where a write is when it is acknowledged. A cluster is durable if its nodes have disks.
     package enum Durability: String, Sendable, CaseIterable, RegistryField {
         case memory
-        /// Only release 0.3.0 runs at this level, at which writes do not wait for the disks.
+        /// Writes do not wait for the disks. Only settings stored by release 0.3.0 have it, and no node starts with it.
         case logged
         case durable
     }

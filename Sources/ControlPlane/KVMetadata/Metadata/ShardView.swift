@@ -127,7 +127,7 @@ package struct ShardView: Sendable, Hashable {
     package var minMembers = 1
     /// The number of the last view that had its minimum of members. No later view has acknowledged a write.
     package var lastWritable: UInt64 = 0
-    /// Whether a commit in this view needs flushes. A shard's first view sets it, and only release 0.3.0 clears it.
+    /// Whether a commit in this view needs flushes. With disks, only views stored by release 0.3.0 can lack it.
     package var isDurable = false
     /// Every committed entry is on the disks of this many `holders`. With 0 the view promises nothing (R18).
     package var durableCopies = 0
@@ -289,6 +289,7 @@ extension ShardView: RegistryValue {
         durableCopies = try fields.take("copies")
         lastCommitted = try fields.takeIfPresent("lastCommitted") ?? 0
         needsPause = try fields.takeIfPresent("needsPause") ?? false
+        // Releases up to 0.5.0 write this field. Taking it keeps it out of `unknownFields`.
         let _: Bool? = try fields.takeIfPresent("membersWait")
         resigned = try fields.takeIfPresent("resigned")
         dropped = try fields.takeIfPresent("dropped") ?? []
@@ -316,8 +317,6 @@ extension ShardView: RegistryValue {
         fields.put("copies", durableCopies)
         fields.put("lastCommitted", lastCommitted > 0 ? lastCommitted : nil)
         fields.put("needsPause", needsPause ? true : nil)
-        // Release 0.3.0 waits for the leases of dropped replicas only in a view with this mark (P3).
-        fields.put("membersWait", true)
         fields.put("resigned", resigned)
         fields.put("dropped", dropped.isEmpty ? nil : dropped)
         fields.put("streamStart", logStart)

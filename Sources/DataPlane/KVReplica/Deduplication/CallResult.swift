@@ -11,8 +11,7 @@ struct CallResult {
     var references = UnsafeRawBufferPointer(start: nil, count: 0)
 
     /// The `references` of a transaction that a step has stopped: one reference without a version, which no stored
-    /// value matches. A replica of 0.2.0 therefore forgets this result at once, as it forgets any whose value it lacks.
-    /// So it can never send the step as if it were a response, and the mark needs no new format.
+    /// value matches. The mark is part of the format of the log and of replication.
     static let refusalMark: [UInt8] = [UInt8(0)].withUnsafeBytes {
         ReplicationEntry.Reference(key: $0, version: .none, place: 0).encoded
     }

@@ -443,7 +443,7 @@ package struct ShardReplica: ~Copyable {
         shift: DeadlineConverter,
         now: MonotonicTime
     ) -> Bool {
-        if now < leaseWaitEnd || role.refusesEntries { return false }
+        if now < leaseWaitEnd { return false }
         guard store != nil, view > 0, !role.isPrimary, batch.view == view || !keeps(.oneView),
             batch.watermarks.replicated.view <= view
         else {

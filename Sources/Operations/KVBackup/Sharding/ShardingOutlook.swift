@@ -19,13 +19,8 @@ package struct ShardingOutlook: Sendable {
     /// Why a second copy does not fit, if it does not.
     let shortage: String?
 
-    /// - Throws: if a node runs release 0.3.0, which would count and restore the keys of both layouts.
     init(of database: Int, in shard: Int, _ map: ShardMap, _ session: any TransferSession) async throws {
         let status = await session.status(of: map)
-        let oldNodes = status.statuses.filter { !$0.servesChanges }.map(\.node)
-        guard oldNodes.isEmpty else {
-            throw CommandFailure("nothing was changed: sharding a database needs a newer release at \(oldNodes.listed)")
-        }
         let request = RunRequest(database: database, commands: [], readOnly: true)
         keyCount = try await session.write(request, timeout: session.timeouts.read).value.withUnsafeBytes { replies in
             var reader = ReplyReader(replies)

@@ -105,15 +105,8 @@ final class SettingsReloader: Sendable {
     /// nodes in use, so this happens only to a node that was not in the shard map at the time.
     func objection(to settings: NodeSettings) -> String? { settings.value.objection(to: capacity) }
 
-    /// The problem of a running node if a node of release 0.3.0 has lowered the level.
-    func problems(under settings: ClusterSettings) -> [Problem] {
-        isLowered(settings) ? [.levelLowered(to: settings.durability.rawValue)] : []
-    }
-
-    private func isLowered(_ settings: ClusterSettings) -> Bool { capacity.hasDisk && settings.durability != .durable }
-
     private func requireMet(_ settings: ClusterSettings, exist: Bool) throws(StartFailure) {
-        if isLowered(settings) {
+        if capacity.hasDisk, settings.durability != .durable {
             throw StartFailure(
                 """
                 \(capacity.node) has a disk, but the cluster's durability level is \(settings.durability). If the \

@@ -69,7 +69,6 @@ spec:
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: SHARDKV_SERVER_ZONE, valueFrom: {fieldRef: {fieldPath: {{ .Values.zoneField | quote }}}}}
-            # Unlike the option, this variable does not stop an image of 0.3.0.
             - {name: SHARDKV_REDIS_CLUSTER_LISTEN, value: "0.0.0.0:6380"}
             {{- if $isSecure }}
             # Commands in this container present the node's certificate, which allows everything.

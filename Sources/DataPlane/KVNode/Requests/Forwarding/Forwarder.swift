@@ -161,12 +161,6 @@ final class Forwarder: Sendable {
         guard route.view != View.Number.none, let primary = route.primary else {
             return handle(directory.notReady(shard), of: call)
         }
-        // A node of release 0.3.0 may have started after this one. It would fail the Redis commands that it lacks, but
-        // execute the rest of their transaction.
-        if call.method == .run, route.hasUnsupportedPrimary {
-            let message = "the primary, \(primary), runs release 0.3.0: upgrade it to use Redis commands"
-            return fail(call, RPCError(.failedPrecondition, message))
-        }
         let request = call.request(now: now)
         let transfer = UInt64(call.origin.bytes / Self.bytesPerMillisecond)
         // A former primary gets the time to finish a bulk request.

@@ -12,7 +12,6 @@ final class ShardDirectory: Sendable {
         var primary: String?
         /// Whether the shard is known to have no replica at all.
         var hasNoNode = false
-        var hasUnsupportedPrimary = false
     }
 
     private struct Observer {
@@ -38,12 +37,7 @@ final class ShardDirectory: Sendable {
 
     func set(_ replicaState: ReplicaState, of shard: Int, now: StopwatchTime) {
         let view = replicaState.redirect
-        let route = Route(
-            view: view.number,
-            primary: view.members.first?.node,
-            hasNoNode: view.members.isEmpty,
-            hasUnsupportedPrimary: replicaState.hasUnsupportedPrimary
-        )
+        let route = Route(view: view.number, primary: view.members.first?.node, hasNoNode: view.members.isEmpty)
         routes.withLock { $0[shard - 1] = route }
         let old = replicaStates.withLock { exchange(&$0[shard - 1], with: replicaState) }
         if old?.redirect.number == view.number, old?.role.isPrimary == replicaState.role.isPrimary { return }

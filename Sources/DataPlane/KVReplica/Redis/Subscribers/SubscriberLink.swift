@@ -108,8 +108,7 @@ extension ReportSubscribersRequest.Count {
     }
 }
 
-/// A report has the selected database as a last prefix that matches no channel. With a field of its own, a node of
-/// 0.3.0 would let the counts of two databases replace each other.
+/// A report has the selected database as a last prefix that matches no channel. Release 0.5.0 expects it there.
 extension Listener {
     private static let databaseMarks = (0..<RedisPartition.databaseCount).map { Array("selected \($0)".utf8) }
 
