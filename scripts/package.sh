@@ -90,7 +90,7 @@ install -D -m 644 LICENSE "$root/usr/share/doc/shardkv/copyright"
 install -d -m 755 "$root/etc/shardkv"
 
 step "Debian package"
-install -D -m 755 -t "$root/DEBIAN" packaging/{pre,post}{inst,rm}
+install -D -m 755 -t "$root/DEBIAN" packaging/{postinst,prerm}
 cat >"$root/DEBIAN/control" <<END
 Package: shardkv
 Version: $version

@@ -5,15 +5,15 @@ import KVWire
 
 /// The backups that one host of an installed cluster takes, by the unit `shardkv-backup.service`.
 package struct BackupSchedule: Codable, Equatable {
+    private enum CodingKeys: String, CodingKey {
+        case everyMinutes, keep, copy, node, isContinuous
+    }
+
     /// The `StateDirectory` of packaging/shardkv-backup.service.
     package static let directory = "/var/lib/shardkv-backups"
 
-    /// What the token may still have in a folder that release 0.2.0 has made.
-    private static let olderPermissions: Permissions = [.read, .administer]
     private static let tokenName = "scheduled-backups"
     private static let script = "backup.sh"
-    /// Release 0.3.0 has started each backup by this timer.
-    private static let timer = "backup.timer"
     private static let token = "backup.token"
 
     /// The interval of the full backups.
@@ -23,8 +23,8 @@ package struct BackupSchedule: Codable, Equatable {
     package var copy: String?
     /// The node whose host takes the backups. If it is nil or has left the cluster, the first host does.
     package var node: String?
-    /// It is nil if release 0.3.0 has made the schedule. Its volume and its copy command may not suit rounds.
-    package var isContinuous: Bool?
+    /// Release 0.5.0 reads this marker. Without it, that release refuses `setup install`, and so the rollback.
+    private let isContinuous = true
 
     package init() {}
 
@@ -48,7 +48,6 @@ package struct BackupSchedule: Codable, Equatable {
     static func writeFiles(of cluster: ClusterFolder, before: [Inventory.Host]) throws {
         let inventory = cluster.inventory
         let chosen = inventory.backups?.host(in: inventory)
-        for host in inventory.hosts { unlink("\(cluster.path(of: host))/\(timer)") }
         for host in inventory.hosts where host != chosen {
             for name in [script, token] { unlink("\(cluster.path(of: host))/\(name)") }
         }
@@ -74,7 +73,6 @@ package struct BackupSchedule: Codable, Equatable {
         renews: Bool
     ) throws {
         var tokens = try TokenFile(path: path)
-        if tokens.replace(olderPermissions, with: .backup, for: tokenName) { try tokens.write() }
         let listed = tokens.credentials.filter { $0.name == tokenName }.map(\.proof)
         let wasListed = tokens.revokeAll(of: tokenName)
         guard let folder else {

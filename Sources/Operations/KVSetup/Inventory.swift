@@ -63,8 +63,6 @@ package struct Inventory: Codable, Equatable {
     private(set) var lastFounder: Int?
     /// Set while a new etcd has yet to be installed.
     var hasNewEtcd: Bool?
-    /// Without it, release 0.3.0 would give the token of the backups more permissions after a rollback.
-    private var hasBackupPermission: Bool? = true
 
     /// Creates the inventory of a new cluster, and spreads etcd's members over the zones.
     package init(_ places: [Place], memberCount: Int, shards: Int, sharedNames: [HostName]) throws(CommandFailure) {

@@ -55,14 +55,6 @@ package struct Rollout {
 
     /// - Parameter onVerdict: is told before each restart whether the node may stop.
     package func run(onVerdict: (StopVerdict) throws -> Void) async throws -> Ending {
-        if let schedule = inventory.backups, schedule.isContinuous == nil {
-            throw CommandFailure(
-                "nothing was changed: this installation would make the scheduled backups continuous. Continuous "
-                    + "backups need more disk space, and run the copy command with a single file every 10 seconds. "
-                    + "Check the disk and the command as described in docs/guides/backup-and-restore.md, and confirm "
-                    + "with: shardkv setup backups FOLDER"
-            )
-        }
         try folder.update()
         let hosts = inventory.hosts.filter { !inventory.joiners.contains($0) }
         // Ask all hosts before any is changed, because one that was down may not know of the newest folder.

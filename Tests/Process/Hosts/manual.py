@@ -156,16 +156,6 @@ def scheduled_backups(site):
     site.hosts[3].run("systemctl is-active shardkv-backup")
 
 
-def backups_end_with_a_downgrade(site, host):
-    """dpkg calls the installed package's script with the version that replaces it."""
-    host.run("/var/lib/dpkg/info/shardkv.prerm upgrade 99.0.0; systemctl is-active shardkv-backup")
-    assert "setup install" in host.run("/var/lib/dpkg/info/shardkv.prerm upgrade 0.3.0")
-    failure(host.run, "systemctl is-active shardkv-backup")
-    failure(host.run, "systemctl is-enabled shardkv-backup")
-    site.run(INSTALL)
-    host.run("systemctl is-active shardkv-backup; systemctl is-enabled shardkv-backup")
-
-
 def changes_with_restarts(site):
     before = site.processes()
     for host in site.hosts.values():
@@ -230,7 +220,6 @@ def main():
             first_write(site)
             changes_without_restarts(site)
             scheduled_backups(site)
-            backups_end_with_a_downgrade(site, site.hosts[3])
             changes_with_restarts(site)
             changes_of_hosts(site)
         except (AssertionError, HarnessError):

@@ -131,12 +131,9 @@ def test_a_new_program_is_started_in_turn() -> None:
 
 
 @pytest.mark.long
-def test_an_install_narrows_the_backup_token_of_an_older_folder() -> None:
+def test_the_token_of_the_backups_may_take_one() -> None:
     with Site() as site:
         site.setup("backups")
-        tokens = site.cluster / "operator/tokens"
-        tokens.write_text(tokens.read_text().replace("scheduled-backups backup ", "scheduled-backups read,administer "))
-        assert "scheduled-backups read,administer " in tokens.read_text()
         shutil.copy(site.cluster / "hosts/n1/backup.token", site.cluster / "operator")
 
         site.install()

@@ -18,7 +18,6 @@ from pathlib import Path
 
 import pytest
 from harness import Cluster, HarnessError, Process, call, eventually
-from package_host import PackageHost
 from servers import connect
 
 MIB = 1 << 20
@@ -280,60 +279,6 @@ def test_backups_leave_the_space_that_a_node_needs() -> None:
         assert "reserved for the node" in back_up(site, volume, code=2)
         with pytest.raises(HarnessError, match="reserved for the node"):
             site.run("backup", volume / "single")
-
-
-@pytest.mark.upgrade
-def test_package_refuses_an_upgrade_that_would_stop_the_backups() -> None:
-    with one_node(start=False) as site:
-        volume = small_volume(site, 800)
-        host = PackageHost(site, volume)
-        site.nodes["n1"].data.symlink_to(host.data)
-        site.start()
-        site.wait_ready()
-        back_up(site, host.backups)
-        for number in range(400):
-            connect(site).set(f"newer than the backup:{number}", bytes(SESSION_BYTES))
-        filled = shutil.disk_usage(volume).free - 300 * MIB
-        with (volume / "other").open("wb") as file:
-            os.posix_fallocate(file.fileno(), 0, filled)
-        host.install("0.4.0")
-        with pytest.raises(HarnessError, match="was not upgraded") as refusal:
-            host.install("0.5.0")
-        assert host.version == "0.4.0"
-        assert "reserved for the node" in back_up(site, host.backups, code=2)
-
-        (missing,) = re.findall(r"Add (\d+) MiB", str(refusal.value))
-        os.truncate(volume / "other", filled - int(missing) * MIB)
-        host.install("0.5.0")
-        assert host.version == "0.5.0"
-        for _ in range(3):
-            assert "no room" not in back_up(site, host.backups)
-
-
-def test_package_refuses_a_rollback_that_would_stop_the_backups(site: Cluster) -> None:
-    host = PackageHost(site, small_volume(site, 12))
-    host.data.rmdir()
-    host.data.symlink_to(site.nodes["n1"].data)
-    host.install("0.5.0")
-    renew_sessions(site, 0)
-    for _ in range(5):
-        back_up(site, host.backups)
-    eventually("the status warns", lambda: site.problems("recovery_window_short"), pause=0.2)
-    with pytest.raises(HarnessError, match="was not rolled back"):
-        host.install("0.4.0")
-    assert host.version == "0.5.0"
-
-    host.schedule(keep=2)
-    site.run("backup", host.backups, "--keep", 2)
-    host.install("0.4.0")
-    host.install("0.5.0")
-
-    host.schedule(keep=7)
-    with pytest.raises(HarnessError, match="was not rolled back"):
-        host.install("0.4.0")
-    host.stop_backup_service()
-    host.install("0.4.0")
-    assert host.version == "0.4.0"
 
 
 def test_service_waits_for_its_cluster_and_exits_if_it_is_replaced(site: Cluster, tmp_path: Path) -> None:

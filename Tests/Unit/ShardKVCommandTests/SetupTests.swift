@@ -96,15 +96,6 @@ final class SetupTests: Sendable {
         #expect(try await shell("grep scheduled-backups operator/tokens | grep -c \(digest)").text == "1\n")
     }
 
-    @Test func anOlderScheduleBecomesContinuousOnlyWithConsent() async throws {
-        try await setup("create", hosts)
-        try await setup("backups", "--keep 3")
-        _ = try await shell("sed -i s/isContinuous/unknown/ $(find . -name inventory.json)")
-        #expect(try await setup("install", "--ssh false").errors.contains("confirm with: shardkv setup backups"))
-        #expect(try await setup("backups").text.contains("keeps 3"))
-        #expect(try await setup("install", "--ssh false").errors.contains("n1 (10.0.0.1)"))
-    }
-
     @Test(arguments: ["REDIS_LISTEN=127.0.0.1:9102", "ADMIN_LISTEN=127.0.0.1:9103"])
     func theClusterPortYieldsToTheOperatorsOwnListeners(line: String) async throws {
         let listener = "sed -n s/^SHARDKV_REDIS_CLUSTER_LISTEN=//p hosts/n1/n1.env"

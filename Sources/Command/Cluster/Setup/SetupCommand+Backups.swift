@@ -80,7 +80,6 @@ extension SetupCommand {
 
         private func changedSchedule(of inventory: Inventory) throws(CommandFailure) -> BackupSchedule {
             var schedule = inventory.backups ?? BackupSchedule()
-            schedule.isContinuous = true
             schedule.everyMinutes = everyMinutes ?? schedule.everyMinutes
             schedule.keep = keep ?? schedule.keep
             if let copy { schedule.copy = copy.isEmpty ? nil : copy }

@@ -111,18 +111,6 @@ package struct TokenFile {
         return lines.count < count
     }
 
-    /// Gives new permissions to those entries of a name that have exactly the old ones. Returns whether there were any.
-    package mutating func replace(_ old: Permissions, with new: Permissions, for name: String) -> Bool {
-        let before = lines
-        lines = lines.map { line in
-            guard var entry = try? AccessList.entry(line, number: 0), entry.name == name, entry.permissions == old
-            else { return line }
-            entry.permissions = new
-            return Substring(entry.line)
-        }
-        return lines != before
-    }
-
     /// The names of the client certificates that the file admits.
     package var certificateNames: Set<String> {
         Set(credentials.filter { $0.proof == .certificate }.map(\.name))
