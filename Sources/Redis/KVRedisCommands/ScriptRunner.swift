@@ -49,8 +49,8 @@ package protocol ScriptRunner: AnyObject {
 /// How long the record of a script lives.
 ///
 /// SCRIPT LOAD stores a script without a deadline, and it stays until SCRIPT FLUSH. EVAL gives it a deadline that never
-/// comes, which only marks it as one that may be forgotten. Release 0.2.0 understands that mark: its SCRIPT LOAD
-/// removes the deadline, and its EVAL leaves it alone. Its own scripts have a deadline within a day.
+/// comes, which only marks it as one that may be forgotten. A script that release 0.2.0 has stored has a deadline
+/// within a day, and gets the mark when it is used.
 package enum ScriptRetention {
     /// How many scripts of EVAL a database keeps, as in Valkey.
     package static var maxCount: Int { 500 }

@@ -78,17 +78,11 @@ struct ScriptRetentionTests {
         #expect(isStored("s0") && !isStored("s499"))
     }
 
-    @Test func aScriptOfTheLastReleaseLosesItsDeadline() {
+    @Test func aScriptWithARealDeadlineLosesItWhenItIsUsed() {
         storeForADay("used")
         run([["EVALSHA", sha("used"), "0"]])
         #expect(ScriptRetention.isMark(deadline: replicas.n3.record(key("used"))?.deadline ?? 0))
-        storeForADay("resting")
-        replicas.pass(milliseconds: 10_000)
-        replicas.n1.node.runHousekeeping()
-        replicas.settle()
         replicas.pass(milliseconds: 2 * Self.day)
-        #expect(run([["SCRIPT", "EXISTS", sha("used"), sha("resting")]]) == "*2\r\n:1\r\n:1\r\n")
-        evaluate(0..<499)
-        #expect(isStored("used") && !isStored("resting"))
+        #expect(run([["SCRIPT", "EXISTS", sha("used")]]) == "*1\r\n:1\r\n")
     }
 }

@@ -10,11 +10,6 @@ import KVWire
 final class DatabaseRetention {
     let published = PublishedMessages()
 
-    func runHousekeeping(in replica: inout ShardReplica, now: MonotonicTime) {
-        published.forgetExpired(now: now)
-        adoptExpiringScripts(in: &replica, now: now)
-    }
-
     /// Drops the messages and scripts that those of an applied draft have pushed out.
     @inline(never)
     func trim(_ database: Int, after draft: borrowing Draft, in replica: inout ShardReplica) {
@@ -56,15 +51,14 @@ final class DatabaseRetention {
     /// Deletes the least recently used scripts of EVAL, until the database has no more than it may keep.
     private func forgetScripts(of database: Int, in replica: inout ShardReplica, now: MonotonicTime) {
         guard let store = replica.store else { return }
-        let list = ScriptList.kept(database: database)
-        let surplus = store.withScripts(list) { scripts -> [[UInt8]] in
+        let surplus = store.withScripts(of: database) { scripts -> [[UInt8]] in
             let count = scripts.count - ScriptRetention.maxCount
             if count <= 0 { return [] }
             return count == 1 ? [scripts.leastRecent!] : Array(scripts.ordered.prefix(count))
         }
         // A catch-up may have removed a script without an entry.
         for key in surplus where store.withRecord(key, \.expiresAt) ?? 0 == 0 {
-            store.withScripts(list) { $0.remove(key) }
+            store.withScripts(of: database) { $0.remove(key) }
         }
         replica.rewrite(surplus, now: now) { $0.expiresAt == 0 ? nil : ReplicationEntry.Record(key: $0.key) }
     }
@@ -80,24 +74,6 @@ final class DatabaseRetention {
             var record = ReplicationEntry.Record(key: script.key, deadline: mark, kind: .live)
             if sendsValues { record.value = script.value } else { record.renewed = script.version }
             return record
-        }
-    }
-
-    /// Keeps the scripts that release 0.2.0 has stored for a day, as far as there is room. Otherwise one that is used
-    /// every few hours could expire before its next use.
-    private func adoptExpiringScripts(in replica: inout ShardReplica, now: MonotonicTime) {
-        guard let store = replica.store, store.hasListedScripts, !replica.hasJoiningReplica, replica.mayAppend else {
-            return
-        }
-        for database in 0..<RedisPartition.databaseCount {
-            let expiring = store.withScripts(.expiring(database: database)) {
-                exchange(&$0, with: RecentKeys()).ordered
-            }
-            if expiring.isEmpty { continue }
-            let kept = store.withScripts(.kept(database: database)) { $0.ordered }
-            let adopted = expiring.suffix(max(0, ScriptRetention.maxCount - kept.count))
-            // The scripts that have been used since must stay the more recent ones.
-            if !adopted.isEmpty { renewScripts(adopted + kept, in: &replica, now: now) }
         }
     }
 }

@@ -241,7 +241,7 @@ final class DraftKeyspace: Keyspace {
         guard let item = item(sha, in: .script), item.hasValue, item.deadline != 0, !item.isWritten else { return }
         let key = Array(item.key)
         if ScriptRetention.isMark(deadline: item.deadline) {
-            let newestInsertion = state.pointee.draft.store.withScripts(.kept(database: database)) { scripts in
+            let newestInsertion = state.pointee.draft.store.withScripts(of: database) { scripts in
                 scripts.noteRead(of: key)
                 return scripts.newestInsertion
             }

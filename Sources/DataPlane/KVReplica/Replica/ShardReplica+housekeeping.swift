@@ -174,7 +174,7 @@ extension ShardReplica {
         housekeeping.forgetPasses(idleFor: settings.slices.tombstoneMilliseconds, now: now)
         if settings.clock.vote.hasMajority { calls.correctCutoff(at: settings.clock.latest(at: now)) }
         let earlier = exchange(&housekeeping.last, with: last)
-        retention.runHousekeeping(in: &self, now: now)
+        retention.published.forgetExpired(now: now)
         guard role.isPrimary else { return }
         // Raise the cutoff, the start time up to which calls are forgotten. That is always safe: a late retry then gets
         // an unknown outcome, but never runs twice.
