@@ -112,7 +112,7 @@ func isOutage(err error) bool {
 }
 
 // isTooOld reports whether a shard has refused the call id, and the attempt has written nothing. The code matters: a
-// forwarding node that is in doubt answers UNKNOWN, and in release 0.4.0 may keep the reason TOO_OLD.
+// forwarding node that is in doubt answers UNKNOWN.
 func (e *Error) isTooOld() bool { return e.Code == codes.FailedPrecondition && e.Reason == "TOO_OLD" }
 
 // isNotServing reports whether a node has refused the attempt because it cannot serve the shard at the moment.

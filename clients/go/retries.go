@@ -154,9 +154,6 @@ func (c *call) run(ctx context.Context) *Error {
 			if c.write == nil {
 				return failure
 			}
-			if failure.times == nil {
-				connection.suspect() // A node of release 0.4.0 does not report the times, but another node may.
-			}
 			if c.hasRenewedID {
 				c.backOff(ctx, 0)
 			}
@@ -212,8 +209,7 @@ func (c *call) attempt(ctx context.Context) (used *connection, wasSent bool, fai
 
 // assignID gives the write a new call id. If times is not nil, the shard that has reported them accepts the id.
 //
-// The client does not know the shards, so each write counts as a separate client with a single call. A request id would
-// not do, because its refusal does not prove that a forwarding node of release 0.4.0 has written nothing.
+// The client does not know the shards, so each write counts as a separate client with a single call.
 func (c *call) assignID(times *kvpb.Error) {
 	id := &kvpb.CallId{
 		Client:  1 + randomBelow(math.MaxUint64),

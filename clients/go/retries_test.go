@@ -229,18 +229,6 @@ func TestARenewalTakesANewIDThroughAProxy(t *testing.T) {
 	expect(t, strings.Contains(<-ids, "7777777777777"), true)
 }
 
-func TestAWriteLeavesANodeThatReportsNoCutoff(t *testing.T) {
-	var first atomic.Value
-	client := fakeClient(t, func(ctx context.Context, _ string) error {
-		caller, _ := peer.FromContext(ctx)
-		if first.CompareAndSwap(nil, caller.Addr.String()); first.Load() == caller.Addr.String() {
-			return refusal(codes.FailedPrecondition, "TOO_OLD")
-		}
-		return nil
-	})
-	expectError(t, failure(client.Increment(background, "k", 1)), nil)
-}
-
 func TestRefusalsAreRetriedWithoutBudget(t *testing.T) {
 	notReady, tooOld := refusal(codes.Unavailable, "NOT_READY"), refusal(codes.FailedPrecondition, "TOO_OLD")
 	answers := []error{notReady, notReady, tooOld, tooOld, nil}

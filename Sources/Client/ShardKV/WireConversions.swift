@@ -113,13 +113,6 @@ extension Transaction.Outcome {
             let message = "the server returned \(response.results.count) results for \(operations.count) operations"
             throw ShardKVError(.internal, message, isIndeterminate: true)
         }
-        if let index = response.results.firstIndex(where: \.isConditionFailed) {
-            let list = response.isConditionFailed ? "otherwise" : "then"
-            let message =
-                "step \(list)[\(index)] was refused, but the shard's primary runs release 0.2.0, and has run the "
-                + "other steps: check their keys, and upgrade all servers"
-            throw ShardKVError(.unknown, message, isIndeterminate: true)
-        }
         let results = zip(response.results, operations).map { KeyOperation.Outcome($0, of: $1) }
         self.init(succeeded: !response.isConditionFailed, results: results)
     }

@@ -21,8 +21,7 @@ bool request_has_id(const ProtobufCMessage *request) {
     return (*id != NULL && **id != 0) || *call != NULL;
 }
 
-/* The client does not know the shards, so each write counts as a separate client with a single call. A request_id would
- * not do, because its refusal does not prove that a forwarding node of release 0.4.0 has written nothing. */
+/* The client does not know the shards, so each write counts as a separate client with a single call. */
 bool request_renew_id(ProtobufCMessage *request, const Kv__Error *refusal) {
     uint64_t bits[2];
     if (getentropy(bits, sizeof(bits)) != 0) return false;

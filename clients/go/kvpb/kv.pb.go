@@ -1321,8 +1321,7 @@ func (x *TouchRequest) GetSlackMs() int64 {
 // give them the same {tag}. Each list has at most 128 items.
 //
 // A transaction is all or nothing. If an operation is an error, nothing is written. The same holds if its own condition
-// or limit refuses an operation: the call and its retries then fail with FAILED_PRECONDITION and a RefusedStep. A
-// primary of 0.2.0 skips only that operation instead, and sets condition_failed in its result.
+// or limit refuses an operation: the call and its retries then fail with FAILED_PRECONDITION and a RefusedStep.
 type TransactRequest struct {
 	state         protoimpl.MessageState
 	sizeCache     protoimpl.SizeCache
@@ -1535,7 +1534,7 @@ type LockRequest struct {
 	Ticket uint64 `protobuf:"fixed64,8,opt,name=ticket,proto3" json:"ticket,omitempty"` // per_attempt
 	// As in SetRequest.
 	RequestId string `protobuf:"bytes,9,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // per_attempt
-	// Only between nodes: the time since a node received this call. Version 0.4.0 ignores it.
+	// Only between nodes: the time since a node received this call.
 	AgeMs uint32 `protobuf:"varint,10,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"` // per_attempt
 }
 
@@ -1665,12 +1664,12 @@ type RunRequest struct {
 	WithVersion bool                     `protobuf:"varint,11,opt,name=with_version,json=withVersion,proto3" json:"with_version,omitempty"`
 	Watched     []*RunRequest_WatchedKey `protobuf:"bytes,12,rep,name=watched,proto3" json:"watched,omitempty"`
 	// Divides an atomic Run into transactions, by their numbers of commands. A Run that has grown large may then end
-	// between two of them. A refusal still undoes them all. Version 0.2.0 ignores this, and runs them all.
+	// between two of them. A refusal still undoes them all.
 	TransactionSizes []uint32 `protobuf:"varint,14,rep,packed,name=transaction_sizes,json=transactionSizes,proto3" json:"transaction_sizes,omitempty"` // per_attempt
 	// Only between nodes: the address of the client whose Run is forwarded, for the slow log.
 	ClientHost string `protobuf:"bytes,20,opt,name=client_host,json=clientHost,proto3" json:"client_host,omitempty"` // per_attempt
 	// The `version` in the response to the first WATCH, or 0. If the shard has been recovered since, the watched keys
-	// count as changed, because the recovery may have undone a change. Version 0.4.0 ignores this.
+	// count as changed, because the recovery may have undone a change.
 	WatchVersion uint64 `protobuf:"fixed64,21,opt,name=watch_version,json=watchVersion,proto3" json:"watch_version,omitempty"` // per_attempt
 }
 
@@ -2249,7 +2248,7 @@ type ShardCopy struct {
 	// A bitmap that selects the digest buckets whose records are wanted. An empty bitmap selects all buckets. At
 	// format 6, one zero byte selects all tombstones instead.
 	Buckets []byte `protobuf:"bytes,4,opt,name=buckets,proto3" json:"buckets,omitempty"`
-	// The seed of the caller's hash tables, for the next two fields. A node of 0.3.0 ignores all three.
+	// The seed of the caller's hash tables, for the next two fields.
 	HashSeed uint64 `protobuf:"fixed64,5,opt,name=hash_seed,json=hashSeed,proto3" json:"hash_seed,omitempty"`
 	// The page has summaries instead of values.
 	Summarize bool `protobuf:"varint,6,opt,name=summarize,proto3" json:"summarize,omitempty"`
@@ -2358,8 +2357,7 @@ type GetShardContentsResponse struct {
 	// With ShardCopy.summarize, two numbers for each record: the hash of its key, and its version, which is complemented
 	// for a tombstone.
 	Summaries []uint64 `protobuf:"fixed64,7,rep,packed,name=summaries,proto3" json:"summaries,omitempty"`
-	// With `snapshot`: the committed version at which the pages show the shard. It is 0 with stale_allowed, and from a
-	// node of 0.3.0, which also ignores `since`.
+	// With `snapshot`: the committed version at which the pages show the shard. It is 0 with stale_allowed.
 	Position uint64 `protobuf:"fixed64,8,opt,name=position,proto3" json:"position,omitempty"`
 	// This member no longer knows all that was deleted after `since`. Discard the pages; this one is the last.
 	Gap bool `protobuf:"varint,9,opt,name=gap,proto3" json:"gap,omitempty"`

@@ -95,14 +95,6 @@ async def test_a_refused_step_ends_the_doubt(cluster: FakeCluster) -> None:
     assert len(cluster.requests(Method.TRANSACT)) == 2
 
 
-async def test_a_step_that_an_old_server_has_skipped_is_no_success(cluster: FakeCluster) -> None:
-    results = [kv_pb2.WriteResponse(counter=50), kv_pb2.WriteResponse(condition_failed=True)]
-    async with cluster, cluster.client() as client:
-        then_store(cluster["n1"], kv_pb2.WriteResponse(results=results).SerializeToString())
-        with pytest.raises(IndeterminateWriteError, match=r"then\[1\].*upgrade"):
-            await client.transact(then=[Do.increment("{a}b", 50), Do.increment("{a}a", -50, limit=0)])
-
-
 async def test_a_call_is_open_until_it_has_any_outcome(cluster: FakeCluster) -> None:
     async with cluster, cluster.client() as client:
         then_store(cluster["n1"], None, b"", Refusal(StatusCode.RESOURCE_EXHAUSTED, Reason.MEMORY_FULL))

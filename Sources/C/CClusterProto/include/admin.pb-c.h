@@ -239,7 +239,7 @@ struct  Kv__GetStatusResponse
   size_t n_databases;
   Kv__DatabaseMemory **databases;
   /*
-   * The node answers snapshots with `since`, and knows protected databases. A node of 0.3.0 does neither.
+   * Always true. Without it, release 0.5.0 refuses `redis protect` and `redis shard`.
    */
   protobuf_c_boolean serves_changes;
   /*
@@ -247,9 +247,6 @@ struct  Kv__GetStatusResponse
    */
   size_t n_cross_slot_uses;
   Kv__CrossSlotUse **cross_slot_uses;
-  /*
-   * A node of 0.3.0 does not report this.
-   */
   Kv__TokensInForce *tokens;
   /*
    * What this node has witnessed since its start. Several nodes may report the same event.
@@ -257,11 +254,11 @@ struct  Kv__GetStatusResponse
   size_t n_events;
   Kv__EventReport **events;
   /*
-   * The node's time, in milliseconds since 1970. A node of 0.3.0 leaves it 0.
+   * The node's time, in milliseconds since 1970.
    */
   uint64_t wall_ms;
   /*
-   * Absent in the first seconds, and at a node of 0.3.0.
+   * Absent in the first seconds.
    */
   Kv__HostUsage *host;
 };

@@ -569,8 +569,7 @@ struct  Kv__TransactRequest__Operation
  * Checks conditions, and then runs operations, all as one step. All keys must be of one shard: in a map with hashTags,
  * give them the same {tag}. Each list has at most 128 items.
  * A transaction is all or nothing. If an operation is an error, nothing is written. The same holds if its own condition
- * or limit refuses an operation: the call and its retries then fail with FAILED_PRECONDITION and a RefusedStep. A
- * primary of 0.2.0 skips only that operation instead, and sets condition_failed in its result.
+ * or limit refuses an operation: the call and its retries then fail with FAILED_PRECONDITION and a RefusedStep.
  */
 struct  Kv__TransactRequest
 {
@@ -702,7 +701,7 @@ struct  Kv__LockRequest
    */
   char *request_id;
   /*
-   * Only between nodes: the time since a node received this call. Version 0.4.0 ignores it.
+   * Only between nodes: the time since a node received this call.
    */
   /*
    * per_attempt
@@ -787,7 +786,7 @@ struct  Kv__RunRequest
   Kv__RunRequest__WatchedKey **watched;
   /*
    * Divides an atomic Run into transactions, by their numbers of commands. A Run that has grown large may then end
-   * between two of them. A refusal still undoes them all. Version 0.2.0 ignores this, and runs them all.
+   * between two of them. A refusal still undoes them all.
    */
   /*
    * per_attempt
@@ -803,7 +802,7 @@ struct  Kv__RunRequest
   char *client_host;
   /*
    * The `version` in the response to the first WATCH, or 0. If the shard has been recovered since, the watched keys
-   * count as changed, because the recovery may have undone a change. Version 0.4.0 ignores this.
+   * count as changed, because the recovery may have undone a change.
    */
   /*
    * per_attempt
@@ -1028,7 +1027,7 @@ struct  Kv__ShardCopy
    */
   ProtobufCBinaryData buckets;
   /*
-   * The seed of the caller's hash tables, for the next two fields. A node of 0.3.0 ignores all three.
+   * The seed of the caller's hash tables, for the next two fields.
    */
   uint64_t hash_seed;
   /*
@@ -1100,8 +1099,7 @@ struct  Kv__GetShardContentsResponse
   size_t n_summaries;
   uint64_t *summaries;
   /*
-   * With `snapshot`: the committed version at which the pages show the shard. It is 0 with stale_allowed, and from a
-   * node of 0.3.0, which also ignores `since`.
+   * With `snapshot`: the committed version at which the pages show the shard. It is 0 with stale_allowed.
    */
   uint64_t position;
   /*

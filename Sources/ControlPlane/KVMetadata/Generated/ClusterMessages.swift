@@ -95,17 +95,16 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     package var etcdMembers: [EtcdMember]
     /// The Redis databases that have records at this node.
     package var databases: [DatabaseMemory]
-    /// The node answers snapshots with `since`, and knows protected databases. A node of 0.3.0 does neither.
+    /// Always true. Without it, release 0.5.0 refuses `redis protect` and `redis shard`.
     package var servesChanges: Bool
     /// The ordinary Redis databases in which this node has executed commands that a sharded one would refuse.
     package var crossSlotUses: [CrossSlotUse]
-    /// A node of 0.3.0 does not report this.
     package var tokens: TokensInForce?
     /// What this node has witnessed since its start. Several nodes may report the same event.
     package var events: [EventReport]
-    /// The node's time, in milliseconds since 1970. A node of 0.3.0 leaves it 0.
+    /// The node's time, in milliseconds since 1970.
     package var wallMilliseconds: UInt64
-    /// Absent in the first seconds, and at a node of 0.3.0.
+    /// Absent in the first seconds.
     package var host: HostUsage?
 
     package init(

@@ -729,8 +729,7 @@ package struct TouchRequest: GeneratedMessage, Hashable {
 /// give them the same {tag}. Each list has at most 128 items.
 ///
 /// A transaction is all or nothing. If an operation is an error, nothing is written. The same holds if its own condition
-/// or limit refuses an operation: the call and its retries then fail with FAILED_PRECONDITION and a RefusedStep. A
-/// primary of 0.2.0 skips only that operation instead, and sets condition_failed in its result.
+/// or limit refuses an operation: the call and its retries then fail with FAILED_PRECONDITION and a RefusedStep.
 package struct TransactRequest: GeneratedMessage, Hashable {
     package var checks: [TransactRequest.Check]
     /// The operations to run if all checks hold.
@@ -1009,7 +1008,7 @@ package struct LockRequest: GeneratedMessage, Hashable {
     package var ticket: UInt64
     /// As in SetRequest.
     package var requestID: String
-    /// Only between nodes: the time since a node received this call. Version 0.4.0 ignores it.
+    /// Only between nodes: the time since a node received this call.
     package var ageMilliseconds: Int
 
     package init(
@@ -1107,12 +1106,12 @@ package struct RunRequest: GeneratedMessage, Hashable {
     package var withVersion: Bool
     package var watched: [RunRequest.WatchedKey]
     /// Divides an atomic Run into transactions, by their numbers of commands. A Run that has grown large may then end
-    /// between two of them. A refusal still undoes them all. Version 0.2.0 ignores this, and runs them all.
+    /// between two of them. A refusal still undoes them all.
     package var transactionSizes: [Int]
     /// Only between nodes: the address of the client whose Run is forwarded, for the slow log.
     package var clientHost: String
     /// The `version` in the response to the first WATCH, or 0. If the shard has been recovered since, the watched keys
-    /// count as changed, because the recovery may have undone a change. Version 0.4.0 ignores this.
+    /// count as changed, because the recovery may have undone a change.
     package var watchVersion: Version
 
     package init(
@@ -1711,7 +1710,7 @@ package struct ShardCopy: GeneratedMessage, Hashable {
     /// A bitmap that selects the digest buckets whose records are wanted. An empty bitmap selects all buckets. At
     /// format 6, one zero byte selects all tombstones instead.
     package var buckets: [UInt8]
-    /// The seed of the caller's hash tables, for the next two fields. A node of 0.3.0 ignores all three.
+    /// The seed of the caller's hash tables, for the next two fields.
     package var hashSeed: UInt64
     /// The page has summaries instead of values.
     package var summarize: Bool
@@ -1793,8 +1792,7 @@ package struct GetShardContentsResponse: GeneratedMessage, Hashable {
     /// With ShardCopy.summarize, two numbers for each record: the hash of its key, and its version, which is complemented
     /// for a tombstone.
     package var summaries: [UInt64]
-    /// With `snapshot`: the committed version at which the pages show the shard. It is 0 with stale_allowed, and from a
-    /// node of 0.3.0, which also ignores `since`.
+    /// With `snapshot`: the committed version at which the pages show the shard. It is 0 with stale_allowed.
     package var position: Version
     /// This member no longer knows all that was deleted after `since`. Discard the pages; this one is the last.
     package var isGap: Bool

@@ -8,8 +8,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from . import arguments, kv_pb2
 from .arguments import OMITTED, Duration, Key, Omitted, Value
-from .errors import IndeterminateWriteError, InvalidArgumentError
-from .status import Reason, StatusCode
+from .errors import InvalidArgumentError
 
 Result = TypeVar("Result", covariant=True)
 _FIELDS = {
@@ -177,14 +176,6 @@ def transaction(
             field.add(**{_FIELDS[type(each.request)]: each.request})
 
     def outcome(response: kv_pb2.WriteResponse) -> Outcome:
-        for index, result in enumerate(response.results):
-            if result.condition_failed:
-                message = (
-                    f"step {'otherwise' if response.condition_failed else 'then'}[{index}] was refused, but the "
-                    "shard's primary is of release 0.2.0, and has run the other steps: check their keys, and upgrade "
-                    "all servers"
-                )
-                raise IndeterminateWriteError(StatusCode.UNKNOWN, message, reason=Reason.INDETERMINATE)
         ran = zip(branches[response.condition_failed], response.results, strict=False)
         return Outcome(not response.condition_failed, [operation.result(result) for operation, result in ran])
 
