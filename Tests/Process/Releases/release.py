@@ -8,6 +8,8 @@ Each release has a folder beside this file:
     VERSION/numbers.json    the numbers of the protocol, from proto/conformance
     VERSION/proto.binpb     the .proto files, as `buf build` writes them
 
+The last three exist only for 0.5.0 and later.
+
 0.2.0/upgraded.tar.xz has that release's cluster with etcd, after 0.3.0 has raised its format while n3 was down. This
 file records it if SHARDKV_BINARY is 0.3.0, and its argument is --upgraded.
 

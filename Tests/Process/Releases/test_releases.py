@@ -30,6 +30,9 @@ from shardkv.frames import Frame, FrameParser, Method
 RESPONSES = {Method.GET: kv.GetResponse, Method.SET: kv.SetResponse, Method.DELETE: kv.DeleteResponse}
 VARYING = {"version", "view", "ticket", "ttlMsRemaining", "message", "serverTimeMs"}
 """The fields of responses that differ from one run to the next, or that no program reads."""
+WITH_PROTOCOL = pytest.mark.parametrize(
+    "release", [each for each in releases() if (each / "frames.json").exists()], ids=lambda folder: folder.name
+)
 
 
 @pytest.fixture(scope="module", params=releases(), ids=lambda folder: folder.name)
@@ -135,6 +138,7 @@ def test_a_backup_or_a_disk_is_restored(release: Path, files: Path, source: str)
         assert found[key] == old, key
 
 
+@WITH_PROTOCOL
 def test_a_clients_frames_get_the_same_answers(release: Path) -> None:
     recorded = read(release / "frames.json")
     with new_cluster("directory") as cluster:
@@ -145,6 +149,7 @@ def test_a_clients_frames_get_the_same_answers(release: Path) -> None:
         assert is_kept(old, new), f"{Method(method).name}: {old} is now {new}"
 
 
+@WITH_PROTOCOL
 def test_the_protocol_keeps_its_numbers(release: Path) -> None:
     old, new = read(release / "numbers.json"), read(NUMBERS)
     del old["default_limits"]
