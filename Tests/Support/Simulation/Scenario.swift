@@ -82,8 +82,6 @@ package struct Scenario: Sendable {
     var impatientTimeoutMilliseconds: UInt64?
     /// Copies take many pages.
     package var hasSmallPages = false
-    /// The sources of copies answer as 0.3.0 does.
-    var hasOldSources = false
     /// `shardkv backup --follow` runs throughout the faults.
     var isFollowed = false
     /// The Redis database of a backup is first sharded with its keys.
@@ -105,8 +103,6 @@ package struct Scenario: Sendable {
     package var isLocal = false
     /// The nodes keep their records on disks.
     package var hasDisks = false
-    /// Where there are disks, the views are durable. See `SimulatedCluster.isLevelLowered`.
-    package var isDurable = true
     /// The time between two flushes that no write has asked for. 0 = each tick flushes.
     package var flushMilliseconds: UInt64 = 0
     /// How many event loops each node has.
@@ -180,7 +176,8 @@ package struct Scenario: Sendable {
         network = Network.Conditions(delayMilliseconds: 0...3)
         hasTokens = isReference
         hasDisks = isReference || random.chance(0.6)
-        isDurable = isReference || random.chance(0.5)
+        // This draw decides nothing. Without it, the seeds of the committed traces would give other scenarios.
+        if !isReference { _ = random.chance(0.5) }
         if !isReference, random.chance(0.5) { minMembers = 1 }
         if isReference || plannedNodes != nil || random.chance(0.1) {
             addPlanner(nodeCount: plannedNodes, isReference: isReference)
@@ -229,7 +226,6 @@ package struct Scenario: Sendable {
         network.reorders = has("reordering", chance: 0.4)
         isLocal = has("oneMachine", chance: isReference ? 0 : 0.4)
         hasSmallPages = has("smallPages", chance: 0.3)
-        hasOldSources = has("oldSources", chance: 0.15)
         if has("loops", chance: 0.5) { loopCount = number("loops", 2...3) }
         if has("rareFlushes", chance: 0.5) { flushMilliseconds = UInt64(number("rareFlushes", 100...500)) }
         guard has("clocks", chance: 0.7) else { return }
@@ -379,7 +375,7 @@ package struct Scenario: Sendable {
     package var lines: [String] {
         [
             "seed \(seed), \(milliseconds) ms, lease \(leaseMilliseconds) ms, \(nodes.count) nodes, \(shardCount) shards"
-                + (isLocal ? ", one machine" : "") + (hasDisks ? isDurable ? ", durable" : ", lowered" : "")
+                + (isLocal ? ", one machine" : "") + (hasDisks ? ", durable" : "")
                 + (minMembers.map { ", at least \($0) members" } ?? ""),
             "\(load)", "also \(work)\(hashTags ? ", with hash tags" : "")\(usesRedis ? " and Redis" : "")",
             "smallest clients \(smallestClients.sorted { $0.key < $1.key })",

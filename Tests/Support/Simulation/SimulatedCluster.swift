@@ -62,8 +62,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     package var zones: [String: String] = [:]
     /// Each machine has a disk.
     package var hasDisks = false
-    /// The processes that start from now on make no view durable although they have disks, like those of release 0.3.0
-    /// at the level `logged`. The present program meets such views, and must report what their recoveries lose.
+    /// The processes that start from now on make no view durable although they have disks. Only scripted tests set it,
+    /// to get the views that release 0.3.0 has stored at the level `logged`, and writes that no disk has.
     package var isLevelLowered = false
     var durability: ClusterSettings.Durability { hasDisks ? isLevelLowered ? .logged : .durable : .memory }
     /// How many event loops each process has.
@@ -107,7 +107,7 @@ package final class SimulatedCluster: @unchecked Sendable {
     var lateValues: [[UInt8]: UInt64] = [:]
     /// The size limit of a page of a shard copy, or nil to use the size that the node requests.
     package var maxCopyPageBytes: Int?
-    /// If it is false, the source of a copy always sends whole records, as 0.3.0 does.
+    /// If it is false, the source of a copy always sends whole records, so that a test can see each comparison.
     package var hasSummaries = true
     /// How long a node waits for a page of a copy, or nil for the node's own timeout.
     package var copyTimeoutMilliseconds: UInt64?

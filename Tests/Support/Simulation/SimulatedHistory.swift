@@ -74,10 +74,9 @@ package struct SimulatedHistory: Sendable {
         cluster.steps.follow(scenario, observer: observer)
         cluster.clocks = scenario.clocks
         cluster.ablations = scenario.ablations
-        (cluster.hasDisks, cluster.isLevelLowered) = (scenario.hasDisks, !scenario.isDurable)
+        cluster.hasDisks = scenario.hasDisks
         (cluster.hasTokens, cluster.loopCount) = (scenario.hasTokens, scenario.loopCount)
         cluster.flushMilliseconds = scenario.flushMilliseconds
-        cluster.hasSummaries = !scenario.hasOldSources
         cluster.maxCopyPageBytes = scenario.hasSmallPages ? scenario.thresholds.copyPageBytes : nil
         cluster.thresholds = scenario.thresholds
         for name in scenario.nodes { cluster.memoryLimits[name] = scenario.population?.limitBytes }

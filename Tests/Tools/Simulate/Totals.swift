@@ -37,8 +37,7 @@ struct Totals {
         if !report.findings.isEmpty { bad += 1 }
         let scenario = report.scenario
         shapes["within the tolerated faults", default: 0] += report.isTolerated ? 1 : 0
-        shapes["planned and durable", default: 0] +=
-            scenario.planning != nil && scenario.hasDisks && scenario.isDurable ? 1 : 0
+        shapes["planned and durable", default: 0] += scenario.planning != nil && scenario.hasDisks ? 1 : 0
         shapes["with 256 shards", default: 0] += scenario.shardCount == 256 ? 1 : 0
         for (promise, count) in report.checks {
             let before = checks[promise] ?? (0, 0)

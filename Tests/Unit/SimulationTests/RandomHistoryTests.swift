@@ -58,7 +58,7 @@ import Testing
     @Test func faultsCombineFreelyAndMostHistoriesAreOfTheReferenceCluster() {
         // The rarest pairs of faults meet in one of about 1,000 scenarios.
         let scenarios = (1...15_000).map { Scenario(seed: $0) }
-        let reference = scenarios.filter { $0.planning != nil && $0.hasDisks && $0.isDurable }
+        let reference = scenarios.filter { $0.planning != nil && $0.hasDisks }
         #expect(reference.count { $0.reach < .everything } > scenarios.count / 2)
         #expect(reference.contains { $0.shardCount == 256 })
         for fault in Fault.allCases {

@@ -59,22 +59,20 @@ import Testing
         #expect(copied <= Self.keyCount + 8 + 2)
     }
 
-    @Test(arguments: [true, false]) func anotherSourceSendsOnlyTheRest(hasSummaries: Bool) throws {
-        cluster.hasSummaries = hasSummaries
+    @Test func anotherSourceSendsOnlyTheRest() throws {
         cluster.crash(try #require(status).source)
         finish()
-        #expect((copied <= Self.keyCount + 2) == hasSummaries)
+        #expect(copied <= Self.keyCount + 2)
     }
 
-    @Test(arguments: [true, false]) func purgedTombstonesCostAComparison(hasSummaries: Bool) {
-        cluster.hasSummaries = hasSummaries
+    @Test func purgedTombstonesCostAComparison() {
         dropJoiner()
         for number in 0..<30 { #expect(cluster.delete("k\(number)", on: "n1") == "done") }
         cluster.run(milliseconds: 100_000)
         let lacking = Set(cluster.contents(of: 1, on: "n1").keys).subtracting(copiedKeys)
         let earlier = copied
         finish()
-        if hasSummaries { #expect(copied - earlier <= lacking.count + 2) }
+        #expect(copied - earlier <= lacking.count + 2)
     }
 
     @Test func aWriteThatOnlyTheJoinerGotIsUndone() {
