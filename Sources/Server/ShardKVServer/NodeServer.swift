@@ -190,9 +190,8 @@ package final class NodeServer: Sendable {
         // The timers run in an event loop, so that its pauses do not count as the silence of other nodes.
         server.every(milliseconds: ReplicationTimes.tick) { [self, memory = MemoryMonitor(configuration.memory)] in
             memory.follow(node, server)
-            node.tick()
+            node.tick { recorder.observeTimerGap(milliseconds: $0, now: environment.now) }
             if node.hasOutageJustEnded { environment.dialer.pingForwardingConnections() }
-            recorder.tick(now: environment.now)
             if node.readinessMayHaveChanged() { readinessChanges.continuation.yield() }
         }
         let lastCopies = await withTaskGroup(of: Void.self) { group in

@@ -98,7 +98,7 @@ struct TopTests {
         flush(replicas.all)
         replicas.pass(milliseconds: 1000)
         // Without ticks, the node would conclude that its process was paused.
-        replicas.n1.node.context.pauses.tick(now: replicas.n1.now)
+        replicas.n1.node.context.timerGaps.tick(now: replicas.n1.now)
         let second = replicas.n1.submit(replicas.set([2], [1]))
         flush([replicas.n2])
         // This takes 8 ms, in which n3 answers without its flush.

@@ -9,18 +9,16 @@ package struct StallReporter: Sendable {
     static let windowMilliseconds: UInt64 = 25_000
     private static let shortGapMilliseconds: UInt64 = 200
 
-    package private(set) var lastTick = MonotonicTime.zero
     /// When the last single gap of `stallMilliseconds` ended.
     package private(set) var lastStall = MonotonicTime.zero
     private var shortGaps: [(end: MonotonicTime, milliseconds: UInt64)] = []
 
     package init() {}
 
-    /// Records a tick of `node`, and adds an event to the log if the tick ends a stall.
-    package mutating func tick(at node: String, now: MonotonicTime, log: EventLog) {
-        let last = exchange(&lastTick, with: now)
-        let gap = now.milliseconds(since: last)
-        guard last > .zero, gap >= Self.shortGapMilliseconds else { return }
+    /// Adds an event to the log if the gap that has just ended at `node` is a stall, or completes one.
+    package mutating func noteGap(milliseconds gap: UInt64, at node: String, now: MonotonicTime, log: EventLog) {
+        guard gap >= Self.shortGapMilliseconds else { return }
+        let last = now.earlier(by: gap)
         if gap >= Self.stallMilliseconds {
             lastStall = now
             let text = "its process stalled for \(NodeEvent.text(milliseconds: gap))"

@@ -50,7 +50,7 @@ final class CallDeadlines {
     private var hasOutages = false
     private var connections: [UInt64: Progress] = [:]
     /// The last stall of the node or of this loop.
-    private var stall = StallDetector.Stall()
+    private var stall = TimerGaps.Stall()
     /// Until when calls from the time of `stall` may be waiting. The pipeline of a closed connection extends it.
     private var checksClientsUntil = MonotonicTime.zero
 
@@ -69,7 +69,7 @@ final class CallDeadlines {
     private func refresh(now: MonotonicTime) {
         let last = exchange(&ranAt, with: now)
         let hasStalled = now > last + Self.stallMilliseconds
-        stall = stall.merged(with: hasStalled ? .between(last, and: now) : node.stalls.lastStall(now: now))
+        stall = stall.merged(with: hasStalled ? .between(last, and: now) : node.context.timerGaps.lastStall(now: now))
         checksClientsUntil = max(checksClientsUntil, stall.settledAt)
         let isAfterStall = now < checksClientsUntil
         guard hasOutages || hasStalled || isAfterStall || revision != node.outages.revision else { return }

@@ -26,7 +26,6 @@ package final class Node: Sendable {
     let reporter: StatusReporter
     let info: NodeInfo
     let outages: OutageRecorder
-    let stalls: StallDetector
     let forwarder: Forwarder
     let rebuilder: RegistryRebuilder
     let proofs: MembershipProofs
@@ -69,7 +68,7 @@ package final class Node: Sendable {
     ///     follows from the number of shards.
     ///   - log: the write-ahead log, or nil to keep records in memory only.
     ///   - replayed: the records that were recovered from the log, in stores of `pool`.
-    ///   - asideFolder: where to save copies with writes that their shard lost in a recovery.
+    ///   - quarantineFolder: where to save copies with writes that their shard lost in a recovery.
     ///   - report: receives events for the operator, on any thread.
     package init(
         name: String,
@@ -127,7 +126,6 @@ package final class Node: Sendable {
         disk = NodeDisk(context, replicas: replicas, membership: membership, checkpointer: checkpointer)
         scrubber = ScrubberDriver(context)
         info = NodeInfo(serverVersion: serverVersion, registry: registry, startedAt: now) { environment.stopwatch }
-        stalls = StallDetector(times: times)
         outages = OutageRecorder(noticeMilliseconds: times.isolation)
         rebuilder = RegistryRebuilder(context, membership: membership, location: registry)
         let subscribers = SubscriberDirectory(process: process, times: times, clock: context.clock)
@@ -170,9 +168,9 @@ package final class Node: Sendable {
     }
 
     /// Runs the node's timers. Call it about every 50 ms. It visits only the shards that wait for something.
-    package func tick() {
-        context.pauses.tick(now: environment.now)
-        stalls.tick(now: environment.now)
+    /// - Parameter onGap: receives the milliseconds since the previous call, or 0 at the first.
+    package func tick(onGap: (_ milliseconds: UInt64) -> Void = { _ in }) {
+        onGap(context.timerGaps.tick(now: environment.now))
         membership.updateClock()
         membership.step(.tick(memoryPercent: context.memoryPercent))
         outages.update(membership.read { $0.connectivity }, now: environment.now)
@@ -396,7 +394,10 @@ package final class Node: Sendable {
     package func dropForwardedRequests() { forwarder.dropRequests() }
 
     /// When the last stall ended that was long enough for this node to be dropped, or zero if there was none.
-    var lastStallEnd: MonotonicTime { stalls.lastStall(now: environment.now).end }
+    var lastStallEnd: MonotonicTime { context.timerGaps.lastStall(now: environment.now).end }
+
+    /// The time since the last `tick`, or 0 before the first.
+    package var millisecondsSinceTick: UInt64 { context.timerGaps.millisecondsSinceTick(now: environment.now) }
 
     /// Whether a stall of this node, or a loss of contact with another node, has ended in the last 3 seconds.
     package var hasOutageJustEnded: Bool {

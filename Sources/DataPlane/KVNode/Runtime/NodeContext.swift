@@ -27,7 +27,7 @@ final class NodeContext: Sendable {
     let log: NodeLog?
     let environment: any NodeEnvironment
     let clock: ClusterClock
-    let pauses: PauseMeter
+    let timerGaps: TimerGaps
     /// Tells the operator about an event. Any thread may call it.
     let report: @Sendable (ReplicationEvent) -> Void
 
@@ -61,7 +61,7 @@ final class NodeContext: Sendable {
         self.environment = environment
         let passed = log.flatMap { $0.clock.inherited.absolute ?? $0.clock.inherited.relative }
         clock = ClusterClock(node: name, times: times, passed: passed, host: environment)
-        pauses = PauseMeter(now: environment.now)
+        timerGaps = TimerGaps(times: times, now: environment.now)
         self.report = report
     }
 

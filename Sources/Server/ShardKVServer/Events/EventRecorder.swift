@@ -49,9 +49,9 @@ final class EventRecorder: Sendable {
         node.events.note(NodeEvent(.restart, at: node.name, text), from: now, to: now)
     }
 
-    /// Notices that the event loop which calls it on every tick has stood still.
-    func tick(now: MonotonicTime) {
-        stalls.withLock { $0.tick(at: node.name, now: now, log: node.events) }
+    /// Call it with each gap between two ticks of the node's timer.
+    func observeTimerGap(milliseconds: UInt64, now: MonotonicTime) {
+        stalls.withLock { $0.noteGap(milliseconds: milliseconds, at: node.name, now: now, log: node.events) }
     }
 
     // MARK: Outages and copies
@@ -131,7 +131,8 @@ final class EventRecorder: Sendable {
                     )
                 )
             }
-            let (stalledAt, tickedAt) = stalls.withLock { ($0.lastStall, $0.lastTick) }
+            let isStalled = node.millisecondsSinceTick > StallReporter.stallMilliseconds
+            let stalledAt = stalls.withLock { $0.lastStall }
             let disturbedAt = [state.outages.lastOutageAt, state.cutOffAt].compactMap(\.self).reduce(stalledAt, max)
             let unstable = status.peers.filter { $0.isUnstable && !$0.isLost }.map(\.node).sorted().listed
             if !unstable.isEmpty, now > disturbedAt + Self.settlingMilliseconds {
@@ -140,7 +141,7 @@ final class EventRecorder: Sendable {
                 )
             }
             // A pause of the process also lengthens the work that it interrupts.
-            if stalledAt > start || now > tickedAt + StallReporter.stallMilliseconds {
+            if stalledAt > start || isStalled {
                 events.removeAll { $0.kind == .overload }
             }
             state.sampled.update(events, since: start, now: now, log: node.events)

@@ -130,7 +130,7 @@ struct LoadObserver {
         let loopWait = busyPeriod.upperBound.milliseconds(since: max(busyPeriod.lowerBound, held.heldAt))
         let diskWait = response.diskWaitMilliseconds ?? 0
         let isLocal =
-            2 * loopWait > milliseconds || node.context.pauses.explainsWait(milliseconds: milliseconds, now: now)
+            2 * loopWait > milliseconds || node.context.timerGaps.explainsWait(milliseconds: milliseconds, now: now)
         let cause: SlowCall.Cause = isLocal ? .loop : 3 * diskWait > milliseconds ? .disk : .replica
         var call = SlowCall(cause, microseconds: 1000 * milliseconds, endedAt: now)
         SlowCallSummary(Method(rawValue: held.method), key: response.key, redis: held.redis).describe(in: &call)

@@ -41,7 +41,7 @@ final class NodeDisk: Sendable {
         let loops = log.flush(
             clock: { node.environment.now },
             stopwatch: { node.environment.stopwatch },
-            wasPaused: { node.pauses.explainsWait(milliseconds: $0, now: node.environment.now) }
+            wasPaused: { node.timerGaps.explainsWait(milliseconds: $0, now: node.environment.now) }
         )
         replicas.inboxes.wake(loops)
         let reason = log.records.state.reason
@@ -99,7 +99,7 @@ final class NodeDisk: Sendable {
     func backlog(of records: WriteAheadLog) -> WriteAheadLog.Backlog {
         let now = node.environment.now
         var backlog = records.backlog(now: now.milliseconds)
-        backlog.milliseconds -= node.pauses.pausedMilliseconds(ofLast: backlog.milliseconds, now: now)
+        backlog.milliseconds -= node.timerGaps.pausedMilliseconds(ofLast: backlog.milliseconds, now: now)
         return backlog
     }
 

@@ -64,7 +64,7 @@ final class LockService {
     ) {
         // After a stall, the wait can end before the loop has read the end of the caller's connection (S11).
         let isAbandoned =
-            now < loop.node.stalls.lastStall(now: now).settledAt && router.isClosedByClient(frame.connection)
+            now < loop.node.context.timerGaps.lastStall(now: now).settledAt && router.isClosedByClient(frame.connection)
         lock.encoded().withUnsafeBytes { payload in
             loop.responder.resume(frame.with(payload: payload), now: now) { active in
                 let refusal = lock.withUnpacked { unpacked in
