@@ -482,8 +482,8 @@ package struct ShardReplica: ~Copyable {
         copy.copyMemory(from: entry.start, byteCount: entry.bytes)
         entry.forEachRecord { record, offset in
             guard record.deadline != 0 else { return }
-            let hashes = offset + MemoryLayout<ReplicationEntry.RecordHeader>.offset(of: \.deadline)!
-            copy.storeBytes(of: shift.convert(record.deadline), toByteOffset: hashes, as: UInt64.self)
+            let deadlineOffset = offset + MemoryLayout<ReplicationEntry.RecordHeader>.offset(of: \.deadline)!
+            copy.storeBytes(of: shift.convert(record.deadline), toByteOffset: deadlineOffset, as: UInt64.self)
         }
         // A replica stores accepted entries regardless of its memory limit (R13). If the system itself is out of
         // memory, `last` does not advance, and the primary resends the entry.
