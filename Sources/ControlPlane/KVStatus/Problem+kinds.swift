@@ -81,7 +81,7 @@ extension Problem {
         backupPath: String?
     ) -> Problem {
         let restore = backupPath.map {
-            "run shardkv restore \(shellWord($0)) --if-older --list-newer on the host that has the backups"
+            "run shardkv restore \($0.quotedForShellIfNeeded) --if-older --list-newer on the host that has the backups"
         }
         let isMild = loss.kind == .recentWrites
         let repair =
@@ -101,12 +101,6 @@ extension Problem {
             loss.text,
             remedy: "\(repair), then run shardkv recover --acknowledge"
         )
-    }
-
-    /// Quotes a path if a shell would otherwise split or expand it.
-    private static func shellWord(_ path: String) -> String {
-        if path.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "/._-".contains($0)) }) { return path }
-        return "'" + path.unicodeScalars.map { $0 == "'" ? #"'\''"# : String($0) }.joined() + "'"
     }
 
     package static func requestIDsRefused(_ shards: [Int], seconds: UInt64) -> Problem {

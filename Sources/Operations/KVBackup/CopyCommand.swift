@@ -1,5 +1,6 @@
 import Glibc
 import KVOperations
+import KVStatus
 
 /// The shell command of `--copy`, which gets the variables `BACKUP` and `BACKUP_NAME`.
 struct CopyCommand: Sendable {

@@ -1,6 +1,7 @@
 import Glibc
 import KVMetadata
 import KVOperations
+import KVStatus
 import KVWire
 
 /// The backups that one host of an installed cluster takes, by the unit `shardkv-backup.service`.

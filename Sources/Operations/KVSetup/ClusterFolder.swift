@@ -2,6 +2,7 @@ import CLinux
 import Glibc
 package import KVMetadata
 import KVOperations
+import KVStatus
 import KVWire
 
 #if canImport(FoundationEssentials)

@@ -1,4 +1,5 @@
 import KVOperations
+import KVStatus
 
 /// Sends a host its folder over SSH, and runs `shardkv-install` there.
 struct RemoteInstaller {

@@ -80,6 +80,15 @@ final class SetupTests: Sendable {
         #expect(try await shell("find hosts -name 'backup*'; cat operator/tokens").text == tokens)
     }
 
+    /// Swift treats an apostrophe and a following combining mark as one character.
+    @Test func aCopyCommandMayHaveAnApostropheBeforeACombiningMark() async throws {
+        try await setup("create", hosts)
+        let copy = "echo '\u{301}; false"
+        try #require(try await RunningProcess(["setup", "backups", folder, "--copy", copy]).finish().exitCode == 0)
+        let script = try await shell(#"sed "s|exec /usr/bin/shardkv backup|printf '%s\\\n'|" hosts/n1/backup.sh | sh"#)
+        #expect(script.text.hasSuffix("\n--copy=\(copy)\n"), "\(script.errors)")
+    }
+
     @Test func theBackupsGetANewTokenWhenTheirsIsRevoked() async throws {
         try await setup("create", hosts)
         try await setup("backups")

@@ -5,6 +5,7 @@ import KVOperations
 import KVRegistry
 import KVRegistryBackends
 import KVShardMap
+import KVStatus
 import KVWire
 import ShardKV
 
@@ -37,12 +38,7 @@ struct AdminOptions: ParsableArguments {
         var words = ["shardkv"] + arguments
         for case (let name, let value?) in options { words += [name, value] }
         if security.tls { words.append("--tls") }
-        return words.map(Self.quotedIfNeeded).joined(separator: " ")
-    }
-
-    private static func quotedIfNeeded(_ word: String) -> String {
-        let isPlain = word.allSatisfy { $0.isLetter || $0.isNumber || "-_./:,=@".contains($0) }
-        return isPlain ? word : word.quotedForShell
+        return words.map(\.quotedForShellIfNeeded).joined(separator: " ")
     }
 
     /// Writes the shard map in force to the file of `--shardmap`, if there is one. Servers never write their files.

@@ -20,8 +20,3 @@ package enum Shell {
         return status & 0x7f == 0 ? status >> 8 : nil
     }
 }
-
-extension String {
-    /// The string, quoted as a single word for a POSIX shell.
-    package var quotedForShell: String { "'" + map { $0 == "'" ? #"'\''"# : String($0) }.joined() + "'" }
-}

@@ -1,5 +1,12 @@
 import Glibc
 import KVOperations
+import KVStatus
+
+#if canImport(FoundationEssentials)
+    import FoundationEssentials
+#else
+    import Foundation
+#endif
 
 /// A process of `valkey-server` or `redis-server` that loads a dump file. It listens only on a Unix socket
 /// in a private directory, and never writes a dump of its own.
@@ -40,7 +47,7 @@ final class TemporaryServer {
         else { throw CommandFailure("cannot use \(parent): set TMPDIR to a writable directory with a short path") }
         directory = made
         do { try configure() } catch {
-            _ = Shell.exitCode(of: "rm -rf \(made.quotedForShell)")
+            try? FileManager.default.removeItem(atPath: made)
             throw error
         }
         try start()
