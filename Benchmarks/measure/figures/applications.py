@@ -1,8 +1,8 @@
 """Application behavior during failures.
 
-This benchmark runs client libraries through five faults, on ShardKV and on Valkey. The reference cluster has four event
-loops per node and runs at 50% of its capacity. One Redis database of 100-byte values fills two thirds of the cluster.
-All clients use that database at the same time, with TLS and tokens.
+This benchmark runs client libraries through five faults, on ShardKV and on Valkey. The reference cluster runs at 50%
+of its capacity. The kill is repeated with four event loops per node, at the same load. One Redis database of 100-byte
+values fills two thirds of the cluster. All clients use that database at the same time, with TLS and tokens.
 
 Each cell shows **the longest pause in seconds / failed calls / lost or undone writes**.
 """
@@ -80,10 +80,13 @@ benchmark truncates them, because Valkey would not start otherwise. The Cluster 
 replica each, and shows which Cluster clients keep working while a server is down."""
 LEGEND = """† The client recovered only after the server returned.
 ‡ The client had still not recovered {patience} seconds after the server returned."""
-OURS = "ShardKV"
+OURS, FOUR_LOOPS = "ShardKV", "ShardKV with four loops"
 STORES = {
     OURS: lambda network, disks, options: ShardKVHosts(
-        network, disks, options.shards, threads=4, max_memory=f"{options.memory}MiB"
+        network, disks, options.shards, max_memory=f"{options.memory}MiB"
+    ),
+    FOUR_LOOPS: lambda network, disks, options: ShardKVHosts(
+        network, disks, options.shards, max_memory=f"{options.memory}MiB", threads=4
     ),
     "Valkey with Sentinel": lambda network, disks, _: ValkeyWithSentinel(network, disks),
     "Valkey Cluster": lambda network, disks, _: ValkeyCluster(network, disks),
@@ -143,11 +146,8 @@ def beginning_with(victim: int) -> list[int]:
 
 
 FAULTS = {fault.__name__.replace("_", " "): fault for fault in (rolling_restart, kill, hang, partition, power_cut)}
-PARTS = {
-    f"{store}: {fault}": (store, fault)
-    for store in STORES
-    for fault in (["kill", "hang", "partition"] if store == "Valkey Cluster" else FAULTS)
-}
+SOME_FAULTS = {FOUR_LOOPS: ["kill"], "Valkey Cluster": ["kill", "hang", "partition"]}
+PARTS = {f"{store}: {fault}": (store, fault) for store in STORES for fault in SOME_FAULTS.get(store, FAULTS)}
 
 
 # Results
@@ -335,7 +335,8 @@ def write(report: Report, outcomes: Mapping[str, Outcome], options: Namespace) -
     if exits := [f"- On {name}, {text}" for name, outcome in outcomes.items() for text in outcome.exits]:
         report.text("\n".join(exits))
     report.text("## Totals")
-    theirs = {place: cell for name in outcomes if name != OURS for place, cell in outcomes[name].cells.items()}
+    ours = (OURS, FOUR_LOOPS)
+    theirs = {place: cell for name in outcomes if name not in ours for place, cell in outcomes[name].cells.items()}
     for name, outcome in outcomes.items():
         totals = {
             "acknowledged writes": f"{sum(cell.acknowledged for cell in outcome.cells.values()):,}",
@@ -343,7 +344,7 @@ def write(report: Report, outcomes: Mapping[str, Outcome], options: Namespace) -
             "older keys lost": f"{outcome.missing_keys:,}",
             "locks acquired": f"{len(outcome.tenures):,}" if outcome.tenures else "–",
             "with two owners": count_second_owners(outcome.tenures) if outcome.tenures else "–",
-            "recover only on Valkey": count_worse_recoveries(outcome.cells, theirs) if name == OURS else "–",
+            "recover only on Valkey": count_worse_recoveries(outcome.cells, theirs) if name in ours else "–",
         }
         report.row({"servers": name, **totals})
     report.text(METHOD.format(seconds=options.seconds, memory=options.memory))

@@ -62,7 +62,7 @@ def parse_options() -> argparse.Namespace:
         parser.error("an upgrade runs at half of the capacity that it measures, so leave out --rate")
     if given.upgrade_to and given.followed:
         parser.error("an upgrade always runs continuous backups, so leave out --followed")
-    parser.set_defaults(threads=4, **(SMALL if given.small else FULL))
+    parser.set_defaults(**(SMALL if given.small else FULL))
     options = parser.parse_args()
     if options.result and not options.result.parent.is_dir():
         parser.error(f"--result: there is no directory {options.result.parent}")

@@ -85,7 +85,7 @@ class Drill:
 
     def new_cluster(self, name: str, shards: int | None = None, program: Path | None = None) -> Cluster:
         """The reference cluster, with the departures that the command line asks for."""
-        options = {"threads": self.options.threads}
+        options = {"threads": self.options.threads} if self.options.threads else {}
         if self.options.turnover:
             options["max_memory"] = self.options.size
         shards = shards or self.options.shards

@@ -6,7 +6,7 @@
 #
 #   --small              32 MiB, 100 clients, short pauses and fewer steps, as in CI
 #   --size SIZE          how much data is loaded first (2GiB). It needs 5 times that in memory, and 15 times on disk
-#   --threads N          the event loops of each server; 4 by default, as on a large host
+#   --threads N          the event loops of each server (1)
 #   --result PAGE        also write the report to this file
 #   --without-disks      the records are in memory only, so it only exchanges the machines, and takes a backup
 #   --turnover           instead of the faults, one Redis database fills nodes with --max-memory SIZE to 85 %, and a

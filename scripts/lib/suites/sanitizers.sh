@@ -1,5 +1,5 @@
 # Looks for memory errors with AddressSanitizer, and for data races with ThreadSanitizer. The reference cluster runs
-# with two event loops in each node, under load at the native, gRPC and Redis ports, while its nodes fail in turn.
+# with four event loops in each node, under load at the native, gRPC and Redis ports, while its nodes fail in turn.
 #
 #   scripts/test.sh sanitizers [--seconds N]                                  both, one after the other
 #   scripts/test.sh sanitizers address|thread [--seconds N] [--result FILE]

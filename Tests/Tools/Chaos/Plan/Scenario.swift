@@ -76,8 +76,8 @@ struct Scenario {
 
     /// The clients send their writes to all replicas: in every second run.
     var replicatesWrites: Bool { seed % 2 == 1 }
-    /// The event loops of each server: four as on a large host, but one in every third run.
-    var threads: Int { seed % 3 == 2 ? 1 : 4 }
+    /// The event loops of each server: one as by default, but four in every third run.
+    var threads: Int { seed % 3 == 1 ? 4 : 1 }
     /// The nodes have little memory, and sessions fill over two thirds of it throughout the run.
     var isNearlyFull: Bool { has { $0 == .returnAfterTurnover } }
     /// Values of up to 4 KiB do not fit into one packet, and those of up to 40 kB not into one TLS record.
