@@ -8,6 +8,7 @@ from typing import Any
 
 import harness
 from harness import eventually
+from harness.callers import RedisCaller
 from harness.overload import SlowCores
 from processes import load_core, prefer, server_core
 from programs import shardkv
@@ -81,6 +82,12 @@ class ReferenceCluster(harness.Cluster):
             return replicas.count(name) >= int(0.9 * len(replicas) / len(self.nodes)) and self.is_settled()
 
         eventually(f"{name} has its share of the shards", has_its_share, seconds=600, pause=1)
+
+    def redis_primary(self) -> str:
+        """The node that is the primary of Redis database 0."""
+        with RedisCaller(self, "n1") as sentinel:
+            _, port = sentinel.ask("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "db0").content
+        return next(node.name for node in self.nodes.values() if node.redis_port == int(port))
 
     def routed(self) -> Server:
         """For a load whose clients send each write to its shard's present primary."""

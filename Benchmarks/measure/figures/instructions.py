@@ -23,26 +23,27 @@ from __future__ import annotations
 import hashlib
 import itertools
 import json
+import struct
 from argparse import Namespace
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from baseline import TOLERANCE_PERCENT, exceeded, renewed
 from callgrind import CountedCluster
 from cluster import SHARDS
 from harness import ROOT, HarnessError, eventually
-from harness.floods import field
+from harness.callers import Answer, GRPCCaller, NativeCaller, RedisCaller
+from harness.floods import command, field
 from harness.results import RESULTS
 from programs import MeasureError, note
 from report import Report
-from wire import GRPCConnection, NativeConnection, RedisConnection, fixed_field, redis_primary, shard_of
 
 OPTIONS = {"batches": (int, 4, 1, "of requests in a run"), "shards": SHARDS}
 BASELINE = RESULTS / "instructions.json"
 CALLERS, RUNS, ATTEMPTS = 16, 3, 3
 VALUE, OWNER, HALF_HOUR = "v" * 200, "o" * 32, 1_800_000
-NATIVE_GET, NATIVE_SET = 0, 1
+NATIVE_TIMEOUT_SECONDS = 5
 RELEASE = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
 BUCKET = """
 local now, bucket = tonumber(ARGV[1]), redis.call('HMGET', KEYS[1], 'tokens', 'at')
@@ -52,40 +53,68 @@ return redis.call('PEXPIRE', KEYS[1], 60000)
 """
 
 
-class Caller:
-    """Has a connection for each kind of request. A method sends a request, and returns the connection of its reply."""
+Replies = Sequence[Callable[[], Answer]]
+"""Each of these functions waits for one reply."""
 
-    def __init__(self, cluster: CountedCluster, nodes: Sequence[str], token: str, number: int, shards: int) -> None:
+
+class Caller:
+    """Has a connection for each kind of request. A method sends a request, and does not wait for its replies."""
+
+    def __init__(self, cluster: CountedCluster, nodes: Sequence[str], number: int, shards: int) -> None:
         primary, follower, _ = nodes
         self._clock, self._shards, self._lane, self._calls = cluster.clock, shards, number << 32, [0] * (shards + 1)
         self._times = itertools.count(1_800_000_000_000)
-        self._redis = [cluster.enter_context(RedisConnection(cluster, node, token)) for node in (primary, follower)]
-        self._native = cluster.enter_context(NativeConnection(cluster, primary, token))
-        self._grpc = {
-            method: cluster.enter_context(GRPCConnection(cluster, primary, token, method)) for method in ("Get", "Set")
-        }
+        self._redis = [cluster.enter_context(RedisCaller(cluster, node)) for node in (primary, follower)]
+        self._native = cluster.enter_context(NativeCaller(cluster, primary, is_routed=False))
+        self._grpc = {method: cluster.enter_context(GRPCCaller(cluster, primary)) for method in ("Get", "Set")}
 
-    def redis(self, key: str, commands: str, at: int = 0) -> RedisConnection:
-        commands = commands.format(key=key, now=next(self._times))
-        self._redis[at].send(*(command.split() for command in commands.split(";")))
-        return self._redis[at]
+    def redis(self, key: str, commands: str, at: int = 0) -> Replies:
+        lines = commands.format(key=key, now=next(self._times)).split(";")
+        self._redis[at].socket.sendall(b"".join(command(*line.split()) for line in lines))
+        return [partial(redis_answer, self._redis[at])] * len(lines)
 
-    def native_get(self, key: str) -> NativeConnection:
-        self._native.send(NATIVE_GET, get_request(key))
-        return self._native
+    def native_get(self, key: str) -> Replies:
+        self._native.send_call("Get", get_request(key), NATIVE_TIMEOUT_SECONDS)
+        return [self._native.answer]
 
-    def native_set(self, key: str) -> NativeConnection:
+    def native_set(self, key: str) -> Replies:
         """Adds a view, a call id and with_version, as our clients do."""
         shard = shard_of(session(key), self._shards)
         self._calls[shard] += 1
         call = fixed_field(1, self._lane + shard) + field(2, self._calls[shard]) + field(3, self._calls[shard])
         call += fixed_field(4, self._clock.wall_milliseconds) + fixed_field(5, self._lane)
-        self._native.send(NATIVE_SET, set_request(key) + fixed_field(4, 1) + field(5, call) + field(9, 1))
-        return self._native
+        request = set_request(key) + fixed_field(4, 1) + field(5, call) + field(9, 1)
+        self._native.send_call("Set", request, NATIVE_TIMEOUT_SECONDS)
+        return [self._native.answer]
 
-    def grpc(self, key: str, method: str) -> GRPCConnection:
-        self._grpc[method].send(get_request(key) if method == "Get" else set_request(key))
-        return self._grpc[method]
+    def grpc(self, key: str, method: str) -> Replies:
+        self._grpc[method].send_call(method, get_request(key) if method == "Get" else set_request(key), seconds=0)
+        return [self._grpc[method].answer]
+
+
+def redis_answer(connection: RedisCaller) -> Answer:
+    """A nil reply counts as a failure, and so does a transaction with a reply that is not a number."""
+    answer = connection.answer()
+    has_error = isinstance(answer.content, list) and not all(isinstance(reply, int) for reply in answer.content)
+    return answer._replace(code="UNEXPECTED") if has_error or answer.content in (b"", []) else answer
+
+
+def require_success(answer: Answer) -> None:
+    if answer.code != "OK":
+        raise MeasureError(f"a request failed: {answer}")
+
+
+def fixed_field(number: int, value: int) -> bytes:
+    """A protobuf field of the type fixed64."""
+    return struct.pack("<BQ", number << 3 | 1, value)
+
+
+def shard_of(key: bytes, shards: int) -> int:
+    """The shard of a key without a hash tag, from 1."""
+    value = 2166136261
+    for byte in key:
+        value = (value * 16777619 & 0xFFFFFFFF) ^ byte
+    return value % shards + 1
 
 
 def session(key: str) -> bytes:
@@ -100,7 +129,7 @@ def set_request(key: str) -> bytes:
     return field(1, session(key)) + field(2, VALUE.encode()) + field(3, HALF_HOUR)
 
 
-Step = Callable[[Caller, str], Any]
+Step = Callable[[Caller, str], Replies]
 
 
 def redis(commands: str, at: int = 0) -> Step:
@@ -141,18 +170,18 @@ class Bench:
 
     def __init__(self, cluster: CountedCluster, options: Namespace) -> None:
         self._cluster, self._batches = cluster, options.batches
-        token, status = cluster.credentials.token, cluster.status()
+        status = cluster.status()
         if not cluster.is_settled(status):
             raise MeasureError("a node was dropped before the clocks stopped")
-        primary, primaries = redis_primary(cluster), [shard["members"][0] for shard in status["shards"]]
+        primary, primaries = cluster.redis_primary(), [shard["members"][0] for shard in status["shards"]]
         self._nodes = sorted(cluster.nodes, key=lambda name: name != primary)
         keys = (f"{number:024}" for number in itertools.count())
         own_keys = (key for key in keys if primaries[shard_of(session(key), options.shards) - 1] == primary)
         self._keys = list(itertools.islice(own_keys, CALLERS * options.batches))
-        self._callers = [Caller(cluster, self._nodes, token, number + 1, options.shards) for number in range(CALLERS)]
-        with RedisConnection(cluster, primary, token) as loader:
+        self._callers = [Caller(cluster, self._nodes, number + 1, options.shards) for number in range(CALLERS)]
+        with RedisCaller(cluster, primary) as loader:
             for script in RELEASE, BUCKET:
-                loader.call("SCRIPT", "LOAD", script)
+                require_success(loader.ask("SCRIPT", "LOAD", script))
         eventually("a spare script worker runs", lambda: cluster.nodes[primary].metric("script_workers") == 2)
         self._send(Request([redis(SET), Caller.native_set]))
 
@@ -160,10 +189,10 @@ class Bench:
         """Returns the number of requests."""
         keys = self._keys[: request.callers * self._batches]
         for first, step in itertools.product(range(0, len(keys), request.callers), request.steps):
-            connections = [step(caller, key) for caller, key in zip(self._callers[: request.callers], keys[first:])]
+            replies = [step(caller, key) for caller, key in zip(self._callers[: request.callers], keys[first:])]
             self._cluster.run_until_idle(self._nodes)
-            for connection in connections:
-                connection.receive()
+            for read_reply in itertools.chain(*replies):
+                require_success(read_reply())
         return len(keys)
 
     def count(self, request: Request) -> dict[str, int]:

@@ -20,7 +20,6 @@ from report import Report
 from samples import compared, in_turns, middle, ratios, spread
 from servers import Server, listed
 from valkeys import Valkeys
-from wire import redis_primary
 
 OPTIONS = {"rounds": (int, 11, 1, "runs of each"), "seconds": (float, 0.5, 0.3, "of a run"), "shards": SHARDS}
 SESSIONS = {"keys": 2000, "value_bytes": 200, "ttl_ms": 1_800_000}
@@ -30,7 +29,7 @@ PARTS = {"GET": 100, "SET": 0}
 
 def measure(report: Report, options: Namespace, parts: dict[str, int]) -> None:
     with ReferenceCluster(options.shards, is_pinned=True, redis=True) as ours, Valkeys("always", tls=True) as theirs:
-        primary, access = ours.nodes[redis_primary(ours)], {"tls": True, "token": ours.credentials.token}
+        primary, access = ours.nodes[ours.redis_primary()], {"tls": True, "token": ours.credentials.token}
         stores = {
             "ShardKV": (Server(primary.process, "resp", primary.redis_port, load_core(), access), ours.processes, {}),
             "Valkey": (theirs.routed, theirs.processes, {"wait": "replicas"}),

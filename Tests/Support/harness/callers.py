@@ -100,14 +100,14 @@ class Caller(contextlib.ExitStack):
 
 
 class NativeCaller(Caller):
-    """Its requests are routed, so any node takes them."""
+    """By default its requests are routed, so any node takes them."""
 
     _HEADER = struct.Struct("<IBBHII")
     _REQUEST, _RESPONSE, _ROUTED = 2, 3, 2
 
-    def __init__(self, cluster: Cluster, node: str, token: str = "operator") -> None:
+    def __init__(self, cluster: Cluster, node: str, token: str = "operator", is_routed: bool = True) -> None:
         super().__init__(cluster, cluster.nodes[node].address, token)
-        self._id = 0
+        self._id, self._flags = 0, self._ROUTED if is_routed else 0
         self.socket.sendall(b"ShardKV\x02")
         self.send_call("Authenticate", field(1, self._token.encode()), 60)
         self._expect_login()
@@ -115,7 +115,7 @@ class NativeCaller(Caller):
     def send_call(self, method: str, message: bytes, seconds: float) -> None:
         self._id += 1
         number = _METHODS[method]
-        header = self._HEADER.pack(len(message), self._REQUEST, self._ROUTED, number, self._id, int(1000 * seconds))
+        header = self._HEADER.pack(len(message), self._REQUEST, self._flags, number, self._id, int(1000 * seconds))
         self.socket.sendall(header + message)
 
     def answer(self) -> Answer:
@@ -170,10 +170,12 @@ class GRPCCaller(Caller):
 
     _DATA, _HEADERS, _RESET, _SETTINGS, _WINDOW_UPDATE = 0, 1, 3, 4, 8
     _END_STREAM, _ACKNOWLEDGED, _END_HEADERS = 1, 1, 4
+    _INDEXED, _STATIC_ENTRIES = 128, 61
 
     def __init__(self, cluster: Cluster, node: str, token: str = "operator") -> None:
         super().__init__(cluster, cluster.nodes[node].options["grpc_listen"], token, "h2")
         self._stream, self._decoder = -1, self.enter_context(contextlib.closing(_HeaderDecoder()))
+        self._last_headers: dict[str, str] = {}
         self.socket.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + self._frame(self._SETTINGS, 0, 0, b""))
         self._read_frame()
         window = self._frame(self._WINDOW_UPDATE, 0, 0, struct.pack(">I", 1 << 30))
@@ -187,13 +189,20 @@ class GRPCCaller(Caller):
         header = self._read(9)
         return header[3], self._read(int.from_bytes(header[:3], "big"))
 
+    def _encode(self, headers: dict[str, str]) -> bytes:
+        """HPACK, as in gRPC's libraries: new headers enter the server's table, and a repetition names their places."""
+        if headers == self._last_headers:
+            return bytes(self._INDEXED + self._STATIC_ENTRIES + place for place in range(len(headers), 0, -1))
+        self._last_headers = headers
+        fields = (f"\x40{len(name):c}{name}{len(value):c}{value}" for name, value in headers.items())
+        return "".join(fields).encode("ascii")
+
     def send_call(self, method: str, message: bytes, seconds: float) -> None:
         headers = {":method": "POST", ":scheme": "https", ":path": f"/kv.Kv/{method}", ":authority": "kv"}
         headers |= {"te": "trailers", "content-type": "application/grpc", "authorization": f"Bearer {self._token}"}
         headers |= {"grpc-timeout": f"{int(1000 * seconds)}m"} if seconds else {}
-        block = "".join(f"\0{chr(len(name))}{name}{chr(len(value))}{value}" for name, value in headers.items())
         self._stream += 2
-        head = self._frame(self._HEADERS, self._END_HEADERS, self._stream, block.encode("ascii"))
+        head = self._frame(self._HEADERS, self._END_HEADERS, self._stream, self._encode(headers))
         body = self._frame(self._DATA, self._END_STREAM, self._stream, struct.pack(">BI", 0, len(message)) + message)
         self.socket.sendall(head + body)
 
