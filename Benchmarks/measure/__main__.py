@@ -129,7 +129,7 @@ def run_step(*arguments: object) -> bool:
 def measure_all(options: argparse.Namespace) -> None:
     """Everything is built and fetched first, so that a missing program is noticed at once."""
     if os.geteuid() != 0:
-        raise MeasureError("run this as root: `applications`, `pauses` and `faults` create network namespaces")
+        raise MeasureError("run this as root: `applications` and `pauses` create network namespaces")
     install("ip:iproute2", "nft:nftables", "strace:strace")
     for provide in (etcd_program, valkey_server, application_clients.commands, shardkv):
         provide()

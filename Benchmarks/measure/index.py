@@ -12,7 +12,6 @@ from tables import number, rows
 from targets import LONG_RUNS, MEASURED, Target
 
 COLUMNS = ["Measurement", "Result", "Target", "Verdict", "Date", "Revision"]
-RETIRED_COLUMNS = ["Measurement", "Result", "Former target", "Date", "Revision", "Reason, and what replaces it"]
 PAGE = """# Results
 
 This page compares each measurement with its target, including the targets that ShardKV misses.
@@ -20,21 +19,12 @@ This page compares each measurement with its target, including the targets that 
 
 - Unless a page says otherwise, measurements use the *reference cluster*: three nodes with disks, etcd, TLS and tokens.
 - All servers and clients share one machine with two cores, so ratios are more reliable than absolute times.
-- Some [targets have changed](#retired-targets) since 0.4.0.
 - If a measurement covers several cases, the table shows the worst case.
 - Each result applies only to the revision in its row.
 
 ## Benchmarks
 
 {measured}
-
-## Retired targets
-
-Version 0.4.0 missed twelve benchmark targets. The three for overload keep their limits, and are now measured
-[in slow motion](overload.md), so that the load does not take the servers' CPU. The other nine were **retired without
-being met**. A tenth, for GET, was retired because it was too easy to meet. All ten are still measured:
-
-{retired}
 
 ## Long-running tests
 
@@ -55,7 +45,7 @@ The pages on [disaster recovery](drill.md), [repair](repair.md), [backups](moves
 - [Container and dashboard tests](tests.md).
 - [Design studies](design-studies.md): one-time measurements that support design decisions.
 
-For earlier runs and retired measurements, including their missed targets, see `docs/results` in commit 413b309a.
+For earlier runs and retired targets, including missed ones, see `docs/results` in commits 7e050190 and 413b309a.
 """
 
 
@@ -76,15 +66,11 @@ def evaluate(target: Target, text: str) -> list[str]:
     return [f"{value:,g}", limit, "met" if is_met else "**missed**", date[1] if date else "–", revision]
 
 
-def table(targets: dict[str, list[Target]], of_retired: bool = False) -> str:
-    """The table of the current targets, or that of the retired ones, which has no verdicts."""
-    columns = RETIRED_COLUMNS if of_retired else COLUMNS
-    lines = [columns, ["---"] * len(columns)]
+def table(targets: dict[str, list[Target]]) -> str:
+    lines = [COLUMNS, ["---"] * len(COLUMNS)]
     for section in targets:
-        for target in (target for target in targets[section] if bool(target.retired) == of_retired):
-            value, limit, verdict, *origin = evaluate(target, read_section(section))
-            rest = [*origin, target.retired] if of_retired else [verdict, *origin]
-            lines.append([f"[{target.name}]({link(section)})", value, limit, *rest])
+        for target in targets[section]:
+            lines.append([f"[{target.name}]({link(section)})", *evaluate(target, read_section(section))])
     return "\n".join(map(markdown, lines))
 
 
@@ -144,6 +130,6 @@ def chart() -> str:
 
 
 def write() -> None:
-    page = PAGE.format(measured=table(MEASURED), retired=table(MEASURED, of_retired=True), long_runs=table(LONG_RUNS))
+    page = PAGE.format(measured=table(MEASURED), long_runs=table(LONG_RUNS))
     (RESULTS / "README.md").write_text(page)
     (RESULTS / "comparison.svg").write_text(chart())

@@ -234,13 +234,6 @@ class ResultTests(unittest.TestCase):
         self.assertEqual(evaluate(Target("", "^a", "ms", 5, is_minimum=True), text)[:3], ["3", "≥ 5", "**missed**"])
         self.assertEqual(evaluate(Target("", "^c", "ms", 5), text)[2], "not yet measured")
 
-    def test_a_retired_target_has_a_figure_but_no_verdict(self) -> None:
-        targets = {"nodes": [Target("easy", "", "an idle node, % of a core", 100, retired="too easy")]}
-        self.assertEqual(rows(table(targets) + "\n"), [])
-        (row,) = rows(table(targets, of_retired=True) + "\n")
-        self.assertGreater(number(row["Result"]), 0)
-        self.assertNotIn("met", row.values())
-
     def test_pauses_are_summarized(self) -> None:
         def calls(set_seconds: float) -> pause_meter.Calls:
             times = [("Set", 0.001), ("Set", set_seconds), ("resting Get", 0.002), ("hot Get", 0.003)]

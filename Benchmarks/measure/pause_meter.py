@@ -56,6 +56,32 @@ def stall(store: ShardKVHosts, host: int, _: Begin) -> None:
         time.sleep(seconds)
 
 
+def unplug(store: ShardKVHosts, *namespaces: str) -> None:
+    """The processes keep running, but all their packets are dropped."""
+    for name in namespaces:
+        store.network.connect(name, False)
+    time.sleep(FAULT_SECONDS)
+    for name in namespaces:
+        store.network.connect(name, True)
+    store.settle()
+
+
+def unplug_node(store: ShardKVHosts, host: int, _: Begin) -> None:
+    node, _member = store.namespaces(host)
+    unplug(store, node)
+
+
+def unplug_member(store: ShardKVHosts, host: int, _: Begin) -> None:
+    _node, member = store.namespaces(host)
+    unplug(store, member)
+
+
+def unplug_node_and_etcd_leader(store: ShardKVHosts, host: int, _: Begin) -> None:
+    node, _member = store.namespaces(host)
+    _node, leader = store.namespaces(store.etcd_leader())
+    unplug(store, node, leader)
+
+
 class Fault(NamedTuple):
     inject: Callable[[ShardKVHosts, int, Begin], None]
     leads_etcd: bool = False
@@ -66,6 +92,9 @@ FAULTS = {
     "a host vanishes": Fault(vanish),
     "a host stalls for 200 ms": Fault(stall),
     "the host of etcd's leader vanishes": Fault(vanish, leads_etcd=True),
+    "a node drops all packets": Fault(unplug_node),
+    "etcd's leader drops all packets": Fault(unplug_member, leads_etcd=True),
+    "a node and etcd's leader drop all packets": Fault(unplug_node_and_etcd_leader),
 }
 
 

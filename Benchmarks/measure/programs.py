@@ -77,10 +77,6 @@ def valkey_server() -> list[object]:
     return [program]
 
 
-def valkey_benchmark() -> Path:
-    return Path(str(valkey_server()[0])).with_name("valkey-benchmark")
-
-
 def redis_py_folder() -> Path:
     folder = python_package("redis-py", "redis[hiredis]")
     VERSIONS["redis-py"] = ", ".join(sorted(each.stem for each in folder.glob("*redis-*.dist-info")))

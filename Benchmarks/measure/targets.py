@@ -14,14 +14,11 @@ class Target(NamedTuple):
     column: str
     limit: float
     is_minimum: bool = False
-    retired: str = ""
-    """Why the target no longer applies. The index then shows its figure, but never calls it met."""
 
 
-RATIO, CPU, MEDIAN = "ShardKV / Valkey", "CPU, ShardKV / it", "p50, ShardKV / it"
+RATIO, MEDIAN = "ShardKV / Valkey", "p50, ShardKV / it"
 BUSIEST, EIGHT_CALLERS = "busiest, ShardKV / it", "^8 callers.*always"
 IDLE = "an idle node, % of a core"
-IDLE_REASON = "It depends on the host's TLS key exchange, and the rest has no single cause. Only a guard at 3% remains."
 SILENCE, STALL = "^a host vanishes", "^a host stalls"
 ETCD_LEADER = "^the host of etcd's leader"
 FAILURES = f"{SILENCE}|{ETCD_LEADER}"
@@ -40,59 +37,11 @@ MEASURED = {
         Target(
             "CPU of the busiest server per durable Set with 8 callers, relative to Valkey", EIGHT_CALLERS, BUSIEST, 1
         ),
-        Target(
-            "CPU of all servers per durable Set with 8 callers, relative to Valkey",
-            EIGHT_CALLERS,
-            CPU,
-            1.25,
-            retired="Three primaries split each batch, and their CPU was added up. The busiest server has the target.",
-        ),
-        Target(
-            "Median Set latency with 1 caller, relative to the faster of durable Valkey and etcd",
-            "^1 caller.*(always|etcd)",
-            MEDIAN,
-            1.1,
-            retired="Three servers take turns on one core, mostly in the kernel and TLS. The instructions of a lone "
-            "SET have targets.",
-        ),
-        Target(
-            "Application CPU with TTL slack, relative to exact TTLs",
-            "closed loop.*without",
-            CPU,
-            0.7,
-            retired="Runs vary from 0.65 to 0.97, and cheaper writes make the ratio worse. There is no replacement.",
-        ),
         Target("Median latency with TTL slack, relative to exact TTLs", "calls a second.*without", MEDIAN, 0.3),
     ],
     "redis-saturated": [
         Target("Redis port CPU under full load, relative to Valkey: GET", "^GET", RATIO, 1.3),
         Target("Redis port CPU of the busiest server, relative to durable Valkey: SET", "^SET", RATIO, 0.9),
-    ],
-    "redis-cpu": [
-        Target(
-            "Redis port CPU under a light load, relative to Valkey: GET",
-            "^GET",
-            RATIO,
-            1.15,
-            retired="0.4.0 reached 1.11, but that load flatters ShardKV. GET under full load has a target, which is "
-            "higher because Valkey gains more from the load.",
-        ),
-        Target(
-            "Redis port CPU, relative to asynchronous Valkey: SET",
-            "^SET",
-            RATIO,
-            1.5,
-            retired="It compares a synchronous write with an asynchronous one. The instructions, and the CPU with "
-            "equal guarantees, have targets.",
-        ),
-        Target(
-            "Redis port CPU, relative to Valkey: a Lua token bucket",
-            "^a Lua",
-            RATIO,
-            1.6,
-            retired="The cost is real, and the target is out of reach: a script needs more instructions than in "
-            "Valkey, and runs in a separate process. Its instructions have a target.",
-        ),
     ],
     "redis-scripts": [
         Target("CPU of a script that unpacks 30,000 entries, relative to Valkey", "^unpacks", RATIO, 2),
@@ -118,7 +67,6 @@ MEASURED = {
         Target("Longest Set in a checkpoint or a backup, ms", "^a (checkpoint|backup)", "Set", 100),
         Target("Failed calls during host failures, stalls and maintenance", "", "failed", 0),
     ],
-    "faults": [Target("Failed calls during faults, restarts and replacements", "", "failed", 0)],
     "strain": [
         Target("Healthy nodes dropped under CPU starvation", "^measured", "nodes dropped", 0),
         Target("Failed calls under CPU starvation", "^measured", "failed", 0),
@@ -139,29 +87,11 @@ MEASURED = {
     ],
     "data": [
         Target("Memory per 16-byte key with a 32-byte value, bytes", "", "ShardKV, bytes for a key", 95),
-        Target(
-            "CPU of a restart, s per GB",
-            "",
-            "CPU, s per GB",
-            5,
-            retired="The time depends on the number of keys, and these keys are small. Loading the same keys as Valkey "
-            "has the target.",
-        ),
         Target("Time to catch up after a pause, s", "", "a member again after, s", 3),
-        Target(
-            "Get p99 during a copy to a new node, relative to before",
-            "",
-            "p99 of Gets, during / before",
-            1.5,
-            retired="It mostly measures how long four nodes wait for two cores. The longest Set when a node is added "
-            "keeps its target.",
-        ),
     ],
     "loading": [Target("CPU to load the data at a restart, relative to Valkey", "", RATIO, 1)],
     "nodes": [
         Target("Idle CPU per node, % of a core: a guard against regressions", "", IDLE, 3),
-        Target("Idle CPU per node with three nodes, % of a core", "^3 ", IDLE, 1, retired=IDLE_REASON),
-        Target("Idle CPU per node with nine nodes, % of a core", "^9 ", IDLE, 1.2, retired=IDLE_REASON),
         Target("etcd transactions when a host fails and returns", "", "transactions at etcd", 60),
     ],
     "disk-writes": [],

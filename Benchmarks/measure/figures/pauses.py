@@ -5,7 +5,8 @@ a new primary immediately. For pauses with common client libraries, see the [app
 
 Each host of the reference cluster runs a node and an etcd member. The failing host is not the etcd leader unless the
 event says so. A host that *vanishes* silently loses power for 4 seconds, after which *the server returns*. A host that
-*stalls* does so three times, 2 seconds apart. Three clients run at the same time:
+*stalls* does so three times, 2 seconds apart. A process that *drops all packets* keeps running, and is connected again
+after 4 seconds. Three clients run at the same time:
 
 - The *native* client is the Python client with its defaults. The keys cover all shards, so the failing node is the
   primary for a third of the keys.
@@ -19,9 +20,9 @@ due. The calls are split equally among 200-byte Sets, Gets of *resting* keys tha
 call. *Slow* calls took over 50 ms. *Lag* is the longest delay in the client's own schedule. A pause of about that
 length is caused by the test machine.
 
-The checkpoint, the backup and the added node are each measured once, on one host, with 500,000 values of 32 bytes.
-Large Sets fill the log at 6 MB per second until the checkpoint starts. In these rows, "leader" only means that n1 is
-the database's primary.
+The checkpoint, the backup, and the addition and removal of a node are each measured once, on one host, with 500,000
+values of 32 bytes. Large Sets fill the log at 6 MB per second until the checkpoint starts. In these rows, "leader" only
+means that n1 is the database's primary.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ from programs import c_program, python_package
 from report import Report
 
 OPTIONS = {"rounds": ROUNDS, "keys": (int, 500_000, 20_000, "during the chores"), "shards": SHARDS}
-CHORES = "a checkpoint, a backup and a new node"
+CHORES = "a checkpoint, a backup, and a node that comes and goes"
 PARTS = {**FAULTS, CHORES: None}
 DATABASES = 16
 
@@ -87,6 +88,8 @@ def chores(meter: Meter, cluster: ReferenceCluster, keys: int) -> None:
         cluster.run("backup", cluster.folder / "backup")
         begin("a node is added")
         cluster.join("n4")
+        begin("a node is removed")
+        cluster.run("node", "remove", "n4")
 
 
 def measure(report: Report, options: Namespace, parts: dict[str, Fault | None]) -> None:

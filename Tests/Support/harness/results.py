@@ -12,10 +12,9 @@ PAGES = {
     "applications": ("Application behavior during failures", ["applications"]),
     "comparison": (
         "ShardKV compared with Valkey and etcd",
-        ["workloads", "redis-saturated", "redis-cpu", "redis-scripts", "redis-collections"],
+        ["workloads", "redis-saturated", "redis-scripts", "redis-collections"],
     ),
     "pauses": ("Pauses during failures and maintenance", ["pauses"]),
-    "faults": ("Faults under load", ["faults"]),
     "strain": ("CPU starvation", ["strain"]),
     "overload": ("Overload, and what the metrics show", ["overload"]),
     "repair": ("Repair of a wiped node under overload", ["repair"]),
