@@ -160,7 +160,7 @@ def changes_with_restarts(site):
     before = site.processes()
     for host in site.hosts.values():
         host.run("dpkg --install shardkv_*.deb")
-    site.follow("upgrade", "Upgrade to 0.5.0")
+    site.follow("upgrade", "Upgrade")
     assert all(sorted(old) != sorted(new) for old, new in zip(before, site.processes()))
     assert all(b"shardkv_build_info" in site.fetch(number, "/metrics") for number in site.hosts)
 
