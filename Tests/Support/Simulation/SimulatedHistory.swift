@@ -58,7 +58,8 @@ package struct SimulatedHistory: Sendable {
         self.isLogging = isLogging
     }
 
-    package func run(observer: ((Event) -> Void)? = nil) -> Report {
+    /// - Parameter prepare: lets a scripted test change the cluster before its start, in a way that no scenario does.
+    package func run(observer: ((Event) -> Void)? = nil, prepare: (SimulatedCluster) -> Void = { _ in }) -> Report {
         let cluster = SimulatedCluster(
             seed: scenario.seed,
             shardCount: scenario.shardCount,
@@ -80,6 +81,7 @@ package struct SimulatedHistory: Sendable {
         cluster.maxCopyPageBytes = scenario.hasSmallPages ? scenario.thresholds.copyPageBytes : nil
         cluster.thresholds = scenario.thresholds
         for name in scenario.nodes { cluster.memoryLimits[name] = scenario.population?.limitBytes }
+        prepare(cluster)
         if isLogging { for line in scenario.lines { cluster.log(line) } }
         return run(cluster)
     }

@@ -249,7 +249,9 @@ import Testing
 
     /// A rebuild assumes that a joining replica has become the only member, but its copy is incomplete.
     @Test func aRebuildCompletesNoCopy() {
-        #expect(SimulatedHistory(Scenario(seed: 116_019_186)).run().findings.isEmpty)
+        // This seed reaches that state only with views that are not durable.
+        let report = SimulatedHistory(Scenario(seed: 116_019_186)).run(prepare: { $0.isLevelLowered = true })
+        #expect(report.findings.isEmpty)
     }
 
     /// A shard needs a third replica, which would fill its node beyond 80 %.
