@@ -69,8 +69,8 @@ def evaluate(target: Target, text: str) -> list[str]:
 def table(targets: dict[str, list[Target]]) -> str:
     lines = [COLUMNS, ["---"] * len(COLUMNS)]
     for section in targets:
-        for target in targets[section]:
-            lines.append([f"[{target.name}]({link(section)})", *evaluate(target, read_section(section))])
+        text = read_section(section)
+        lines += [[f"[{target.name}]({link(section)})", *evaluate(target, text)] for target in targets[section]]
     return "\n".join(map(markdown, lines))
 
 

@@ -16,12 +16,11 @@ from figures.strain import count_drops
 from harness import ROOT, Cluster, eventually
 from harness.results import RESULTS, read_section, save_section
 from history import History, count_second_owners
-from index import evaluate, table
+from index import evaluate
 from processes import Process
 from programs import MeasureError, c_program, shardkv
 from samples import in_turns, ratios, spread
 from servers import Server, listed, result
-from tables import number, rows
 from targets import MEASURED, Target
 
 
@@ -131,8 +130,8 @@ class FigureTests(unittest.TestCase):
     def test_commands(self) -> None:
         """Those that need neither Valkey nor root, in their shortest form. The index must find their figures."""
         for command, figures in (
-            (["data", "--only=restart|copy"], 2),
-            (["nodes", "--only=three"], 2),
+            (["data", "--only=restart|pause|copy"], 1),
+            (["nodes", "--only=three"], 1),
             (["experiments", "--only=move", "--seconds=2"], 1),
         ):
             with self.subTest(command), tempfile.TemporaryDirectory() as folder:

@@ -8,7 +8,6 @@ import subprocess
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
-from pathlib import Path
 
 import pytest
 from harness import WAIT_LIMIT_SECONDS, Cluster, call, eventually
