@@ -109,7 +109,7 @@ package struct MapChange {
 
     private static func map(in policy: PolicyReport) throws(AdminFailure) -> ShardMap {
         guard let map = try? ShardMap(json: Array(policy.shardMap.utf8)) else {
-            throw AdminFailure("the cluster no longer follows a map file, or its nodes are older than this program")
+            throw AdminFailure("the cluster no longer follows a map file")
         }
         return map
     }
