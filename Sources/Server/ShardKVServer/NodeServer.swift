@@ -190,9 +190,8 @@ package final class NodeServer: Sendable {
         // The timers run in an event loop, so that its pauses do not count as the silence of other nodes.
         server.every(milliseconds: ReplicationTimes.tick) { [self, memory = MemoryMonitor(configuration.memory)] in
             memory.follow(node, server)
-            node.tick()
+            node.tick { recorder.observeTimerGap(milliseconds: $0, now: environment.now) }
             if node.hasOutageJustEnded { environment.dialer.pingForwardingConnections() }
-            recorder.tick(now: environment.now)
             if node.readinessMayHaveChanged() { readinessChanges.continuation.yield() }
         }
         let lastCopies = await withTaskGroup(of: Void.self) { group in
@@ -241,7 +240,6 @@ package final class NodeServer: Sendable {
     private func take(_ snapshot: RegistrySnapshot) {
         node.registryChanged(snapshot.entries)
         settings.follow(node.settings)
-        node.setProblems(settings.problems(under: node.settings.value), from: "settings")
         data?.log.raiseFormat(to: node.settings.value.format)
         environment.update(node.addresses)
         if node.isReplaced || settings.objection(to: node.settings) != nil { dismissals.continuation.yield() }

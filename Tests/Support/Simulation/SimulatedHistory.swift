@@ -58,7 +58,8 @@ package struct SimulatedHistory: Sendable {
         self.isLogging = isLogging
     }
 
-    package func run(observer: ((Event) -> Void)? = nil) -> Report {
+    /// - Parameter prepare: lets a scripted test change the cluster before its start, in a way that no scenario does.
+    package func run(observer: ((Event) -> Void)? = nil, prepare: (SimulatedCluster) -> Void = { _ in }) -> Report {
         let cluster = SimulatedCluster(
             seed: scenario.seed,
             shardCount: scenario.shardCount,
@@ -74,13 +75,13 @@ package struct SimulatedHistory: Sendable {
         cluster.steps.follow(scenario, observer: observer)
         cluster.clocks = scenario.clocks
         cluster.ablations = scenario.ablations
-        (cluster.hasDisks, cluster.isLevelLowered) = (scenario.hasDisks, !scenario.isDurable)
+        cluster.hasDisks = scenario.hasDisks
         (cluster.hasTokens, cluster.loopCount) = (scenario.hasTokens, scenario.loopCount)
         cluster.flushMilliseconds = scenario.flushMilliseconds
-        cluster.hasSummaries = !scenario.hasOldSources
         cluster.maxCopyPageBytes = scenario.hasSmallPages ? scenario.thresholds.copyPageBytes : nil
         cluster.thresholds = scenario.thresholds
         for name in scenario.nodes { cluster.memoryLimits[name] = scenario.population?.limitBytes }
+        prepare(cluster)
         if isLogging { for line in scenario.lines { cluster.log(line) } }
         return run(cluster)
     }

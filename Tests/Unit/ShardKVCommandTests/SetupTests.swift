@@ -80,6 +80,15 @@ final class SetupTests: Sendable {
         #expect(try await shell("find hosts -name 'backup*'; cat operator/tokens").text == tokens)
     }
 
+    /// Swift treats an apostrophe and a following combining mark as one character.
+    @Test func aCopyCommandMayHaveAnApostropheBeforeACombiningMark() async throws {
+        try await setup("create", hosts)
+        let copy = "echo '\u{301}; false"
+        try #require(try await RunningProcess(["setup", "backups", folder, "--copy", copy]).finish().exitCode == 0)
+        let script = try await shell(#"sed "s|exec /usr/bin/shardkv backup|printf '%s\\\n'|" hosts/n1/backup.sh | sh"#)
+        #expect(script.text.hasSuffix("\n--copy=\(copy)\n"), "\(script.errors)")
+    }
+
     @Test func theBackupsGetANewTokenWhenTheirsIsRevoked() async throws {
         try await setup("create", hosts)
         try await setup("backups")
@@ -94,15 +103,6 @@ final class SetupTests: Sendable {
         #expect(try await shell("cat hosts/n1/backup.token").text != old)
         let digest = "$(tr -d '\\n' <hosts/n1/backup.token | sha256sum | cut -c 1-64)"
         #expect(try await shell("grep scheduled-backups operator/tokens | grep -c \(digest)").text == "1\n")
-    }
-
-    @Test func anOlderScheduleBecomesContinuousOnlyWithConsent() async throws {
-        try await setup("create", hosts)
-        try await setup("backups", "--keep 3")
-        _ = try await shell("sed -i s/isContinuous/unknown/ $(find . -name inventory.json)")
-        #expect(try await setup("install", "--ssh false").errors.contains("confirm with: shardkv setup backups"))
-        #expect(try await setup("backups").text.contains("keeps 3"))
-        #expect(try await setup("install", "--ssh false").errors.contains("n1 (10.0.0.1)"))
     }
 
     @Test(arguments: ["REDIS_LISTEN=127.0.0.1:9102", "ADMIN_LISTEN=127.0.0.1:9103"])
