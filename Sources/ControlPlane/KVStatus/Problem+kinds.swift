@@ -35,7 +35,6 @@ extension Problem {
         case writesWait = "writes_wait"
 
         // Resources and configuration.
-        case levelLowered = "level_lowered"
         case diskFails = "disk_fails"
         case diskFills = "disk_fills"
         case diskBehind = "disk_behind"
@@ -83,7 +82,7 @@ extension Problem {
         backupPath: String?
     ) -> Problem {
         let restore = backupPath.map {
-            "run shardkv restore \(shellWord($0)) --if-older --list-newer on the host that has the backups"
+            "run shardkv restore \($0.quotedForShellIfNeeded) --if-older --list-newer on the host that has the backups"
         }
         let isMild = loss.kind == .recentWrites
         let repair =
@@ -103,12 +102,6 @@ extension Problem {
             loss.text,
             remedy: "\(repair), then run shardkv recover --acknowledge"
         )
-    }
-
-    /// Quotes a path if a shell would otherwise split or expand it.
-    private static func shellWord(_ path: String) -> String {
-        if path.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "/._-".contains($0)) }) { return path }
-        return "'" + path.unicodeScalars.map { $0 == "'" ? #"'\''"# : String($0) }.joined() + "'"
     }
 
     package static func requestIDsRefused(_ shards: [Int], seconds: UInt64) -> Problem {
@@ -328,16 +321,6 @@ extension Problem {
 // MARK: Disks
 
 extension Problem {
-    package static func levelLowered(to level: String) -> Problem {
-        Problem(
-            .levelLowered,
-            .critical,
-            "the durability level is \(level), so nodes of release 0.3.0 do not wait for the disks, and newer nodes "
-                + "cannot restart",
-            remedy: "run shardkv settings --durability durable"
-        )
-    }
-
     package static func diskFull(at node: String) -> Problem {
         Problem(
             .diskFails,
