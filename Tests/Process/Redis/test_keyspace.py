@@ -99,7 +99,7 @@ def test_stranded_keys_are_named_backed_up_and_deleted_only_on_request(cluster: 
     client.set("cart", "real")
     plant(cluster, {"{db4}:cart": "stranded"})
     (problem,) = cluster.problems("stranded_keys")
-    assert 'database 4 has 1 stranded key that no client can see: "cart"' in problem["message"]
+    assert 'database 4 has 1 stranded key that no client can see: "cart"' in problem["summary"]
     cluster.run("redis", "shard", 4, "--yes")
     cluster.run("backup", tmp_path)
     with pytest.raises(HarnessError, match="delete the stranded keys of database 4"):

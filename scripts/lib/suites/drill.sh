@@ -4,7 +4,7 @@
 #
 #   scripts/test.sh drill [--small] [--size 2GiB] [--threads N] [--result docs/results/drill.md]
 #
-#   --small              32 MiB, 100 clients, short pauses and fewer steps, as in CI
+#   --small              32 MiB, 100 clients, short pauses and fewer steps
 #   --size SIZE          how much data is loaded first (2GiB). It needs 5 times that in memory, and 15 times on disk
 #   --threads N          the event loops of each server (1)
 #   --result PAGE        also write the report to this file
