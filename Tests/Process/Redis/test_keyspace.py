@@ -83,7 +83,9 @@ def test_tokens_rise_through_the_sharding_of_an_empty_database(cluster: Cluster)
 def test_a_held_lock_stays_with_its_owner(cluster: Cluster, tmp_path: Path) -> None:
     client, ended = connect(cluster, db=3), tmp_path / "ended"
     waiting = f"while [ ! -e {ended} ]; do sleep 0.1; done"
-    holder = cluster.launch("lock", "job", "--database", 3, "--ttl", "8s", "--url", cluster.url, "--", "sh", "-c", waiting)
+    holder = cluster.launch(
+        "lock", "job", "--database", 3, "--ttl", "8s", "--url", cluster.url, "--", "sh", "-c", waiting
+    )
     eventually("the lock is held", lambda: client.exists("job"))
     cluster.run("redis", "shard", 3, "--yes")
     copied = client.execute_command("KEYVERSION", "job")
@@ -187,7 +189,7 @@ def test_a_database_that_the_last_release_has_sharded(tmp_path: Path) -> None:
             node.program = [cluster.program]
             cluster.start(name)
             cluster.wait_ready()
-        assert '"lock"' in cluster.problems("stranded_keys")[0]["message"]
+        assert '"lock"' in cluster.problems("stranded_keys")[0]["summary"]
         cluster.run("delete", "{db1}!layout")
         connect(cluster, db=1).flushdb()
         cluster.run("redis", "stranded", 1, "--delete", "--yes")

@@ -89,7 +89,9 @@ def test_the_log_has_no_refused_key(cluster: Cluster) -> None:
     assert "planted" not in logs()
 
 
-def test_the_prefix_of_all_slots_shows_only_keys_of_the_database(cluster: Cluster, sharded: int, tmp_path: Path) -> None:
+def test_the_prefix_of_all_slots_shows_only_keys_of_the_database(
+    cluster: Cluster, sharded: int, tmp_path: Path
+) -> None:
     token, slots = add_tenant(cluster, "scanner", f"{{db{sharded}}}:"), f"{{db{sharded}."
     token_file = tmp_path / "token"
     token_file.write_text(token)

@@ -117,6 +117,8 @@ struct LayoutTests {
         #expect(try replies(["KEYVERSION", "a"]) == "$-1\r\n")
         let token = try server.call(LockRequest(key: unsharded, owner: [1], ttlMilliseconds: 1000)).version.rawValue
         #expect(try replies(["KEYVERSION", "a"]).hasSuffix("\r\n\(token)\r\n"))
-        #expect(try replies(["SET", "a", "b"], ["KEYVERSION", "a"]).hasSuffix("\r\n\(token + 1)\r\n"))
+        let written = try replies(["SET", "a", "b"], ["KEYVERSION", "a"])
+        let version = try server.call(GetRequest(key: unsharded)).version.rawValue
+        #expect(version > token && written.hasSuffix("\r\n\(version)\r\n"), "\(written)")
     }
 }

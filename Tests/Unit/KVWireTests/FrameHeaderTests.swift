@@ -82,7 +82,9 @@ struct FrameHeaderTests {
             }
         }
         #expect(StatusCode.allCases.map(\.rawValue) == Array(0...16))
-        #expect(Reason.allCases.map(\.rawValue) == [0, 1, 2, 3, 5, 6, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19])
+        #expect(
+            Reason.allCases.map(\.rawValue) == [0, 1, 2, 3, 5, 6, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20]
+        )
     }
 
     @Test func statusOfALaterVersionIsUnknown() {
