@@ -334,7 +334,7 @@ struct AccessTests {
         #expect(stored == [true, false, false])
         #expect(guarded.server.node.audit.take(endsPeriod: false).first?.name == "shop")
 
-        guarded.server.node.settings.cluster.shardedDatabases.insert(0)
+        guarded.server.node.settings.shardedDatabases.insert(0)
         let prefixes = [
             "{db0.17}:shop:": true, "{db0}!mshop:": false, "{db0.": false, "{db0}!s": false,
             "{db0}!layout": false, "{db1.17}:shop:": false,
