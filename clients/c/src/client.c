@@ -83,8 +83,9 @@ static int64_t least(int64_t first, int64_t second) { return first < second ? fi
 /* Runs the closure of an operation that is in neither list, and frees the operation. */
 static void finish(operation *ended, const ProtobufCMessage *response, shardkv_status status) {
     shardkv_client *self = ended->client;
-    /* A refused step is the call's result, so it also holds for the attempts without an answer. */
-    bool has_result = response != NULL || status.reason == SHARDKV_REASON_STEP_REFUSED;
+    /* These refusals are the call's result, so they also hold for the attempts without an answer. */
+    bool is_final = status.reason == SHARDKV_REASON_STEP_REFUSED || status.reason == SHARDKV_REASON_SHARDED_DATABASE;
+    bool has_result = response != NULL || is_final;
     bool is_unknown = !has_result && ended->is_in_doubt && status.code != SHARDKV_UNKNOWN;
     snprintf(self->message, sizeof(self->message), "%s%s", is_unknown ? "outcome unknown: " : "", status.message);
     self->status = is_unknown ? (shardkv_status){SHARDKV_UNKNOWN, .reason = SHARDKV_REASON_INDETERMINATE} : status;

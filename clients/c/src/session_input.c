@@ -99,7 +99,8 @@ static shardkv_reason known_reason(unsigned number) {
     case SHARDKV_REASON_ID_REUSED:
     case SHARDKV_REASON_SHARDED_DATABASE:
     case SHARDKV_REASON_LOCK_IS_HELD:
-    case SHARDKV_REASON_STEP_REFUSED: return (shardkv_reason)number;
+    case SHARDKV_REASON_STEP_REFUSED:
+    case SHARDKV_REASON_UNSHARDED_DATABASE: return (shardkv_reason)number;
     default: return SHARDKV_REASON_NONE;
     }
 }

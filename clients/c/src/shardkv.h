@@ -78,10 +78,13 @@ typedef enum {
     SHARDKV_REASON_WRONG_CLOCK = 15,
     /* Another request had the same id. */
     SHARDKV_REASON_ID_REUSED = 16,
+    /* The call treats a sharded Redis database as unsharded, as the key {db0}:cart does. No attempt has written. */
     SHARDKV_REASON_SHARDED_DATABASE = 17,
     SHARDKV_REASON_LOCK_IS_HELD = 18,
     /* A condition or a limit has refused a step of a transaction, so nothing was written. */
-    SHARDKV_REASON_STEP_REFUSED = 19
+    SHARDKV_REASON_STEP_REFUSED = 19,
+    /* The call names a hash slot of a Redis database that is not sharded. */
+    SHARDKV_REASON_UNSHARDED_DATABASE = 20
 } shardkv_reason;
 
 /* How a call ended. Numbers that this release does not know became UNKNOWN and NONE. */

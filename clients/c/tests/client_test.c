@@ -251,6 +251,20 @@ static void a_refused_step_ends_the_doubt(void) {
     CHECK(has_failed(&result, SHARDKV_FAILED_PRECONDITION, SHARDKV_REASON_STEP_REFUSED) && result.refused_index == 7);
 }
 
+static void cut_and_refuse_the_layout(int peer) {
+    read_frame(peer, NULL);
+    shutdown(peer, SHUT_RDWR);
+    int next = accept_as("ours");
+    answer(next, read_frame(next, NULL).request_id, SHARDKV_FAILED_PRECONDITION, SHARDKV_REASON_SHARDED_DATABASE);
+    await_close(next);
+    close(next);
+}
+
+static void a_sharded_database_ends_the_doubt(void) {
+    outcome result = increment_with(cut_and_refuse_the_layout);
+    CHECK(has_failed(&result, SHARDKV_FAILED_PRECONDITION, SHARDKV_REASON_SHARDED_DATABASE));
+}
+
 static void unreachable_nodes_are_reported_by_calls(void) {
     scripted_server server = listen_on_free_port();
     shardkv_client *client = open_client(server.port);
@@ -399,6 +413,7 @@ int main(int count, char **arguments) {
     RUN(a_write_is_retried_with_one_id);
     RUN(only_a_write_in_doubt_is_unknown);
     RUN(a_refused_step_ends_the_doubt);
+    RUN(a_sharded_database_ends_the_doubt);
     RUN(unreachable_nodes_are_reported_by_calls);
     RUN(a_stream_is_refused_with_a_remedy);
     RUN(urls_are_parsed);
