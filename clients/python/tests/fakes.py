@@ -30,6 +30,7 @@ MESSAGES: dict[Method, type[Message]] = {
     Method.LOCK: kv_pb2.LockRequest,
     Method.SCAN: kv_pb2.ScanRequest,
     Method.WATCH: kv_pb2.WatchRequest,
+    Method.RUN: kv_pb2.RunRequest,
     Method.GET_SHARD_MAP: kv_pb2.GetShardMapRequest,
     Method.AUTHENTICATE: kv_pb2.AuthenticateRequest,
     Method.GET_VIEW: kv_pb2.GetViewRequest,

@@ -12,6 +12,7 @@ from google.protobuf.message import DecodeError, Message
 from shardkv import Reason, ShardMapError, StatusCode, admin_pb2, kv_pb2, peer_pb2
 from shardkv.frames import HEADER_BYTES, PREFACE, Frame, FrameParser, FrameType, Method
 from shardkv.hashing import fnv1, shard_of, tag_of
+from shardkv.keyspaces import Keyspace, is_collection, shown_value, slot_of, stored_string
 from shardkv.reads import get_request
 from shardkv.replica_errors import ReplicaError
 from shardkv.shard_map_reader import parse_shard_map
@@ -157,3 +158,27 @@ def test_invalid_maps(vector: Any) -> None:
         parse_shard_map(content(vector))
     if "faults" in vector:
         assert list(caught.value.faults) == [f"{fault['place']}: {fault['message']}" for fault in vector["faults"]]
+
+
+def test_redis_keys() -> None:
+    vectors = load("redis.json")
+    for vector in vectors["keys"]:
+        name = bytes.fromhex(vector["name"])
+        assert slot_of(name) == vector["slot"]
+        for layout in ("unsharded", "sharded"):
+            keyspace, record = Keyspace(vector["database"], layout == "sharded"), bytes.fromhex(vector[layout])
+            assert keyspace.record(name) == record
+            assert (keyspace.name(record), keyspace.other_layout.name(record)) == (name, None)
+    for record in map(bytes.fromhex, vectors["no_keys_of_database_0"]):
+        assert (Keyspace(0, False).name(record), Keyspace(0, True).name(record)) == (None, None)
+
+
+def test_redis_values() -> None:
+    vectors = load("redis.json")
+    for vector in vectors["strings"]:
+        string, stored = bytes.fromhex(vector["string"]), bytes.fromhex(vector["stored"])
+        assert (stored_string(string), shown_value(stored), is_collection(stored)) == (stored, string, False)
+    for stored in map(bytes.fromhex, vectors["read_unchanged"]):
+        assert (shown_value(stored), is_collection(stored)) == (stored, False)
+    for stored in map(bytes.fromhex, vectors["collections"]):
+        assert (shown_value(stored), is_collection(stored)) == (stored, True)

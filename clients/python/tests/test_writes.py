@@ -95,6 +95,16 @@ async def test_a_refused_step_ends_the_doubt(cluster: FakeCluster) -> None:
     assert len(cluster.requests(Method.TRANSACT)) == 2
 
 
+@pytest.mark.parametrize(("reason", "is_final"), [(Reason.SHARDED_DATABASE, True), (Reason.UNSHARDED_DATABASE, False)])
+async def test_only_a_sharded_database_ends_the_doubt(cluster: FakeCluster, reason: Reason, is_final: bool) -> None:
+    async with cluster, cluster.client() as client:
+        lose_first_answer(cluster["n1"], Refusal(StatusCode.FAILED_PRECONDITION, reason))
+        with pytest.raises(ShardKVError) as caught:
+            await client.increment("key")
+    assert (caught.value.is_wrong_layout, caught.value.is_indeterminate) == (is_final, not is_final)
+    assert len(cluster.requests(Method.INCREMENT)) == 2
+
+
 async def test_a_step_that_an_old_server_has_skipped_is_no_success(cluster: FakeCluster) -> None:
     results = [kv_pb2.WriteResponse(counter=50), kv_pb2.WriteResponse(condition_failed=True)]
     async with cluster, cluster.client() as client:

@@ -28,6 +28,7 @@ def _parser() -> argparse.ArgumentParser:
     shell.add_argument("--shardmap", help="the shard map's file; without it, the environment variable SHARDKV_SHARDMAP")
     shell.add_argument("--url", help="in place of a map: shardkv://HOST:PORT,… of nodes; without it, SHARDKV_URL")
     shell.add_argument("--nodes", help="in place of a map: HOST:PORT,… of nodes to ask for it")
+    shell.add_argument("--database", type=int, help="use the keys of this Redis database, from 0 to 15")
     shell.add_argument("--timeout", type=_duration, help="how long a call may take, with its unit: 250ms, 1s, 2m")
     shell.add_argument("--replicate", action="store_true", help="send each write to all replicas at once")
     shell.add_argument(
@@ -57,7 +58,7 @@ def main() -> int:
     nodes = arguments.nodes.split(",") if arguments.nodes else []
     cluster = None if nodes else arguments.url or arguments.shardmap
     try:
-        client = Client(cluster, nodes=nodes, options=_options(arguments))
+        client = Client(cluster, nodes=nodes, database=arguments.database, options=_options(arguments))
     except (ShardKVError, ValueError, OSError) as error:
         print(f"error: {error}", file=sys.stderr)
         return 1

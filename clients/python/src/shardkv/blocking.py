@@ -47,6 +47,7 @@ class Client:
         cluster: str | os.PathLike[str] | None = None,
         *,
         nodes: Sequence[str] = (),
+        database: int | None = None,
         options: Options | None = None,
     ) -> None:
         """`cluster` is a URL as "shardkv://a:9000,b:9000", or the path of a shard map's file. `nodes`, a list of
@@ -54,11 +55,15 @@ class Client:
         shardkv://127.0.0.1:9000. If the nodes' own addresses are unreachable, requests are routed through the given
         ones; a URL that ends in "?routed=true" never tries others.
 
+        `database` selects a Redis database, from 0 to 15. Keys then have the names that Redis clients use, also after
+        `shardkv redis shard`.
+
         It connects on first use. Raises InvalidArgumentError for a bad URL, token or TLS file, and ShardMapError.
         """
         self.options = checked(options)
         self._session = BlockingSession(map_source(cluster, nodes), Cluster(self.options))
-        self._calls = Calls(self._session)
+        self._calls = Calls(self._session, database)
+        self._database = self._calls._database
 
     def __enter__(self) -> Self:
         return self
@@ -102,7 +107,7 @@ class Client:
         A key that has a value all the time comes at least once, also through moves and failovers. It may come twice.
         After the first page, a temporary error is raised only if it lasts for 30 s.
         """
-        pages = Pages(self._session, prefix, values, timeout)
+        pages = Pages(self._session, self._database, prefix, values, timeout)
         while pages.has_more:
             yield from finish(pages.next())
 
@@ -121,7 +126,7 @@ class Client:
         must belong to one shard. A key's changes come in order and arrive at its newest state, but may skip
         intermediate states. `timeout` is for this call, which returns when the watch has begun.
         """
-        return finish(Watch(self._session, key, prefix, existing, after, timeout).begin())
+        return finish(Watch(self._session, self._database, key, prefix, existing, after, timeout).begin())
 
     def lock(
         self,
@@ -139,4 +144,4 @@ class Client:
         renew it loses it a tenth of `ttl` earlier. The key's value is `owner` and a slash, if given, and then random
         digits. So equal names still exclude each other.
         """
-        return Lock(self._session, key, ttl, wait, owner, on_lost)
+        return Lock(self._session, self._database, key, ttl, wait, owner, on_lost)

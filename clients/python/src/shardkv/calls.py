@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Awaitable, Iterable, Mapping
 from time import monotonic
 from typing import Any, NoReturn, TypeVar
 
 from . import arguments, kv_pb2, reads, writes
 from .arguments import OMITTED, Duration, Key, Omitted, Value
 from .batches import ReadBatch, WriteBatch
+from .databases import selected
 from .errors import BatchError, LimitError
+from .keyspaces import Keyspace, parts_of
+from .links import Link
 from .operations import Check, Do, Entry, Operation, Outcome, entry_in, seconds_left, transaction, value_in
 from .options import Options
 from .sessions import Session
@@ -26,8 +29,9 @@ class Calls:
     wrong type, else ShardKVError.
     """
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: Session, database: int | None) -> None:
         self._session = session
+        self._database = selected(session, database)
         self.options = session.options
 
     def __getstate__(self) -> NoReturn:
@@ -43,6 +47,8 @@ class Calls:
 
         One replica answers, with the newest value that was acknowledged before this call, or a newer one.
         """
+        if self._database:
+            return value_in(await self._read(Do.get(key).request, timeout))
         name, seconds = arguments.key(key), self.options.timeout_of(timeout)
         began = monotonic()
         with await self._session.borrow(seconds) as link:
@@ -226,15 +232,24 @@ class Calls:
         """
         names, seconds = arguments.keys(keys), arguments.optional_seconds(timeout)
         began = monotonic()
-        with await self._session.borrow(self.options.timeout_of(seconds)) as link:
-            batch = ReadBatch(link, list(dict.fromkeys(names.values())), began, seconds)
-            await batch.run()
-        found = batch.responses.get
+        distinct = list(dict.fromkeys(names.values()))
+        if self._database:
+
+            def prepare(link: Link, keyspace: Keyspace, due: list[bytes]) -> ReadBatch:
+                return ReadBatch(link, [keyspace.record(name) for name in due], began, seconds)
+
+            responses, failures = await self._database.call_many(distinct, self.options.timeout_of(seconds), prepare)
+        else:
+            with await self._session.borrow(self.options.timeout_of(seconds)) as link:
+                batch = ReadBatch(link, distinct, began, seconds)
+                await batch.run()
+            responses, failures = batch.responses, batch.failures
+        found = responses.get
         values = {
             key: each.value for key, name in names.items() if (each := found(name)) is not None and each.was_found
         }
-        if batch.failures:
-            raise BatchError(_as_given(batch.failures, names), values)
+        if failures:
+            raise BatchError(_as_given(failures, names), values)
         return values
 
     async def set_many(
@@ -258,8 +273,13 @@ class Calls:
         requests = {name: kv_pb2.DeleteRequest(key=name) for name in names.values()}
         return sum(response.was_found for response in await self._write_each(requests, names, timeout))
 
-    async def _read(self, request: kv_pb2.GetRequest, timeout: Duration | None) -> kv_pb2.GetResponse:
+    def _read(self, request: kv_pb2.GetRequest, timeout: Duration | None) -> Awaitable[kv_pb2.GetResponse]:
         seconds = self.options.timeout_of(timeout)
+        if self._database:
+            return self._database.call(request, seconds, self._read_record)
+        return self._read_record(request, seconds)
+
+    async def _read_record(self, request: kv_pb2.GetRequest, seconds: float) -> kv_pb2.GetResponse:
         began = monotonic()
         with await self._session.borrow(seconds) as link:
             return await reads.get(link, request.key, request.SerializeToString(), began, seconds)
@@ -267,8 +287,15 @@ class Calls:
     async def _do(self, operation: Operation[Result], timeout: Duration | None) -> Result:
         return operation.result(await self._write(operation.request.key, operation.request, timeout))
 
-    async def _write(self, key: bytes, request: WriteRequest, timeout: Duration | None) -> kv_pb2.WriteResponse:
+    def _write(self, key: bytes, request: WriteRequest, timeout: Duration | None) -> Awaitable[kv_pb2.WriteResponse]:
         seconds = self.options.timeout_of(timeout)
+        if self._database:
+            return self._database.call(
+                request, seconds, lambda stored, left: self._write_record(_key_of(stored), stored, left)
+            )
+        return self._write_record(key, request, seconds)
+
+    async def _write_record(self, key: bytes, request: WriteRequest, seconds: float) -> kv_pb2.WriteResponse:
         began = monotonic()
         with await self._session.borrow(seconds) as link:
             route = link.cluster.route_of(key, seconds)
@@ -282,14 +309,29 @@ class Calls:
     ) -> Iterable[kv_pb2.WriteResponse]:
         seconds = arguments.optional_seconds(timeout)
         began = monotonic()
-        with await self._session.borrow(self.options.timeout_of(seconds)) as link:
-            if not requests:
-                return ()
-            batch = WriteBatch(link, requests, began, seconds)
-            await batch.run()
-        if batch.failures:
-            raise BatchError(_as_given(batch.failures, arguments.keys(keys)))
-        return batch.responses.values()
+        if self._database:
+
+            def prepare(link: Link, keyspace: Keyspace, due: list[bytes]) -> WriteBatch:
+                stored: list[Any] = [keyspace.stored(requests[name]) for name in due]
+                return WriteBatch(link, {request.key: request for request in stored}, began, seconds)
+
+            responses, failures = await self._database.call_many(requests, self.options.timeout_of(seconds), prepare)
+        else:
+            with await self._session.borrow(self.options.timeout_of(seconds)) as link:
+                if not requests:
+                    return ()
+                batch = WriteBatch(link, requests, began, seconds)
+                await batch.run()
+            responses, failures = batch.responses, batch.failures
+        if failures:
+            raise BatchError(_as_given(failures, arguments.keys(keys)))
+        return responses.values()
+
+
+def _key_of(request: WriteRequest) -> bytes:
+    """A key that determines the request's shard."""
+    part = next(parts_of(request)) if isinstance(request, kv_pb2.TransactRequest) else request
+    return part.key
 
 
 def _as_given(by_name: dict[bytes, Result], names: dict[str | bytes, bytes]) -> dict[str | bytes, Result]:

@@ -30,10 +30,11 @@ class AsyncClient(Calls):
         cluster: str | os.PathLike[str] | None = None,
         *,
         nodes: Sequence[str] = (),
+        database: int | None = None,
         options: Options | None = None,
     ) -> None:
         """Takes the arguments of `Client`, and connects nowhere yet."""
-        super().__init__(AsyncioSession(map_source(cluster, nodes), checked(options)))
+        super().__init__(AsyncioSession(map_source(cluster, nodes), checked(options)), database)
 
     async def __aenter__(self) -> Self:
         self._session.open()
@@ -55,7 +56,7 @@ class AsyncClient(Calls):
         self, prefix: Key = b"", *, values: bool = True, timeout: Duration | None = None
     ) -> AsyncIterator[Item]:
         """As `Client.scan`: `async for item in client.scan("user:")`."""
-        pages = Pages(self._session, prefix, values, timeout)
+        pages = Pages(self._session, self._database, prefix, values, timeout)
         while pages.has_more:
             for item in await pages.next():
                 yield item
@@ -70,7 +71,7 @@ class AsyncClient(Calls):
         timeout: Duration | None = None,
     ) -> AsyncWatch:
         """As `Client.watch`: `async for change in await client.watch("leader")`."""
-        return await AsyncWatch(self._session, key, prefix, existing, after, timeout).begin()
+        return await AsyncWatch(self._session, self._database, key, prefix, existing, after, timeout).begin()
 
     def lock(
         self,
@@ -82,4 +83,4 @@ class AsyncClient(Calls):
         on_lost: Callable[[], object] | None = None,
     ) -> AsyncLock:
         """As `Client.lock`: `async with client.lock("report") as lock`."""
-        return AsyncLock(self._session, key, ttl, wait, owner, on_lost)
+        return AsyncLock(self._session, self._database, key, ttl, wait, owner, on_lost)

@@ -55,6 +55,13 @@ class ShardKVError(Exception):
         return self.reason is Reason.OVERLOADED
 
     @property
+    def is_wrong_layout(self) -> bool:
+        """Whether the call named a Redis key by its record, such as `{db0}:cart`, and the database has the other
+        layout. A client that selects the database follows the layout instead.
+        """
+        return self.reason.is_wrong_layout
+
+    @property
     def may_pass(self) -> bool:
         """Whether a node or the network caused the error, so that a retry may succeed."""
         is_overload = self.is_overloaded or isinstance(self, RetryBudgetExhaustedError)

@@ -44,6 +44,7 @@ class Method(enum.IntEnum):
     LOCK = 0x000E
     SCAN = 0x000F
     WATCH = 0x0010
+    RUN = 0x0016
     REPLICATE = 0x0017
 
 

@@ -19,13 +19,15 @@ from weakref import ref
 from . import arguments, kv_pb2
 from .arguments import Duration, Key, Value
 from .call_ids import CallSeries, new_client_number
+from .databases import Database
 from .errors import ClientClosedError, LockLostError, LockTimeoutError, ShardKVError
 from .late_threads import LateThreads
 from .operations import Check, If
 from .retries import retry_wait
 from .sessions import Session, finish
-from .writes import WriteRequest, write
+from .writes import write
 
+_Request = kv_pb2.LockRequest | kv_pb2.TouchRequest | kv_pb2.DeleteRequest
 logger = logging.getLogger("shardkv")
 DEFAULT_TTL_SECONDS = 10.0
 FIRST_HOLD_SECONDS, LONGEST_HOLD_SECONDS = 1.0, 10.0
@@ -49,10 +51,12 @@ class _Tenure:
     """One owner's wait for the lock, and its time with it.
 
     Its calls have a series of their own. So a long wait keeps no other call open, and the release closes all of them:
-    the shard refuses a Lock that arrives after it.
+    the shard refuses a Lock that arrives after it. The series follows a key that a cutover moves to another shard.
     """
 
-    def __init__(self, session: Session, key: bytes, name: bytes | None, ttl_ms: int) -> None:
+    def __init__(
+        self, session: Session, database: Database | None, key: bytes, name: bytes | None, ttl_ms: int
+    ) -> None:
         self.owner = (b"" if name is None else name + b"/") + secrets.token_hex(16).encode()
         self.token = 0
         self.renewed_at = -math.inf
@@ -63,6 +67,7 @@ class _Tenure:
         self.events: dict[Literal["lost", "released"], threading.Event] = {}
         """Each is made when a thread needs it, which is rare for a short lock."""
         self._session, self._key, self._ttl_ms = session, key, ttl_ms
+        self._database = database
         self._process = os.getpid()
         self._series: CallSeries | None = None
         """The lock's call ids, or None if no request can have been executed, so there is nothing to release."""
@@ -87,8 +92,9 @@ class _Tenure:
     async def acquire(self, wait: float) -> None:
         """Raises ShardKVError. `release` must follow, whatever ends it."""
         end, timeout = monotonic() + wait, self._session.options.timeout
+        record = (await self._database.keyspace(timeout)).record(self._key) if self._database else self._key
         with await self._session.borrow(timeout) as link:
-            self._spares = link.cluster.spare_series.setdefault(link.cluster.routing.map.shard_of(self._key), [])
+            self._spares = link.cluster.spare_series.setdefault(link.cluster.routing.map.shard_of(record), [])
         try:
             self._series = self._spares.pop()
         except IndexError:
@@ -172,11 +178,25 @@ class _Tenure:
         return True
 
     async def _write(
-        self, request: WriteRequest, timeout: float, hold: float, series: CallSeries | None
+        self, request: _Request, timeout: float, hold: float, series: CallSeries | None
+    ) -> kv_pb2.WriteResponse:
+        if not self._database:
+            return await self._send(request, timeout, hold, series)
+
+        async def send(stored: _Request, seconds_left: float) -> kv_pb2.WriteResponse:
+            hold_left = max(0.0, seconds_left - timeout)
+            if isinstance(stored, kv_pb2.LockRequest):
+                stored.wait_ms = math.ceil(hold_left * 1000)
+            return await self._send(stored, seconds_left - hold_left, hold_left, series)
+
+        return await self._database.call(request, hold + timeout, send)
+
+    async def _send(
+        self, request: _Request, timeout: float, hold: float, series: CallSeries | None
     ) -> kv_pb2.WriteResponse:
         """Without a series it takes the link's: a renewal may run beside the release, in another thread."""
         with await self._session.borrow(self._session.options.timeout) as link:
-            route, deadline = link.cluster.route_of(self._key, timeout), monotonic() + hold + timeout
+            route, deadline = link.cluster.route_of(request.key, timeout), monotonic() + hold + timeout
             return await write(link, route, request, series or link.series[route.shard], deadline, hold)
 
     async def _sleep(self, seconds: float) -> None:
@@ -188,6 +208,7 @@ class _Lock:
     def __init__(
         self,
         session: Session,
+        database: Database | None,
         key: Key,
         ttl: Duration,
         wait: Duration | None,
@@ -196,6 +217,7 @@ class _Lock:
     ) -> None:
         self.key = arguments.key(key)
         self._session = session
+        self._database = database
         self._ttl_ms = arguments.ttl_ms(arguments.seconds("ttl", ttl))
         self._wait = math.inf if wait is None else arguments.seconds("wait", wait)
         self._name = None if owner is None else arguments.data("owner", owner)
@@ -239,7 +261,7 @@ class _Lock:
     def _begin(self) -> _Tenure:
         if self._tenure and not self._tenure.is_over:
             raise RuntimeError("this lock object is in use: call `lock` again for each thread or task that wants it")
-        self._tenure = _Tenure(self._session, self.key, self._name, self._ttl_ms)
+        self._tenure = _Tenure(self._session, self._database, self.key, self._name, self._ttl_ms)
         return self._tenure
 
     def _begun(self) -> _Tenure:

@@ -156,6 +156,8 @@ class RunningRead(RunningCall[AnyMessage]):
         return response
 
     def _failed(self, attempt: Attempt, error: ReplicaError) -> None:
+        if error.reason.is_wrong_layout:
+            raise self._refusal(attempt, error)
         if error.ends_call:
             raise self._failure(NO_ANSWER)
         self._is_retry = not error.is_redirect and not error.is_unsent
@@ -204,7 +206,7 @@ class RunningRead(RunningCall[AnyMessage]):
 
 
 class ReadAtAnyNode(RunningRead[AnyMessage]):
-    """A Scan or a Watch. Any node answers, and the primary of the route's shard needs no other node for it."""
+    """A Scan, a Watch or the question for a layout. Any node answers, and the route's primary needs no other node."""
 
     def _order(self) -> list[str]:
         return self._cluster.health.order([*self._route.members, *self._cluster.others(self._route)])

@@ -53,7 +53,7 @@ class ReplicaError(Exception):
     @property
     def ends_call(self) -> bool:
         """The request itself is at fault, or its caller left: no other node would answer otherwise."""
-        return self.code in (
+        return self.reason.is_wrong_layout or self.code in (
             StatusCode.INVALID_ARGUMENT,
             StatusCode.CANCELLED,
             StatusCode.PERMISSION_DENIED,

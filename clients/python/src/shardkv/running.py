@@ -200,6 +200,10 @@ class RunningCall(ABC, Generic[Response]):
         self._cluster.health.answered(attempt.node)
         return response
 
+    def _refusal(self, attempt: Attempt, error: ReplicaError) -> ShardKVError:
+        """For an error that is the result of the whole call, whatever has become of the other attempts."""
+        return failure_of([ReplicaFailure.of(attempt.node, error)])
+
     def _failure(self, silence: ReplicaError) -> ShardKVError:
         """`silence` is what is said of the nodes that have yet to answer."""
         if self._cluster.is_closed and not self._may_have_happened:

@@ -8,6 +8,7 @@ from time import monotonic
 from . import arguments, kv_pb2
 from .arguments import Duration, Key
 from .cluster import check_timeout
+from .databases import Database
 from .errors import ShardKVError
 from .frames import Method
 from .operations import seconds_left
@@ -36,8 +37,11 @@ class Item:
 
 
 class Pages:
-    def __init__(self, session: Session, prefix: Key, values: bool, timeout: Duration | None) -> None:
+    def __init__(
+        self, session: Session, database: Database | None, prefix: Key, values: bool, timeout: Duration | None
+    ) -> None:
         self._session = session
+        self._database = database
         self._timeout = session.options.timeout_of(timeout)
         check_timeout(self._timeout)
         keys_only = not arguments.flag("values", values)
@@ -58,13 +62,19 @@ class Pages:
                 await link.sleep(retry_wait(None, failures))
             failures += 1
 
-    async def _read(self) -> list[Item]:
-        request, deadline = self._request.SerializeToString(), monotonic() + self._timeout
-        with await self._session.borrow(self._timeout) as link:
+    async def _send(self, request: kv_pb2.ScanRequest, timeout: float) -> kv_pb2.ScanResponse:
+        payload, deadline = request.SerializeToString(), monotonic() + timeout
+        with await self._session.borrow(timeout) as link:
             link.cluster.budget.deposit()
             route = link.cluster.current_route(self._shard)
-            read = ReadAtAnyNode(link, route, Method.SCAN, request, kv_pb2.ScanResponse, deadline, PAGE_SECONDS)
-            page = await read.run()
+            read = ReadAtAnyNode(link, route, Method.SCAN, payload, kv_pb2.ScanResponse, deadline, PAGE_SECONDS)
+            return await read.run()
+
+    async def _read(self) -> list[Item]:
+        if self._database:
+            page = await self._database.call(self._request, self._timeout, self._send)
+        else:
+            page = await self._send(self._request, self._timeout)
         self._request.page_token, self._shard = page.next_page_token, page.next_shard
         self.has_more = bool(page.next_page_token)
         return [

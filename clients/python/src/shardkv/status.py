@@ -52,7 +52,13 @@ class Reason(enum.IntEnum):
     SHARDED_DATABASE = 17
     LOCK_IS_HELD = 18
     STEP_REFUSED = 19
+    UNSHARDED_DATABASE = 20
 
     @classmethod
     def _missing_(cls, value: object) -> Reason:
         return cls.NONE
+
+    @property
+    def is_wrong_layout(self) -> bool:
+        """The call names a layout that its Redis database does not have."""
+        return self in (Reason.SHARDED_DATABASE, Reason.UNSHARDED_DATABASE)

@@ -14,6 +14,7 @@ from typing import Self
 from . import arguments, kv_pb2
 from .arguments import OMITTED, Duration, Key, Omitted
 from .cluster import check_timeout
+from .databases import Database
 from .errors import BeginAgainError, ShardKVError
 from .frames import Method
 from .operations import seconds_left
@@ -41,9 +42,17 @@ class _Watch:
     """Has a request at a server only while its caller waits, so it needs no closing."""
 
     def __init__(
-        self, session: Session, key: Key, prefix: bool, existing: bool, after: int | Omitted, timeout: Duration | None
+        self,
+        session: Session,
+        database: Database | None,
+        key: Key,
+        prefix: bool,
+        existing: bool,
+        after: int | Omitted,
+        timeout: Duration | None,
     ) -> None:
         self._session = session
+        self._database = database
         self._timeout = session.options.timeout_of(timeout)
         self._request = kv_pb2.WatchRequest(
             key=arguments.data("prefix", key) if arguments.flag("prefix", prefix) else arguments.key(key),
@@ -88,11 +97,11 @@ class _Watch:
             raise BeginAgainError
         return self._changes.popleft() if self._changes else None
 
-    async def _ask(self, hold: float) -> None:
-        request = self._request
-        request.wait_ms = max(1, math.ceil(hold * 1000))
+    async def _send(self, request: kv_pb2.WatchRequest, seconds: float) -> kv_pb2.WatchResponse:
+        """A server may hold the request for as long as `seconds` exceeds the watch's timeout."""
+        request.wait_ms = max(1, math.ceil(round((seconds - self._timeout) * 1000, 3)))
         hold = request.wait_ms / 1000
-        payload, deadline = request.SerializeToString(), monotonic() + hold + self._timeout
+        payload, deadline = request.SerializeToString(), monotonic() + seconds
         with await self._session.borrow(self._timeout) as link:
             shard_map = link.cluster.routing.map
             shard = (
@@ -102,7 +111,14 @@ class _Watch:
             read = ReadAtAnyNode(
                 link, link.cluster.current_route(shard), Method.WATCH, payload, kv_pb2.WatchResponse, deadline, hold
             )
-            response = await read.run()
+            return await read.run()
+
+    async def _ask(self, hold: float) -> None:
+        request, seconds = self._request, max(0.0, hold) + self._timeout
+        if self._database:
+            response = await self._database.call(request, seconds, self._send)
+        else:
+            response = await self._send(request, seconds)
         self._is_existing_complete = response.existing_complete
         if response.begin_again:
             request.cursor, request.after, request.with_existing = b"", 0, True

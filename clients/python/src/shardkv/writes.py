@@ -221,6 +221,8 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         if error.refused_step is not None:
             # This is the call's result, so it also holds for the attempts without an answer.
             raise StepRefusedError(error.message, error.refused_step)
+        if error.reason is Reason.SHARDED_DATABASE:
+            raise self._refusal(attempt, error)
         self._is_in_doubt |= error.may_have_executed or error.code is StatusCode.UNKNOWN
         may_pass = error.is_transient or error.may_have_executed or error.code is StatusCode.UNAVAILABLE
         if error.reason is Reason.TOO_OLD:
