@@ -10,6 +10,7 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -28,6 +29,8 @@ type Config struct {
 	Token string
 	// TokenSource replaces Token, for a token that changes. It is called for each attempt, from any goroutine.
 	TokenSource func() string
+	// Database selects a Redis database, as in RedisDatabase(0). By default, keys have their native names.
+	Database Database
 	// Timeout limits a call whose context has no deadline, with all its retries. The default is 15 s.
 	Timeout time.Duration
 	// AttemptTimeout is how long a call waits before it tries another node. The default is 1 s. It doubles within a
@@ -46,6 +49,7 @@ type Client struct {
 	config    Config
 	connector *connector
 	budget    retryBudget
+	layout    atomic.Int32 // What is known of Config.Database: unknownLayout, unshardedLayout or shardedLayout.
 	lifetime  context.Context
 	close     context.CancelFunc
 }
@@ -80,6 +84,9 @@ func (c Config) validate() error {
 	}
 	if c.Timeout < 0 || c.AttemptTimeout < 0 {
 		return invalid("a timeout must not be negative")
+	}
+	if number := c.Database.number; number < 0 || number >= databaseCount {
+		return invalid("a Redis database has a number from 0 to %d, not %d", databaseCount-1, number)
 	}
 	security, err := c.loadTLS()
 	if err != nil {

@@ -37,6 +37,9 @@ var (
 	ErrLocked = errors.New("shardkv: the lock has another owner")
 	// ErrLockLost says that a lock has expired or vanished before its release.
 	ErrLockLost = errors.New("shardkv: the lock is lost")
+	// ErrWrongLayout says that the call has named a Redis key by its record, such as {db0}:cart, and the database has
+	// the other layout. A client with Config.Database follows the layout instead.
+	ErrWrongLayout = errors.New("shardkv: the Redis database has the other layout")
 	// ErrClosed says that the client has been closed.
 	ErrClosed = errors.New("shardkv: the client is closed")
 )
@@ -85,6 +88,8 @@ func (e *Error) Is(target error) bool {
 		return e.Reason == "LOCK_BUSY"
 	case ErrLockLost:
 		return e.Reason == "LOCK_LOST"
+	case ErrWrongLayout:
+		return e.isShardedDatabase() || e.Reason == "UNSHARDED_DATABASE" && !e.inDoubt
 	case ErrTooLarge:
 		return e.Reason == "TOO_LARGE"
 	case ErrInvalidArgument:
@@ -114,6 +119,9 @@ func isOutage(err error) bool {
 // isTooOld reports whether a shard has refused the call id, and the attempt has written nothing. The code matters: a
 // forwarding node that is in doubt answers UNKNOWN, and in release 0.4.0 may keep the reason TOO_OLD.
 func (e *Error) isTooOld() bool { return e.Code == codes.FailedPrecondition && e.Reason == "TOO_OLD" }
+
+// isShardedDatabase reports whether the call has treated a sharded database as unsharded. Then no attempt has written.
+func (e *Error) isShardedDatabase() bool { return e.Reason == "SHARDED_DATABASE" }
 
 // isNotServing reports whether a node has refused the attempt because it cannot serve the shard at the moment.
 func (e *Error) isNotServing() bool { return e.Reason == "NOT_READY" || e.Reason == "DRAINING" }

@@ -65,16 +65,22 @@ type writeRequest interface {
 // idempotentKey marks the context of a write that may be applied twice, and so can always take a new call id.
 type idempotentKey struct{}
 
-// invoke sends a request until it is answered, fails for good, or runs out of time. It gives a write its call id.
-func invoke[In, Out any](ctx context.Context, c *Client, send method[In, Out], request In) (response Out, err error) {
-	call := call{client: c, attemptTimeout: c.config.AttemptTimeout, backoff: minBackoff}
+// invoke makes a call, in the Redis database if the client has selected one.
+func invoke[In, Out proto.Message](ctx context.Context, c *Client, send method[In, Out], request In) (Out, error) {
+	if c.config.Database.isSelected {
+		return invokeInDatabase(ctx, c, send, request)
+	}
+	return transmit(ctx, c, send, request)
+}
+
+// transmit sends a request until it is answered, fails for good, or runs out of time. It gives a write its call id.
+func transmit[In, Out any](ctx context.Context, c *Client, send method[In, Out], request In) (response Out, err error) {
+	call := c.newCall()
 	if write, ok := any(request).(writeRequest); ok {
 		call.write = write
 		call.assignID(nil)
 	}
-	if poll, ok := any(request).(interface{ GetWaitMs() uint32 }); ok {
-		call.wait = time.Duration(poll.GetWaitMs()) * time.Millisecond
-	}
+	call.wait = waitOf(request)
 	call.send = func(ctx context.Context, stub kvpb.KvClient) (err error) {
 		response, err = send(stub, ctx, request)
 		return err
@@ -82,11 +88,20 @@ func invoke[In, Out any](ctx context.Context, c *Client, send method[In, Out], r
 	ctx, cancel := c.withTimeout(ctx, call.wait)
 	defer cancel()
 	if failure := call.run(ctx); failure != nil {
-		// A refused step is the remembered result of the call id, so it speaks for all attempts.
-		failure.inDoubt = call.inDoubt && !failure.Is(ErrConditionFailed)
+		// A refused step is the remembered result of the call id, so it speaks for all attempts. So does the
+		// refusal of a sharded database.
+		failure.inDoubt = call.inDoubt && !failure.Is(ErrConditionFailed) && !failure.isShardedDatabase()
 		return response, failure
 	}
 	return response, nil
+}
+
+// waitOf returns how long a server may hold a request.
+func waitOf(request any) time.Duration {
+	if poll, ok := request.(interface{ GetWaitMs() uint32 }); ok {
+		return time.Duration(poll.GetWaitMs()) * time.Millisecond
+	}
+	return 0
 }
 
 // withTimeout applies Config.Timeout, and the wait of a long poll, to a context without a deadline.
@@ -122,6 +137,10 @@ type call struct {
 	hasMoved       bool
 	hasRenewedID   bool
 	inDoubt        bool // An attempt may have written, so the call id must stay.
+}
+
+func (c *Client) newCall() call {
+	return call{client: c, attemptTimeout: c.config.AttemptTimeout, backoff: minBackoff}
 }
 
 func (c *call) run(ctx context.Context) *Error {

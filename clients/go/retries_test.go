@@ -121,6 +121,8 @@ func TestRetriesKeepTheIDAndTheDoubt(t *testing.T) {
 		{lost, nil, nil, false},
 		{lost, full, ErrMemoryFull, true},
 		{lost, refusal(codes.FailedPrecondition, "STEP_REFUSED"), ErrConditionFailed, false},
+		{lost, refusal(codes.FailedPrecondition, "SHARDED_DATABASE"), ErrWrongLayout, false},
+		{lost, refusal(codes.FailedPrecondition, "UNSHARDED_DATABASE"), ErrOutcomeUnknown, true},
 		{lost, refusal(codes.Unknown, "TOO_OLD"), ErrOutcomeUnknown, true},
 		{lost, refusal(codes.FailedPrecondition, "TOO_OLD"), ErrOutcomeUnknown, true},
 		{refusal(codes.ResourceExhausted, "OVERLOADED"), full, ErrMemoryFull, false},

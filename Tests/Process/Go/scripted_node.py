@@ -27,6 +27,8 @@ REFUSALS = {
     "STEP_REFUSED": Refusal(
         StatusCode.FAILED_PRECONDITION, Reason.STEP_REFUSED, refused_step=kv_pb2.RefusedStep(index=1)
     ),
+    "SHARDED_DATABASE": Refusal(StatusCode.FAILED_PRECONDITION, Reason.SHARDED_DATABASE),
+    "UNSHARDED_DATABASE": Refusal(StatusCode.FAILED_PRECONDITION, Reason.UNSHARDED_DATABASE),
     "TOO_OLD": Refusal(StatusCode.FAILED_PRECONDITION, Reason.TOO_OLD),
     "INDETERMINATE": Refusal(StatusCode.UNAVAILABLE, Reason.INDETERMINATE),
     "UNKNOWN": Refusal(StatusCode.UNKNOWN, Reason.INDETERMINATE),
