@@ -95,6 +95,16 @@ async def test_a_refused_step_ends_the_doubt(cluster: FakeCluster) -> None:
     assert len(cluster.requests(Method.TRANSACT)) == 2
 
 
+@pytest.mark.parametrize(("reason", "is_final"), [(Reason.SHARDED_DATABASE, True), (Reason.UNSHARDED_DATABASE, False)])
+async def test_only_a_sharded_database_ends_the_doubt(cluster: FakeCluster, reason: Reason, is_final: bool) -> None:
+    async with cluster, cluster.client() as client:
+        lose_first_answer(cluster["n1"], Refusal(StatusCode.FAILED_PRECONDITION, reason))
+        with pytest.raises(ShardKVError) as caught:
+            await client.increment("key")
+    assert (caught.value.is_wrong_layout, caught.value.is_indeterminate) == (is_final, not is_final)
+    assert len(cluster.requests(Method.INCREMENT)) == 2
+
+
 async def test_a_call_is_open_until_it_has_any_outcome(cluster: FakeCluster) -> None:
     async with cluster, cluster.client() as client:
         then_store(cluster["n1"], None, b"", Refusal(StatusCode.RESOURCE_EXHAUSTED, Reason.MEMORY_FULL))
