@@ -10,9 +10,10 @@ struct RedisStrandedCommand: AsyncParsableCommand {
         commandName: "stranded",
         abstract: "Print or delete the stranded keys of a Redis database, which shardkv status reports.",
         discussion: """
-            A stranded key is stored in the layout that its database does not have, so no client can see it. Prints \
-            one line per key: its Redis name and its stored value, quoted as in shardkv shell. To keep a value, write \
-            it with shardkv set --database. Deleting requires the write and administer permissions.
+            A stranded key is stored in the layout that its database does not have, or in a wrong hash slot, so no \
+            client can see it. Prints one line per key: its Redis name and its stored value, quoted as in shardkv \
+            shell. The stored value of a large collection does not include its items. To keep a string, write it with \
+            shardkv set --database. Deleting requires the write and administer permissions.
 
             EXAMPLES
               shardkv redis stranded 0

@@ -91,6 +91,7 @@ struct DeleteCommand: AsyncParsableCommand {
         if !confirmation.isGiven { try confirm(count: try await scan.reduce(0) { count, _ in count + 1 }) }
         var announcement = ScanRequest(prefix: recordPrefix, keysOnly: true, maxPageBytes: 1)
         announcement.beginsDeletion = true
+        if !isNative, DatabaseTag.database(ofSlotPrefix: recordPrefix) != nil { announcement.namePrefix = wanted }
         // The scan of the keys checks their layout.
         announcement.anyLayout = true
         _ = try await access.session.scan(announcement, shard: 1)
@@ -101,11 +102,12 @@ struct DeleteCommand: AsyncParsableCommand {
         func deleteBatch() async throws {
             let results = try await access.store.deleteMany(batch, timeout: options.timeouts.plain)
             count += results.count { (try? $0.get()) == true }
-            batch = []
-            for case .failure(let error) in results {
-                guard error.isWrongLayout else { throw error }
+            for case (let key, .failure(let error)) in zip(batch, results) {
+                let hasWrongSlot = isNative && key.withUnsafeBytes(NamedLayout.init(key:))?.hasWrongSlot == true
+                guard error.isWrongLayout || hasWrongSlot else { throw error }
                 strandedCount += 1
             }
+            batch = []
         }
         for try await key in scan {
             batch.append(key)
@@ -115,7 +117,7 @@ struct DeleteCommand: AsyncParsableCommand {
         guard strandedCount == 0 else {
             throw CommandFailure(
                 "\(strandedCount) keys remain, because they are stranded or their database is being sharded: see "
-                    + "shardkv status"
+                    + "shardkv redis stranded"
             )
         }
         try json.print(["deleted": count])

@@ -187,7 +187,7 @@ extension Problem {
         let names = keys.examples + (keys.examples.count < keys.count ? ["…"] : [])
         let examples = keys.examples.isEmpty ? "" : ": \(names.joined(separator: ", "))"
         let command = "shardkv redis stranded \(keys.database)"
-        let adoption = "; if the database was sharded before a loss, run shardkv redis shard \(keys.database) instead"
+        let adoption = "; but if it was sharded before a loss, get them back with shardkv redis shard \(keys.database)"
         return Problem(
             .strandedKeys,
             .notice,

@@ -51,8 +51,9 @@ struct RecordWriter: Sendable {
     }
 
     func write(_ records: [Record]) async throws -> [Outcome] {
+        // Stranded records need another permission, so they have batches of their own.
         let steps = records.filter { !$0.isJoined }.map {
-            Step(record: $0, group: $0.key.withUnsafeBytes(routing.shard(of:)))
+            Step(record: $0, group: $0.key.withUnsafeBytes(routing.shard(of:)) * ($0.isStranded ? -1 : 1))
         }
         let small: [Outcome] = try await batches.perform(steps) { try await write(batch: $0.map(\.record)) }
             .map { ($0.step.record.key, $0.outcome) }

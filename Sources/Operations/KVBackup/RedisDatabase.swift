@@ -1,3 +1,4 @@
+import KVCore
 package import KVOperations
 import KVRedisKeys
 import KVWire
@@ -47,6 +48,31 @@ package struct RedisDatabase: Sendable {
                 return true
             } catch let error as ShardKVError where error.code == .permissionDenied { return false }
         }
+    }
+
+    /// Whether the slots have keys that are neither in force nor the copy of an attempt at sharding. They may be the
+    /// whole database, if its layout record was lost before a node had noted the layout.
+    func hasUnclaimedSlots() async throws(CommandFailure) -> Bool {
+        guard try await !isBeingSharded(), try await hasKeys(inSlots: true) else { return false }
+        // An attempt may have begun or ended during the scan.
+        guard try await !isBeingSharded() else { return false }
+        return try await isSharded() != true
+    }
+
+    /// Whether the database has the marker of an unfinished attempt at sharding.
+    func isBeingSharded() async throws(CommandFailure) -> Bool {
+        try await CommandFailure.catching {
+            try await !session.version(of: DatabaseLayout.markerKey(of: number)).isNone
+        }
+    }
+
+    /// The refusal of a command that would have to choose between the keys in force and those in unclaimed slots.
+    var hasBothLayouts: CommandFailure {
+        CommandFailure(
+            "nothing was changed: database \(number) is unsharded, but has stranded keys in hash slots too; read them "
+                + "with shardkv redis stranded \(number). To make them its keys, move its other keys away and run "
+                + "shardkv redis shard \(number). To give them up, add --delete to the first command"
+        )
     }
 
     /// Whether one layout has any key, whether or not it is in force.

@@ -146,7 +146,7 @@ package struct Restore: Sendable {
     /// Finds out where the records go, and throws if the cluster's size limits or memory are too small for them.
     private func check(_ transfer: Transfer) async throws(CommandFailure) -> RestoreLayout {
         let layout = try await transfer.persist { _ throws(CommandFailure) in
-            try await RestoreLayout(of: archive, in: session, into: database)
+            try await RestoreLayout(of: archive, in: session, into: database, transfer)
         }
         for database in layout.databasesToShard { onSharding(database.number) }
         var capacity = try await ClusterCapacity(session, transfer)

@@ -23,7 +23,9 @@ struct RestoreLayout: Sendable {
     private var targets: [Int: (number: Int, isSharded: Bool)] = [:]
 
     /// - Parameter chosen: the database that gets all Redis keys, and keeps its layout even if it is empty.
-    init(of archive: SurveyedArchive, in session: any TransferSession, into chosen: Int?) async throws(CommandFailure) {
+    init(of archive: SurveyedArchive, in session: any TransferSession, into chosen: Int?, _ transfer: Transfer)
+        async throws(CommandFailure)
+    {
         archived = archive.survey.layouts
         let sharded = archived.declared.filter {
             archive.selection.includes(record: RecordSpace.layout.prefix(in: RedisPartition(whole: $0)))
@@ -31,9 +33,14 @@ struct RestoreLayout: Sendable {
         for number in sharded.union(archive.survey.selectedDatabases.compactMap(\.self)).sorted() {
             let database = RedisDatabase(chosen ?? number, in: session)
             guard var isSharded = try await database.isSharded() else { continue }
-            if !isSharded, chosen == nil, sharded.contains(number), try await !database.hasKeys(inSlots: false) {
-                databasesToShard.append(database)
-                isSharded = true
+            if !isSharded, chosen == nil, sharded.contains(number) {
+                if try await !database.hasKeys(inSlots: false) {
+                    databasesToShard.append(database)
+                    isSharded = true
+                } else if try await database.mayBeSharded(transfer), try await database.hasUnclaimedSlots() {
+                    // The archive's values would hide newer ones.
+                    throw database.hasBothLayouts
+                }
             }
             targets[number] = (database.number, isSharded)
         }

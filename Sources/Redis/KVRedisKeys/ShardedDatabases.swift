@@ -10,6 +10,7 @@ public final class ShardedDatabases: Sendable {
     /// Bit N is set if database N is known to be sharded.
     package var mask: UInt32 { bits.load(ordering: .relaxed) }
 
+    /// Whether the database is known to be sharded.
     @inlinable
     public func contains(_ database: Int) -> Bool { bits.load(ordering: .relaxed) &>> database & 1 == 1 }
 

@@ -30,13 +30,19 @@ def records(cluster: Cluster, prefix: str) -> list[str]:
     return [key for key in cluster.run("keys", "{db").split() if key.strip("'\"").startswith(prefix)]
 
 
+def transact(cluster: Cluster, key: str, value: str, token: str = "operator", any_layout: bool = True) -> str:
+    """Sets one record in a transaction, and returns the status."""
+    with NativeCaller(cluster, "n1", token) as caller:
+        write = kv_pb2.TransactRequest.Operation(set=kv_pb2.SetRequest(key=key.encode(), value=value.encode()))
+        request = kv_pb2.TransactRequest(then=[write], any_layout=any_layout)
+        caller.send_call("Transact", request.SerializeToString(), 60)
+        return caller.answer().code
+
+
 def plant(cluster: Cluster, values: dict[str, str]) -> None:
     """Writes records whatever the layout of their database is, as a node of 0.5.0 lets any client do."""
-    with NativeCaller(cluster, "n1") as caller:
-        for key, value in values.items():
-            write = kv_pb2.TransactRequest.Operation(set=kv_pb2.SetRequest(key=key.encode(), value=value.encode()))
-            caller.send_call("Transact", kv_pb2.TransactRequest(then=[write], any_layout=True).SerializeToString(), 60)
-            assert caller.answer().code == "OK"
+    for key, value in values.items():
+        assert transact(cluster, key, value) == "OK"
 
 
 def tree_records(cluster: Cluster) -> list[str]:

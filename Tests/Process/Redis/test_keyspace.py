@@ -13,7 +13,7 @@ import pytest
 from harness import Cluster, HarnessError, eventually
 from harness.callers import GRPCCaller, NativeCaller
 from redis.crc import key_slot
-from servers import connect, plant, records
+from servers import connect, plant, records, transact
 
 from shardkv import kv_pb2
 
@@ -119,14 +119,36 @@ def test_stranded_keys_are_named_backed_up_and_deleted_only_on_request(cluster: 
     cluster.run("redis", "stranded", 4, "--delete", "--yes")
 
 
-def test_no_command_empties_the_slots_of_a_database_without_a_layout_record(cluster: Cluster) -> None:
+def test_a_key_in_a_wrong_slot_is_stranded(cluster: Cluster) -> None:
+    cluster.run("redis", "shard", 11)
+    client = connect(cluster, db=11)
+    client.set("cart", "real")
+    plant(cluster, {"{db11.5}:cart": "stranded"})
+    assert cluster.run("redis", "stranded", 11) == "cart stranded\n"
+    with pytest.raises(HarnessError, match="1 keys remain"):
+        cluster.run("delete", "--prefix", "{db11.5}", "--yes")
+    cluster.run("redis", "stranded", 11, "--delete", "--yes")
+    assert client.get("cart") == b"real" and client.dbsize() == 1
+
+
+def test_only_an_administrator_ignores_a_layout(cluster: Cluster) -> None:
+    assert transact(cluster, in_slot(12, "cart"), "v", token="app") == "PERMISSION_DENIED"
+
+
+def test_no_command_empties_the_slots_of_a_database_without_a_layout_record(cluster: Cluster, tmp_path: Path) -> None:
+    with Cluster(1, shard_map=[["n1"]], etcd_members=0, secure=False) as source:
+        source.run("redis", "shard", 6)
+        source.run("set", PAYMENTS[0], "pending", "--database", 6)
+        source.run("backup", tmp_path)
     plant(cluster, {in_slot(6, name): "paid" for name in PAYMENTS})
+    assert transact(cluster, "{db6}!unfinished", "the marker of 0.5.0", any_layout=False) == "INVALID_ARGUMENT"
     client = connect(cluster, db=6)
     assert "shardkv redis shard 6" in str(cluster.problems("stranded_keys"))
     cluster.run("redis", "shard", 6, "--cancel")
     client.set("later", 1)
-    with pytest.raises(HarnessError, match=r"nothing was changed: .* stranded keys in hash slots"):
-        cluster.run("redis", "shard", 6, "--yes")
+    for command in (("redis", "shard", 6), ("restore", tmp_path, "--if-older"), ("restore", tmp_path, "--dry-run")):
+        with pytest.raises(HarnessError, match=r"nothing was changed: .* stranded keys in hash slots"):
+            cluster.run(*command, "--yes")
     client.delete("later")
     with pytest.raises(HarnessError, match="make the stranded keys of database 6 its keys"):
         cluster.run("redis", "shard", 6)

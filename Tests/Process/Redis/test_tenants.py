@@ -105,6 +105,11 @@ def test_the_prefix_of_all_slots_shows_only_keys_of_the_database(
         assert operator.keys() == [b"own"]
         watched = cluster.run("watch", "--prefix", slots, "--existing", "--count", 1, "--token-file", token_file)
         assert watched.strip().endswith(":own 1")
+        limited = add_tenant(cluster, "carts", f"{{db{sharded}}}:cart:")
+        operator.set("cart:1", 1)
+        token_file.write_text(limited)
+        cluster.run("delete", "--prefix", "cart:", "--database", sharded, "--yes", "--token-file", token_file)
+        assert operator.keys() == [b"own"]
         listed = cluster.run("keys", slots)
         for key in strays:
             assert key in listed

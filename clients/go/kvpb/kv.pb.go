@@ -1346,7 +1346,7 @@ type TransactRequest struct {
 	Call      *CallId `protobuf:"bytes,5,opt,name=call,proto3" json:"call,omitempty"`                            // per_attempt
 	RequestId string  `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"` // per_attempt
 	// For sharding, restores and stranded keys: use the records as they are named, even if their Redis database has the
-	// other layout, in which no other caller sees them. Applications never set it.
+	// other layout, in which no other caller sees them. It needs the permission administer.
 	AnyLayout bool `protobuf:"varint,8,opt,name=any_layout,json=anyLayout,proto3" json:"any_layout,omitempty"` // per_attempt
 }
 

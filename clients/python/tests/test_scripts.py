@@ -67,7 +67,7 @@ def test_jobs_print_summaries_and_whole_failures_and_log_the_rest(tmp_path: Path
 def test_the_cpu_time_of_a_job_is_the_sum_of_its_times_also_after_a_failure(tmp_path: Path) -> None:
     (tmp_path / "times").write_text("0m0.400s 0m0,200s\n2m3.000s 1m0.500s\n", encoding="utf-8")
     run = with_script_functions(
-        f"source scripts/lib/jobs.sh; cd {tmp_path}; cpu_seconds times; with_cpu_time failed exit 3 || echo \" $?\""
+        f'source scripts/lib/jobs.sh; cd {tmp_path}; cpu_seconds times; with_cpu_time failed exit 3 || echo " $?"'
     )
     assert run.stdout == "184 3\n"
     assert re.fullmatch(r"(\d+m[\d.,]+s\s){4}", (tmp_path / "failed").read_text())

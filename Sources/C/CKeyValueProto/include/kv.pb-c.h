@@ -610,7 +610,7 @@ struct  Kv__TransactRequest
   char *request_id;
   /*
    * For sharding, restores and stranded keys: use the records as they are named, even if their Redis database has the
-   * other layout, in which no other caller sees them. Applications never set it.
+   * other layout, in which no other caller sees them. It needs the permission administer.
    */
   /*
    * per_attempt

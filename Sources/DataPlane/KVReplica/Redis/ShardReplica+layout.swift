@@ -43,10 +43,16 @@ extension ShardReplica {
     private func firstLayoutRefusal(of mutation: Mutation) -> Refusal? {
         var refusal: Refusal?
         _ = mutation.allKeys { key in
-            refusal = layoutRefusal(of: key)
+            refusal = layoutRefusal(of: key) ?? markerRefusal(of: key, in: mutation)
             return refusal == nil
         }
         return refusal
+    }
+
+    /// The command of 0.5.0 writes the marker whatever the slots hold, and so would declare them a copy (M9).
+    private func markerRefusal(of key: UnsafeRawBufferPointer, in mutation: Mutation) -> Refusal? {
+        guard case .transact = mutation, RecordGroup(ofRecord: key)?.kind == .marker else { return nil }
+        return .invalid(.olderSharding)
     }
 
     /// Lets a primary end a state in which the database's calls wait although no sharding is under way. It deletes a

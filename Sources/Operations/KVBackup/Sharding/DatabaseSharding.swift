@@ -60,8 +60,8 @@ package struct DatabaseSharding: Sendable {
         return try await transfer.retry {
             guard try await keys.isSharded() != true else { return nil }
             var outlook = try await ShardingOutlook(of: database, in: home, reader.map, session)
-            outlook.adoptsSlots = try await hasUnclaimedSlots()
-            if outlook.adoptsSlots, try await keys.hasKeys(inSlots: false) { throw hasBothLayouts }
+            outlook.adoptsSlots = try await keys.hasUnclaimedSlots()
+            if outlook.adoptsSlots, try await keys.hasKeys(inSlots: false) { throw keys.hasBothLayouts }
             // The copy of an interrupted run takes memory that the next one gets back.
             if let shortage = outlook.shortage, try await value(of: markerKey) == nil {
                 throw CommandFailure("nothing was changed: \(shortage)")
@@ -111,18 +111,10 @@ package struct DatabaseSharding: Sendable {
         return failure
     }
 
-    private var hasBothLayouts: CommandFailure {
-        CommandFailure(
-            "nothing was changed: database \(database) is unsharded, but has stranded keys in hash slots too, which "
-                + "sharding would replace; read them with shardkv redis stranded \(database), and remove them with "
-                + "--delete"
-        )
-    }
-
     /// Frees the copy's memory, unless the cluster does not answer.
     private func giveUp(after error: any Error) async -> CommandFailure {
         if error is ShardGuards.TakenOver { return takenOver }
-        if error is UnclaimedSlots { return hasBothLayouts }
+        if error is UnclaimedSlots { return keys.hasBothLayouts }
         if transfer.progress.failure == nil, (try? await cancel()) != nil {
             return CommandFailure("\(error); database \(database) is unchanged")
         }
@@ -159,7 +151,7 @@ package struct DatabaseSharding: Sendable {
     /// Locks all other runs out, and empties the sharded layout. Returns nil if that layout is in force.
     /// - Throws: `UnclaimedSlots` instead of emptying slots that no attempt has filled.
     private func claim() async throws -> ShardGuards? {
-        if try await transfer.retry(hasUnclaimedSlots) { throw UnclaimedSlots() }
+        if try await transfer.retry(keys.hasUnclaimedSlots) { throw UnclaimedSlots() }
         let guards = ShardGuards(of: database, routing: reader.map.routing, session, transfer)
         // The marker comes first, so that a run notices if it is cancelled while it writes its guards.
         let marking = TransactRequest.Operation.set(markerKey, to: guards.id)
@@ -174,15 +166,6 @@ package struct DatabaseSharding: Sendable {
         }
         try await forEachPortion(inSlots: true) { try await guards.write($0.map { RecordChange(key: $0.key) }) }
         return guards
-    }
-
-    /// Whether the slots have keys that are neither in force nor the copy of an attempt. They may be the whole database,
-    /// if its layout record was lost before a node had noted the layout.
-    private func hasUnclaimedSlots() async throws -> Bool {
-        guard try await value(of: markerKey) == nil, try await keys.hasKeys(inSlots: true) else { return false }
-        // Another run may have begun or ended during the scan.
-        guard try await value(of: markerKey) == nil else { return false }
-        return try await keys.isSharded() != true
     }
 
     /// Copies rounds until one is quick enough for the pause.
@@ -337,7 +320,7 @@ package struct DatabaseSharding: Sendable {
     private func transact(if checks: [TransactRequest.Check], then operations: [TransactRequest.Operation]) async throws
         -> MutationResponse
     {
-        let request = TransactRequest(checks: checks, then: operations, otherwise: [.get(layoutKey)])
+        let request = TransactRequest(checks: checks, then: operations, otherwise: [.get(layoutKey)], anyLayout: true)
         return try await transfer.retry { try await session.write(request, timeout: session.timeouts.read) }
     }
 

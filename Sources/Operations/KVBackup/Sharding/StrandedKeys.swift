@@ -4,7 +4,7 @@ import KVRedisKeys
 package import KVWire
 import ShardKV
 
-/// The keys that a Redis database has in the layout that is not in force. No client can see them.
+/// The keys that a Redis database has in the layout that is not in force, or in a wrong slot. No client can see them.
 package struct StrandedKeys: Sendable {
     private let database: Int
     private let areInSlots: Bool
@@ -33,19 +33,28 @@ package struct StrandedKeys: Sendable {
         beginsDeletion: Bool = false,
         _ body: ([ScanResponse.Item]) async throws -> Bool
     ) async throws(CommandFailure) {
-        let prefix = RedisKeyspace(database: database, isSharded: areInSlots).recordPrefix(of: [])
-        var request = ScanRequest(prefix: prefix, keysOnly: keysOnly, beginsDeletion: beginsDeletion, anyLayout: true)
-        try await CommandFailure.catching {
-            var shard = 1
-            repeat {
-                let page = try await session.scan(request, shard: shard)
-                let keys = page.items.filter { $0.key.withUnsafeBytes { RecordGroup(ofRecord: $0)?.kind == .key } }
-                guard try await body(keys) else { return }
-                request.beginsDeletion = false
-                request.pageToken = page.nextPageToken
-                shard = page.nextShard
-            } while !request.pageToken.isEmpty
+        // Only slots can be wrong, so the keys in force of an unsharded database are not read.
+        for inSlots in areInSlots ? [true] : [false, true] {
+            let prefix = RedisKeyspace(database: database, isSharded: inSlots).recordPrefix(of: [])
+            var request = ScanRequest(prefix: prefix, keysOnly: keysOnly, anyLayout: true)
+            request.beginsDeletion = beginsDeletion && inSlots == areInSlots
+            let wantsMore = try await CommandFailure.catching {
+                var shard = 1
+                repeat {
+                    let page = try await session.scan(request, shard: shard)
+                    guard try await body(page.items.filter { isStranded($0.key) }) else { return false }
+                    request.beginsDeletion = false
+                    request.pageToken = page.nextPageToken
+                    shard = page.nextShard
+                } while !request.pageToken.isEmpty
+                return true
+            }
+            guard wantsMore else { return }
         }
+    }
+
+    private func isStranded(_ record: [UInt8]) -> Bool {
+        record.withUnsafeBytes(NamedLayout.init(key:)).map { $0.isSharded == areInSlots || $0.hasWrongSlot } ?? false
     }
 
     /// Deletes all of them.
@@ -67,10 +76,8 @@ package struct StrandedKeys: Sendable {
     }
 
     private func requireSameLayout() async throws(CommandFailure) {
-        let marker = try await CommandFailure.catching {
-            try await session.version(of: DatabaseLayout.markerKey(of: database))
-        }
-        guard marker.isNone, try await RedisDatabase(database, in: session).isSharded() == !areInSlots else {
+        let keys = RedisDatabase(database, in: session)
+        guard try await !keys.isBeingSharded(), try await keys.isSharded() == !areInSlots else {
             throw CommandFailure("database \(database) is being sharded: finish that first, with shardkv redis shard")
         }
     }

@@ -747,7 +747,7 @@ package struct TransactRequest: GeneratedMessage, Hashable {
     package var call: CallID
     package var requestID: String
     /// For sharding, restores and stranded keys: use the records as they are named, even if their Redis database has the
-    /// other layout, in which no other caller sees them. Applications never set it.
+    /// other layout, in which no other caller sees them. It needs the permission administer.
     package var anyLayout: Bool
 
     package init(

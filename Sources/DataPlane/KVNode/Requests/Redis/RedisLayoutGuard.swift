@@ -3,10 +3,14 @@ import KVRedisKeys
 import KVReplica
 import KVWire
 
-/// Authorizes and audits the native writes that name a record of a Redis database's layout. A Run cannot name one.
+/// Authorizes and audits the native writes that name a record of a Redis database's layout, or ignore the layout. A Run
+/// can do neither.
 struct RedisLayoutGuard {
     static var refusal: RPCError {
-        RPCError(.permissionDenied, "changing the layout of a Redis database needs the permission administer")
+        RPCError(
+            .permissionDenied,
+            "changing or ignoring the layout of a Redis database needs the permission administer"
+        )
     }
 
     let access: AccessControl
@@ -14,8 +18,14 @@ struct RedisLayoutGuard {
     /// Returns false if the write needs a permission that its caller lacks.
     @inline(__always)
     func admit(_ mutation: Mutation, _ request: NodeRequest) -> Bool {
-        mutation.allKeys { $0.first != UInt8(ascii: "{") || DatabaseLayout.database(controlledBy: $0) == nil }
+        mutation.allKeys { $0.first != UInt8(ascii: "{") || isOrdinary($0, in: mutation) }
             || admitChange(mutation, request)
+    }
+
+    @inline(__always)
+    private func isOrdinary(_ key: UnsafeRawBufferPointer, in mutation: Mutation) -> Bool {
+        if case .transact(let transaction) = mutation, transaction.request.anyLayout { return false }
+        return DatabaseLayout.database(controlledBy: key) == nil
     }
 
     @inline(never)

@@ -1,14 +1,14 @@
 import CKeyValueProto
 import KVCore
 package import KVShardMap
-import KVWire
+package import KVWire
 
 /// Checks conditions, and then runs one of two lists of operations, wholly or not at all.
 package struct TransactWrite: WriteOperation {
     /// The maximum length of each list of checks or operations, the same as in etcd.
     private static let maxCount = 128
 
-    let request: TransactRequest.Borrowed
+    package let request: TransactRequest.Borrowed
 
     var steps: Int { request.checks.count + max(request.then.count, request.otherwise.count) }
 
