@@ -131,10 +131,6 @@ def test_a_key_in_a_wrong_slot_is_stranded(cluster: Cluster) -> None:
     assert client.get("cart") == b"real" and client.dbsize() == 1
 
 
-def test_only_an_administrator_ignores_a_layout(cluster: Cluster) -> None:
-    assert transact(cluster, in_slot(12, "cart"), "v", token="app") == "PERMISSION_DENIED"
-
-
 def test_no_command_empties_the_slots_of_a_database_without_a_layout_record(cluster: Cluster, tmp_path: Path) -> None:
     with Cluster(1, shard_map=[["n1"]], etcd_members=0, secure=False) as source:
         source.run("redis", "shard", 6)
@@ -186,7 +182,7 @@ def test_the_surviving_shards_stay_available_when_the_layout_record_is_lost(tmp_
             return cluster.launch("get", "{db1}!layout").finish() == 0
 
         eventually("the layout record is back", has_resumed, pause=1)
-        cluster.run("restore", tmp_path, "--if-older")
+        cluster.run("restore", tmp_path, "--if-older", "--yes")
         values = dict(zip(PAYMENTS, connect(cluster, lost, db=1).mget(PAYMENTS), strict=True))
         assert values == {name: b"paid" if name in surviving else b"pending" for name in PAYMENTS}
 

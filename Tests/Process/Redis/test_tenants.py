@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from harness import Cluster, eventually
-from servers import connect
+from servers import connect, transact
 from wire import Wire
 
 from shardkv import Client, Options, ShardKVError
@@ -87,6 +87,11 @@ def test_the_log_has_no_refused_key(cluster: Cluster) -> None:
         assert wire.ask(f"AUTH {token}", "SELECT 2", "SET planted-key planted-value")[-1] == "-NOPERM"
     eventually("the refusal is logged", lambda: '"carts" may not use a key or a channel of database 2' in logs())
     assert "planted" not in logs()
+
+
+def test_only_an_administrator_ignores_a_layout(cluster: Cluster) -> None:
+    add_tenant(cluster, "writer")
+    assert transact(cluster, "{db12.15495}:a", "v", token="writer") == "PERMISSION_DENIED"
 
 
 def test_the_prefix_of_all_slots_shows_only_keys_of_the_database(
