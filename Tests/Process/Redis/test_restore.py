@@ -162,7 +162,7 @@ def rolled_back() -> Iterator[Cluster]:
     """
     with one_node() as site:
         data = site.nodes["n1"].data
-        for database in range(5):
+        for database in range(6):
             connect(site, db=database).mset({"a:gone": 1, "b:gone": 1, "stays": 1})
         token_options(site, "weak", "write")
         site.run("set", "native", 1)
@@ -172,7 +172,7 @@ def rolled_back() -> Iterator[Cluster]:
         site.start()
         site.wait_ready()
         site.run("redis", "shard", 4, "--yes")
-        for database in range(5):
+        for database in range(6):
             connect(site, db=database).delete("a:gone", "b:gone")
         site.run("delete", "native")
         site.run("backup", site.folder / "good")
@@ -230,10 +230,17 @@ def test_a_protected_database_keeps_and_names_its_keys(rolled_back: Cluster) -> 
     assert connect(rolled_back, db=3).keys() == [b"stays"]
 
 
+def test_a_rollback_keeps_the_layout_and_strands_the_old_keys(rolled_back: Cluster) -> None:
+    restore(rolled_back, "good", "--database", 4)
+    assert connect(rolled_back, db=4).keys() == [b"stays"]
+    assert sorted(rolled_back.run("redis", "stranded", 4).splitlines()) == ["a:gone 1", "b:gone 1", "stays 1"]
+
+
 def test_a_backup_with_another_layout_deletes_nothing(rolled_back: Cluster) -> None:
+    rolled_back.run("redis", "shard", 5, "--yes")
     for source in ("good", "disk"):
-        assert named(restore(rolled_back, source, "--database", 4), "undecided|newer", 4) >= {b"a:gone", b"b:gone"}
-        assert connect(rolled_back, db=4).dbsize() == 3
+        assert named(restore(rolled_back, source, "--database", 5), "undecided|newer", 5) >= {b"a:gone", b"b:gone"}
+        assert connect(rolled_back, db=5).dbsize() == 3
 
 
 def test_the_choice_of_a_backup_and_of_the_files_to_download(tmp_path: Path) -> None:

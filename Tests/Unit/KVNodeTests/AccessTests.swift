@@ -1,6 +1,8 @@
 import KVCore
 import KVHistory
 import KVMetadata
+import KVRedisKeys
+import KVReplica
 import KVServerProtocol
 import KVShardMap
 import KVWire
