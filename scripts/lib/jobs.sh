@@ -19,7 +19,8 @@ with_cpu_time() (
     ("${@:2}")
 )
 
-# cpu_seconds FILE prints the sum of the times in that output: those of a shell and of all processes that it has awaited.
+# cpu_seconds FILE prints the sum of the times in that output: those of a shell and of all processes that it has
+# awaited.
 cpu_seconds() {
     tr , . <"$1" | awk '{ for (at = 1; at <= NF; at++) { split($at, part, /[ms]/); sum += 60 * part[1] + part[2] } }
         END { printf "%.0f", sum }'

@@ -78,8 +78,8 @@ package enum Reason: UInt8, Sendable, CaseIterable {
     case wrongClock = 15
     /// INVALID_ARGUMENT: the shard remembers this id from a different request. Nothing was written.
     case idReused = 16
-    /// FAILED_PRECONDITION: the call treats a Redis database as unsharded, but it is sharded. No attempt of the call has
-    /// written anything, or ever will.
+    /// FAILED_PRECONDITION: the call treats a Redis database as unsharded, but it is sharded. No attempt of the call
+    /// has written anything, or ever will.
     case shardedDatabase = 17
     /// UNAVAILABLE, only between nodes: a forwarded Lock is still waiting. The forwarding node resends it at once.
     case lockIsHeld = 18

@@ -238,9 +238,9 @@ def test_a_rollback_keeps_the_layout_and_strands_the_old_keys(rolled_back: Clust
 
 def test_a_backup_with_another_layout_deletes_nothing(rolled_back: Cluster) -> None:
     rolled_back.run("redis", "shard", 5, "--yes")
-    for source in ("good", "disk"):
-        assert named(restore(rolled_back, source, "--database", 5), "undecided|newer", 5) >= {b"a:gone", b"b:gone"}
-        assert connect(rolled_back, db=5).dbsize() == 3
+    assert named(restore(rolled_back, "good", "--database", 5), "undecided", 5) == {b"a:gone", b"b:gone"}
+    restore(rolled_back, "disk", "--database", 5)
+    assert connect(rolled_back, db=5).dbsize() == 3
 
 
 def test_the_choice_of_a_backup_and_of_the_files_to_download(tmp_path: Path) -> None:

@@ -118,7 +118,7 @@ struct LayoutTests {
         let token = try server.call(LockRequest(key: unsharded, owner: [1], ttlMilliseconds: 1000)).version.rawValue
         #expect(try replies(["KEYVERSION", "a"]).hasSuffix("\r\n\(token)\r\n"))
         let written = try replies(["SET", "a", "b"], ["KEYVERSION", "a"])
-        let version = try server.call(GetRequest(key: unsharded)).version.rawValue
+        let version = try server.call(GetRequest(key: unsharded, metadataOnly: true)).version.rawValue
         #expect(version > token && written.hasSuffix("\r\n\(version)\r\n"), "\(written)")
     }
 }

@@ -1,6 +1,7 @@
-# Checks the format of all code, the Python types, the shell scripts and the .proto files, and that the generated sources
-# are current. Also checks all links in the documents, all mentions of their pages, and the files of the publishing
-# checklist. A check reads every file of its language, except those that scripts/lib/unchecked.txt lists for it.
+# Checks the format of all code, the Python types, the shell scripts and the .proto files, and that the generated
+# sources are current. Also checks all links in the documents, all mentions of their pages, and the files of the
+# publishing checklist. A check reads every file of its language, except those that scripts/lib/unchecked.txt lists for
+# it.
 #
 #   scripts/test.sh lint
 #

@@ -76,8 +76,8 @@ extension DatabaseLayout {
     /// The layout by which a replica answers, or nil if the database is unsharded.
     ///
     /// Only a committed record makes it `sharded`. The replica then has every earlier entry, so its deduplication table
-    /// proves that no attempt of a refused call has run. An expired block counts until it is deleted, because it may not
-    /// have expired by the next primary's clock.
+    /// proves that no attempt of a refused call has run. An expired block counts until it is deleted, because it may
+    /// not have expired by the next primary's clock.
     @inline(__always)
     init?(of database: Int, record: RecordView?, readable: @autoclosure () -> UInt64, _ settings: ReplicaSettings) {
         guard let record, record.kind == .live else {

@@ -215,7 +215,8 @@ package struct DatabaseSharding: Sendable {
     }
 
     /// Blocks the database, and makes it sharded if the block outlasts `prepare`.
-    /// - Parameter prepare: gets the block's version, and returns the writes that accompany the switch, or nil to give up.
+    /// - Parameter prepare: gets the block's version, and returns the writes that accompany the switch, or nil to give
+    ///   up.
     /// - Returns: how long that has taken, or nil if the layout is unchanged.
     private func switchLayout(
         within pause: Duration,

@@ -364,8 +364,8 @@ final class Watcher: Waiter {
         }
     }
 
-    /// Whether the cutover of `unshardedDatabase` has begun. The changes may then be the deletions of its old records, so
-    /// the watch waits until the node knows the outcome.
+    /// Whether the cutover of `unshardedDatabase` has begun. The changes may then be the deletions of its old records,
+    /// so the watch waits until the node knows the outcome.
     private func isBeingSharded(_ shard: Int) -> Bool {
         guard let unshardedDatabase else { return false }
         return room.loop.withReplica(shard) { $0.layout(of: unshardedDatabase) != nil }
@@ -400,8 +400,8 @@ final class Watcher: Waiter {
         }
     }
 
-    /// The changes that have the watch's name prefix, and that the caller may read. A watch of a sharded database covers
-    /// all its records.
+    /// The changes that have the watch's name prefix, and that the caller may read. A watch of a sharded database
+    /// covers all its records.
     private func named(_ changes: [WatchResponse.Change]) -> [WatchResponse.Change] {
         if caller.isUnlimited, namePrefix.isEmpty { return changes }
         return changes.filter { change in
