@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from harness import WAIT_LIMIT_SECONDS, require_tool, reserved_port
 from servers import BINARY
-from test_examples import PAGE, ROOT, blocks, play
+from test_examples import PAGE, ROOT, SECTIONS, blocks, play
 
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 MAP = "shardmaps/test-5-node.json"
@@ -75,7 +75,8 @@ def test_the_first_session_the_examples_and_the_python_program(tmp_path: Path) -
         # Only on a terminal does a line end after a value.
         assert re.fullmatch(re.escape(expected.replace("\n", "")).replace("…", ".*"), output.replace("\n", "")), output
         assert f"export SHARDKV_SHARDMAP={MAP}" in PAGE
-        play("".join(blocks("console", PAGE)), {"SHARDKV_SHARDMAP": str(tmp_path / here(MAP))}, tmp_path)
+        examples = "".join(blocks("console", "".join(SECTIONS.values())))
+        play(examples, {"SHARDKV_SHARDMAP": str(tmp_path / here(MAP))}, tmp_path)
         assert README.count("```") == 2 * 6, "a new block needs a test; ReadmeTests.swift runs the Swift block"
         (program,) = blocks("python", here(README))
         assert printed(sys.executable, "-c", f"{program}print(color, visits)") == "b'green' 1\n"
