@@ -12,10 +12,17 @@ let commonSettings: [SwiftSetting] = [
     .define("ABLATIONS", .when(configuration: .debug)),
 ]
 
+/// A debug build compiles each module in one process, which saves about a quarter of the CPU time. The modules of the
+/// client libraries have no unsafe flags, so that other packages can depend on them.
+let wholeModuleFlags = ["-wmo", "-disable-batch-mode", "-no-emit-module-separately-wmo", "-num-threads", "2"]
+let privateSettings = commonSettings + [.unsafeFlags(wholeModuleFlags, .when(configuration: .debug))]
+let clientFolders = ["Shared/", "Client/"]
+
 /// The server's modules check for overlapping accesses to a variable only in a debug build, because those checks would
 /// take about 5% of a request's instructions.
 let serverFolders = ["DataPlane/", "Server/", "Redis/"]
-let serverSettings = commonSettings + [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
+let serverSettings =
+    privateSettings + [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))]
 
 /// A plain `swift build` compiles neither the tools of the long runs nor the modules that only tests and those tools
 /// use. The scripts get them by setting one of these variables.
@@ -256,17 +263,18 @@ extension Target {
 
     static func module(_ path: String, _ dependencies: [Dependency] = [], resources: [Resource]? = nil) -> Target {
         let name = String(path.split(separator: "/")[1])
+        let otherSettings = clientFolders.contains(where: path.hasPrefix) ? commonSettings : privateSettings
         return .target(
             name: name,
             dependencies: dependencies,
             path: "Sources/\(path)",
             resources: resources,
-            swiftSettings: serverFolders.contains(where: path.hasPrefix) ? serverSettings : commonSettings
+            swiftSettings: serverFolders.contains(where: path.hasPrefix) ? serverSettings : otherSettings
         )
     }
 
     static func program(_ name: String, _ dependencies: [Dependency], path: String) -> Target {
-        .executableTarget(name: name, dependencies: dependencies, path: path, swiftSettings: commonSettings)
+        .executableTarget(name: name, dependencies: dependencies, path: path, swiftSettings: privateSettings)
     }
 
     static func tool(_ name: String, _ dependencies: [Dependency]) -> Target {
@@ -277,8 +285,8 @@ extension Target {
     static func support(_ name: String, _ dependencies: [Dependency] = []) -> Target {
         let path = "Tests/Support/\(name)"
         return hasLongRunTools
-            ? .target(name: name, dependencies: dependencies, path: path, swiftSettings: commonSettings)
-            : .testTarget(name: name, dependencies: dependencies, path: path, swiftSettings: commonSettings)
+            ? .target(name: name, dependencies: dependencies, path: path, swiftSettings: privateSettings)
+            : .testTarget(name: name, dependencies: dependencies, path: path, swiftSettings: privateSettings)
     }
 
     static func unitTests(_ name: String, _ dependencies: [Dependency] = []) -> Target {
@@ -286,7 +294,7 @@ extension Target {
             name: name,
             dependencies: dependencies + ["TestTiers"],
             path: "Tests/Unit/\(name)",
-            swiftSettings: commonSettings
+            swiftSettings: privateSettings
         )
     }
 
@@ -295,7 +303,7 @@ extension Target {
             name: name,
             dependencies: dependencies + ["TestTiers"],
             path: "Tests/Process/\(name)",
-            swiftSettings: commonSettings
+            swiftSettings: privateSettings
         )
     }
 }
