@@ -1,4 +1,5 @@
 package import KVCore
+import KVRedisKeys
 import KVStorage
 package import KVWire
 import Synchronization
@@ -81,15 +82,18 @@ package struct ShardTable: @unchecked Sendable {
 
     /// The fast path of a Get, which locks only the key's stripe. It applies if the replica has a lease and the record
     /// is committed and not expired, or if the caller allows a stale read.
+    /// - Parameter isLayoutChecked: false declines what may be the key of a Redis database.
     /// - Returns: whether it has written the response, which then need not wait.
     package func readCommitted(
         _ get: GetRequest.Borrowed,
         at location: KeyLocation,
+        isLayoutChecked: Bool,
         now: MonotonicTime,
         writer: borrowing ResponseWriter
     )
         -> Bool
     {
+        if NamedLayout.mayApply(to: get.key), !isLayoutChecked, !get.anyLayout { return false }
         let gate = gate(location.shard)
         location.stripe.lock()
         defer { location.stripe.unlock() }

@@ -52,7 +52,7 @@ enum TLSTransport {
                 let names = tls.session.peerNames
                 if !names.isEmpty { handler.identified(connection: number, names: names) }
             }
-            guard sendHandshake(connection, &sockets) else { return -1 }
+            guard sendHandshake(sockets.workspace.output.bytes, connection) else { return -1 }
             // Some clients, such as Python's asyncio, send no FIN until their close_notify is answered.
             if tls.session.isClosed { connection.pointee.probe.markClosed() }
             if decrypted > 0 { return decrypted }
@@ -93,7 +93,7 @@ enum TLSTransport {
     static func sendEnd(_ connection: Connection.Pointer, _ sockets: inout ClientSockets) {
         guard let tls = connection.pointee.tls, connection.pointee.output.isEmpty else { return }
         tls.session.close(to: sockets.workspace.output)
-        _ = sendHandshake(connection, &sockets)
+        _ = sendHandshake(sockets.workspace.output.bytes, connection)
         sockets.workspace.output.clear()
     }
 
@@ -105,8 +105,7 @@ enum TLSTransport {
 
     /// Sends TLS handshake messages and alerts. They are small and no other output waits, so a socket that does not
     /// take them is treated as broken.
-    private static func sendHandshake(_ connection: Connection.Pointer, _ sockets: inout ClientSockets) -> Bool {
-        let bytes = sockets.workspace.output.bytes
+    private static func sendHandshake(_ bytes: UnsafeRawBufferPointer, _ connection: Connection.Pointer) -> Bool {
         if bytes.isEmpty { return true }
         let sent = linux_send(connection.pointee.socket, bytes.baseAddress, bytes.count)
         if sent == bytes.count { return true }

@@ -67,8 +67,19 @@ final class CommitGate {
 
     /// Answers a Get without the shard's lock, if its record is committed. Returns whether it did.
     @inline(__always)
-    func serveIfCommitted(_ get: GetRequest.Borrowed, at location: KeyLocation, _ active: ActiveRequest) -> Bool {
-        table.readCommitted(get, at: location, now: active.now, writer: channel.writer(to: active))
+    func serveIfCommitted(
+        _ get: GetRequest.Borrowed,
+        at location: KeyLocation,
+        isLayoutChecked: Bool = false,
+        _ active: ActiveRequest
+    ) -> Bool {
+        table.readCommitted(
+            get,
+            at: location,
+            isLayoutChecked: isLayoutChecked,
+            now: active.now,
+            writer: channel.writer(to: active)
+        )
     }
 
     /// Runs `body` under the shard's lock. Depending on the result, sends or holds the response, or forwards the

@@ -15,24 +15,26 @@ struct ReadService {
     /// - Returns: a refusal that the caller must send, or nil if the request needs no further handling.
     @inline(__always)
     func read(_ get: GetRequest.Borrowed, at location: KeyLocation, _ active: ActiveRequest) -> Refusal? {
-        if NamedLayout.mayApply(to: get.key), !get.anyLayout { return readInLayout(get, at: location, active) }
         if gate.serveIfCommitted(get, at: location, active) { return nil }
-        return readUnderLock(get, active)
+        return readUnderLock(get, at: location, active)
     }
 
-    /// Reads what may be a Redis key. The shard's lock keeps the layout of its database from changing meanwhile (M7).
-    @inline(never)
-    private func readInLayout(_ get: GetRequest.Borrowed, at location: KeyLocation, _ active: ActiveRequest) -> Refusal?
-    {
-        let isServed = loop.withReplica(location.shard) { replica in
-            replica.layoutRefusal(of: get.key) == nil && gate.serveIfCommitted(get, at: location, active)
+    /// Serves a Get that `serveIfCommitted` has declined because it may name a Redis key. The shard's lock keeps the
+    /// layout of its database from changing meanwhile (M7).
+    private func serveInLayout(_ get: GetRequest.Borrowed, at location: KeyLocation, _ active: ActiveRequest) -> Bool {
+        guard NamedLayout.mayApply(to: get.key), !get.anyLayout else { return false }
+        return loop.withReplica(location.shard) { replica in
+            replica.layoutRefusal(of: get.key) == nil
+                && gate.serveIfCommitted(get, at: location, isLayoutChecked: true, active)
         }
-        return isServed ? nil : readUnderLock(get, active)
     }
 
     @inline(never)
-    private func readUnderLock(_ get: GetRequest.Borrowed, _ active: ActiveRequest) -> Refusal? {
-        read(
+    private func readUnderLock(_ get: GetRequest.Borrowed, at location: KeyLocation, _ active: ActiveRequest)
+        -> Refusal?
+    {
+        if serveInLayout(get, at: location, active) { return nil }
+        return read(
             key: get.key,
             mayForward: get.view == View.Number.none,
             returnsValue: !get.metadataOnly,
