@@ -117,7 +117,7 @@ struct DeleteCommand: AsyncParsableCommand {
         guard strandedCount == 0 else {
             throw CommandFailure(
                 "\(strandedCount) keys remain, because they are stranded or their database is being sharded: see "
-                    + "shardkv redis stranded"
+                    + "shardkv redis stranded N"
             )
         }
         try json.print(["deleted": count])

@@ -16,7 +16,7 @@ package enum Refusal: Error {
         package static var wrongSlot: Mistake {
             "the key's tag has another hash slot than its Redis name: select the database in the client"
         }
-        static var olderSharding: Mistake { "sharding a Redis database needs a newer shardkv command" }
+        static var olderSharding: Mistake { "this command is too old to shard a Redis database: upgrade it" }
         package static var longTransaction: Mistake {
             "too many checks or operations (limit 128 for each list): split the transaction"
         }

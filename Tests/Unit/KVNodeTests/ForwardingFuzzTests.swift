@@ -37,6 +37,11 @@ import Testing
                 _ = n2.submit(method, payload)
                 n2.handler.access.update(1) { ($0.isMember, $0.token) = (true, nil) }
                 for sent in n2.world.takeSent() where sent.method == method {
+                    // For a hash slot, the follower first asks in its own name whether the database is sharded.
+                    if method == .run, try isQuestion(sent.payload, about: payload) {
+                        sent.complete(.failure(RPCError(.invalidArgument, "refused")))
+                        continue
+                    }
                     forwardedCount += 1
                     try check(sent, isForwarding: payload, for: token)
                     let id = n1.submit(method, sent.payload)
@@ -51,6 +56,10 @@ import Testing
         #expect(forwardedCount > 10)
         for key in honest { #expect(try n1.call(GetRequest(key: key)).value == key) }
         if token == "viewer" { #expect(try n1.call(GetShardContentsRequest(shard: 1)).values.count == honest.count) }
+    }
+
+    private func isQuestion(_ sent: [UInt8], about original: [UInt8]) throws -> Bool {
+        sent == RunRequest(database: try RunRequest(decoding: original).database, readOnly: true).encoded()
     }
 
     /// Checks that the primary decodes the caller's request, with the follower's values in the fields that nodes set.

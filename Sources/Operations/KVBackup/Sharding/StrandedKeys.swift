@@ -78,7 +78,9 @@ package struct StrandedKeys: Sendable {
     private func requireSameLayout() async throws(CommandFailure) {
         let keys = RedisDatabase(database, in: session)
         guard try await !keys.isBeingSharded(), try await keys.isSharded() == !areInSlots else {
-            throw CommandFailure("database \(database) is being sharded: finish that first, with shardkv redis shard")
+            throw CommandFailure(
+                "database \(database) is being sharded: finish that first, with shardkv redis shard \(database)"
+            )
         }
     }
 }
