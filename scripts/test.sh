@@ -8,7 +8,7 @@
 #   scripts/test.sh SUITE [ARGUMENT…]    `scripts/test.sh SUITE --help` describes the arguments
 #
 # On two 2 GHz cores, including the builds, the core tier takes 7 to 10 minutes in a fresh clone, or 4 after
-# scripts/run-cluster.sh. The CI tier takes about 80 minutes there. Allow most of a day for the release tier.
+# scripts/run-cluster.sh. The CI tier takes about 45 minutes there. Allow most of a day for the release tier.
 #
 # A TARGET skips its slow tests unless you set SHARDKV_TEST_TIER=all.
 #
