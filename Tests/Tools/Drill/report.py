@@ -23,9 +23,7 @@ ONLY_IN_UPGRADES = (Kind.STALE_READ, Kind.FAILED_CALL, Kind.FAILED_REDIS_CALL)
 
 
 def has_passed(drill: Drill, failure: Exception | None) -> bool:
-    """Failed Redis calls are marked as a miss, but do not fail the run: the older release answers many of them."""
-    kinds = {kind for kind, _ in drill.violations} - {Kind.FAILED_REDIS_CALL}
-    return not (failure or kinds or drill.reported_problems)
+    return not (failure or drill.violations or drill.reported_problems)
 
 
 def page(drill: Drill, failure: Exception | None) -> str:
