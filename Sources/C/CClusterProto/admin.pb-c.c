@@ -727,6 +727,51 @@ void   kv__shard_status__free_unpacked
   assert(message->base.descriptor == &kv__shard_status__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__lost_range__init
+                     (Kv__LostRange         *message)
+{
+  static const Kv__LostRange init_value = KV__LOST_RANGE__INIT;
+  *message = init_value;
+}
+size_t kv__lost_range__get_packed_size
+                     (const Kv__LostRange *message)
+{
+  assert(message->base.descriptor == &kv__lost_range__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__lost_range__pack
+                     (const Kv__LostRange *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__lost_range__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__lost_range__pack_to_buffer
+                     (const Kv__LostRange *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__lost_range__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__LostRange *
+       kv__lost_range__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__LostRange *)
+     protobuf_c_message_unpack (&kv__lost_range__descriptor,
+                                allocator, len, data);
+}
+void   kv__lost_range__free_unpacked
+                     (Kv__LostRange *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__lost_range__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__get_top_request__init
                      (Kv__GetTopRequest         *message)
 {
@@ -1632,7 +1677,7 @@ const ProtobufCMessageDescriptor kv__get_status_request__descriptor =
   (ProtobufCMessageInit) kv__get_status_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[31] =
+static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[32] =
 {
   {
     "node",
@@ -2006,6 +2051,18 @@ static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "reports_lost_ranges",
+    55,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetStatusResponse, reports_lost_ranges),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_status_response__field_indices_by_name[] = {
   10,   /* field[10] = cluster */
@@ -2032,6 +2089,7 @@ static const unsigned kv__get_status_response__field_indices_by_name[] = {
   14,   /* field[14] = peers */
   13,   /* field[13] = problems */
   11,   /* field[11] = registry */
+  31,   /* field[31] = reports_lost_ranges */
   1,   /* field[1] = server_version */
   23,   /* field[23] = serves_changes */
   16,   /* field[16] = settings */
@@ -2048,7 +2106,7 @@ static const ProtobufCIntRange kv__get_status_response__number_ranges[6 + 1] =
   { 17, 13 },
   { 40, 25 },
   { 50, 26 },
-  { 0, 31 }
+  { 0, 32 }
 };
 const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
 {
@@ -2058,7 +2116,7 @@ const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
   "Kv__GetStatusResponse",
   "kv",
   sizeof(Kv__GetStatusResponse),
-  31,
+  32,
   kv__get_status_response__field_descriptors,
   kv__get_status_response__field_indices_by_name,
   6,  kv__get_status_response__number_ranges,
@@ -3301,7 +3359,7 @@ const ProtobufCMessageDescriptor kv__connection_usage__descriptor =
   (ProtobufCMessageInit) kv__connection_usage__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__shard_status__field_descriptors[17] =
+static const ProtobufCFieldDescriptor kv__shard_status__field_descriptors[18] =
 {
   {
     "shard",
@@ -3507,6 +3565,18 @@ static const ProtobufCFieldDescriptor kv__shard_status__field_descriptors[17] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "lost_ranges",
+    21,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__ShardStatus, n_lost_ranges),
+    offsetof(Kv__ShardStatus, lost_ranges),
+    &kv__lost_range__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__shard_status__field_indices_by_name[] = {
   8,   /* field[8] = awaited */
@@ -3521,6 +3591,7 @@ static const unsigned kv__shard_status__field_indices_by_name[] = {
   13,   /* field[13] = joining */
   2,   /* field[2] = keys */
   15,   /* field[15] = last_version */
+  17,   /* field[17] = lost_ranges */
   10,   /* field[10] = members */
   0,   /* field[0] = shard */
   7,   /* field[7] = source */
@@ -3532,7 +3603,7 @@ static const ProtobufCIntRange kv__shard_status__number_ranges[3 + 1] =
   { 1, 0 },
   { 14, 11 },
   { 17, 13 },
-  { 0, 17 }
+  { 0, 18 }
 };
 const ProtobufCMessageDescriptor kv__shard_status__descriptor =
 {
@@ -3542,11 +3613,88 @@ const ProtobufCMessageDescriptor kv__shard_status__descriptor =
   "Kv__ShardStatus",
   "kv",
   sizeof(Kv__ShardStatus),
-  17,
+  18,
   kv__shard_status__field_descriptors,
   kv__shard_status__field_indices_by_name,
   3,  kv__shard_status__number_ranges,
   (ProtobufCMessageInit) kv__shard_status__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__lost_range__field_descriptors[4] =
+{
+  {
+    "position",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LostRange, position),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "view",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LostRange, view),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "repaired_in",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LostRange, repaired_in),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_reported",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LostRange, is_reported),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__lost_range__field_indices_by_name[] = {
+  3,   /* field[3] = is_reported */
+  0,   /* field[0] = position */
+  2,   /* field[2] = repaired_in */
+  1,   /* field[1] = view */
+};
+static const ProtobufCIntRange kv__lost_range__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor kv__lost_range__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.LostRange",
+  "LostRange",
+  "Kv__LostRange",
+  "kv",
+  sizeof(Kv__LostRange),
+  4,
+  kv__lost_range__field_descriptors,
+  kv__lost_range__field_indices_by_name,
+  1,  kv__lost_range__number_ranges,
+  (ProtobufCMessageInit) kv__lost_range__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__get_top_request__field_descriptors[1] =
@@ -4102,7 +4250,7 @@ const ProtobufCMessageDescriptor kv__get_top_response__descriptor =
   (ProtobufCMessageInit) kv__get_top_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__settings__field_descriptors[13] =
+static const ProtobufCFieldDescriptor kv__settings__field_descriptors[14] =
 {
   {
     "durability",
@@ -4260,8 +4408,21 @@ static const ProtobufCFieldDescriptor kv__settings__field_descriptors[13] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "backup_volume_tight",
+    14,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Settings, backup_volume_tight),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__settings__field_indices_by_name[] = {
+  13,   /* field[13] = backup_volume_tight */
   8,   /* field[8] = continuous_backups */
   6,   /* field[6] = database_limits */
   0,   /* field[0] = durability */
@@ -4279,7 +4440,7 @@ static const unsigned kv__settings__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__settings__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 13 }
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor kv__settings__descriptor =
 {
@@ -4289,7 +4450,7 @@ const ProtobufCMessageDescriptor kv__settings__descriptor =
   "Kv__Settings",
   "kv",
   sizeof(Kv__Settings),
-  13,
+  14,
   kv__settings__field_descriptors,
   kv__settings__field_indices_by_name,
   1,  kv__settings__number_ranges,
@@ -4347,7 +4508,7 @@ const ProtobufCMessageDescriptor kv__database_limit__descriptor =
   (ProtobufCMessageInit) kv__database_limit__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__change_settings_request__field_descriptors[13] =
+static const ProtobufCFieldDescriptor kv__change_settings_request__field_descriptors[14] =
 {
   {
     "durability",
@@ -4494,6 +4655,18 @@ static const ProtobufCFieldDescriptor kv__change_settings_request__field_descrip
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "backup_volume_tight",
+    13,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ChangeSettingsRequest, backup_volume_tight),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "backup_path",
     20,
     PROTOBUF_C_LABEL_NONE,
@@ -4507,7 +4680,8 @@ static const ProtobufCFieldDescriptor kv__change_settings_request__field_descrip
   },
 };
 static const unsigned kv__change_settings_request__field_indices_by_name[] = {
-  12,   /* field[12] = backup_path */
+  13,   /* field[13] = backup_path */
+  12,   /* field[12] = backup_volume_tight */
   8,   /* field[8] = continuous_backups */
   9,   /* field[9] = continuous_backups_ended */
   5,   /* field[5] = database_limits */
@@ -4524,8 +4698,8 @@ static const unsigned kv__change_settings_request__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__change_settings_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 20, 12 },
-  { 0, 13 }
+  { 20, 13 },
+  { 0, 14 }
 };
 const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
 {
@@ -4535,7 +4709,7 @@ const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
   "Kv__ChangeSettingsRequest",
   "kv",
   sizeof(Kv__ChangeSettingsRequest),
-  13,
+  14,
   kv__change_settings_request__field_descriptors,
   kv__change_settings_request__field_indices_by_name,
   2,  kv__change_settings_request__number_ranges,
@@ -5410,7 +5584,7 @@ const ProtobufCMessageDescriptor kv__recover_response__descriptor =
   (ProtobufCMessageInit) kv__recover_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__raise_versions_request__field_descriptors[3] =
+static const ProtobufCFieldDescriptor kv__raise_versions_request__field_descriptors[5] =
 {
   {
     "shard",
@@ -5437,6 +5611,30 @@ static const ProtobufCFieldDescriptor kv__raise_versions_request__field_descript
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "repaired",
+    3,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_FIXED64,
+    offsetof(Kv__RaiseVersionsRequest, n_repaired),
+    offsetof(Kv__RaiseVersionsRequest, repaired),
+    NULL,
+    NULL,
+    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "last_loss",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RaiseVersionsRequest, last_loss),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "begins_restore",
     40,
     PROTOBUF_C_LABEL_NONE,
@@ -5451,14 +5649,16 @@ static const ProtobufCFieldDescriptor kv__raise_versions_request__field_descript
 };
 static const unsigned kv__raise_versions_request__field_indices_by_name[] = {
   1,   /* field[1] = above */
-  2,   /* field[2] = begins_restore */
+  4,   /* field[4] = begins_restore */
+  3,   /* field[3] = last_loss */
+  2,   /* field[2] = repaired */
   0,   /* field[0] = shard */
 };
 static const ProtobufCIntRange kv__raise_versions_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 40, 2 },
-  { 0, 3 }
+  { 40, 4 },
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor kv__raise_versions_request__descriptor =
 {
@@ -5468,7 +5668,7 @@ const ProtobufCMessageDescriptor kv__raise_versions_request__descriptor =
   "Kv__RaiseVersionsRequest",
   "kv",
   sizeof(Kv__RaiseVersionsRequest),
-  3,
+  5,
   kv__raise_versions_request__field_descriptors,
   kv__raise_versions_request__field_indices_by_name,
   2,  kv__raise_versions_request__number_ranges,

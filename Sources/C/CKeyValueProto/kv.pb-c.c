@@ -3559,7 +3559,7 @@ const ProtobufCMessageDescriptor kv__run_request__descriptor =
   (ProtobufCMessageInit) kv__run_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__scan_request__field_descriptors[7] =
+static const ProtobufCFieldDescriptor kv__scan_request__field_descriptors[8] =
 {
   {
     "prefix",
@@ -3645,6 +3645,18 @@ static const ProtobufCFieldDescriptor kv__scan_request__field_descriptors[7] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "with_deleted",
+    43,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanRequest, with_deleted),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__scan_request__field_indices_by_name[] = {
   6,   /* field[6] = any_layout */
@@ -3654,12 +3666,13 @@ static const unsigned kv__scan_request__field_indices_by_name[] = {
   5,   /* field[5] = name_prefix */
   1,   /* field[1] = page_token */
   0,   /* field[0] = prefix */
+  7,   /* field[7] = with_deleted */
 };
 static const ProtobufCIntRange kv__scan_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 40, 4 },
-  { 0, 7 }
+  { 0, 8 }
 };
 const ProtobufCMessageDescriptor kv__scan_request__descriptor =
 {
@@ -3669,14 +3682,14 @@ const ProtobufCMessageDescriptor kv__scan_request__descriptor =
   "Kv__ScanRequest",
   "kv",
   sizeof(Kv__ScanRequest),
-  7,
+  8,
   kv__scan_request__field_descriptors,
   kv__scan_request__field_indices_by_name,
   2,  kv__scan_request__number_ranges,
   (ProtobufCMessageInit) kv__scan_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__scan_response__item__field_descriptors[5] =
+static const ProtobufCFieldDescriptor kv__scan_response__item__field_descriptors[6] =
 {
   {
     "key",
@@ -3738,8 +3751,21 @@ static const ProtobufCFieldDescriptor kv__scan_response__item__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "deleted",
+    6,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanResponse__Item, deleted),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__scan_response__item__field_indices_by_name[] = {
+  5,   /* field[5] = deleted */
   0,   /* field[0] = key */
   2,   /* field[2] = ttl_ms_remaining */
   1,   /* field[1] = value */
@@ -3749,7 +3775,7 @@ static const unsigned kv__scan_response__item__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__scan_response__item__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor kv__scan_response__item__descriptor =
 {
@@ -3759,7 +3785,7 @@ const ProtobufCMessageDescriptor kv__scan_response__item__descriptor =
   "Kv__ScanResponse__Item",
   "kv",
   sizeof(Kv__ScanResponse__Item),
-  5,
+  6,
   kv__scan_response__item__field_descriptors,
   kv__scan_response__item__field_indices_by_name,
   1,  kv__scan_response__item__number_ranges,

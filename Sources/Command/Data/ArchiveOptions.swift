@@ -37,7 +37,8 @@ struct ArchiveOptions: ParsableArguments {
     @Flag(help: "Use the readable data of a damaged directory, an unfinished backup, or a series with a gap.")
     var allowDamage = false
 
-    private var time: CalendarTime? { at.flatMap { CalendarTime(parsing: $0) } }
+    var time: CalendarTime? { at.flatMap { CalendarTime(parsing: $0) } }
+    var selection: KeySelection { KeySelection(prefixes: prefixes.map(RawArgument.bytes), inDatabases: databases) }
 
     func validate() throws {
         if at != nil, time == nil {
@@ -52,22 +53,14 @@ struct ArchiveOptions: ParsableArguments {
     /// Opens and surveys the directories, and notes the date and the cluster of each backup on standard error.
     /// - Throws: if a directory is damaged without `--allow-damage`, or the options select no key.
     func open() throws(CommandFailure) -> SurveyedArchive {
-        let archive = try open(repairing: nil)
+        let archive = try survey()
         try requireMatch(in: archive)
         return archive
     }
 
     /// Like `open()`, but accepts a selection without keys.
-    /// - Parameter clusterWithLoss: the name of the cluster whose reported loss is being repaired, if any.
-    func open(repairing clusterWithLoss: String?) throws(CommandFailure) -> SurveyedArchive {
-        let selection = KeySelection(prefixes: prefixes.map(RawArgument.bytes), inDatabases: databases)
-        let archive = try SurveyedArchive(
-            directories,
-            at: time,
-            repairing: clusterWithLoss,
-            selecting: selection,
-            allowsDamage: allowDamage
-        ) {
+    func survey() throws(CommandFailure) -> SurveyedArchive {
+        let archive = try SurveyedArchive(directories, at: time, selecting: selection, allowsDamage: allowDamage) {
             StandardStream.note("warning: \($0)")
         }
         for (path, label) in archive.backups { StandardStream.note("\(path): \(label)") }

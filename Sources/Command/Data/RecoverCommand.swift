@@ -112,7 +112,7 @@ struct RecoverCommand: AsyncParsableCommand {
     private func acknowledgeLosses(_ recovery: Recovery, _ report: inout RecoverOutput) async throws {
         report.steps = recovery.reportedLosses
         if report.steps.isEmpty { return try say("no shard reports a loss\n") }
-        try say("Restore first: afterwards, new backups can replace the last backup from before the loss.\n")
+        if let warning = recovery.backupWarning { StandardStream.note("warning: \(warning)") }
         try confirm(report)
         try await recovery.acknowledge { report.applied.insert($0) }
         try say("\(report.applied.listedShards): the loss is acknowledged\n")

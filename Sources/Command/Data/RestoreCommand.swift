@@ -1,9 +1,9 @@
 import ArgumentParser
 import KVBackup
+import KVMetadata
 import KVOperations
 import KVStatus
 import KVWire
-import Synchronization
 
 struct RestoreCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -11,36 +11,28 @@ struct RestoreCommand: AsyncParsableCommand {
         abstract: "Restore backups or data directories into a running cluster.",
         discussion: """
             The command reads backups, or the data directories of stopped nodes. The target cluster can have any \
-            number of nodes and shards. If several directories contain a key, the newest value wins. A directory that \
-            is more than a minute older than the others may bring back deleted keys. Restored values keep their expiry \
-            times. They receive new versions that are higher than all versions in the directories, so fencing tokens \
-            keep increasing.
+            number of nodes and shards. Of several directories, it uses the most advanced intact copy of each shard. \
+            Restored values keep their expiry times, and get versions above all earlier ones, so fencing tokens keep \
+            increasing.
 
-            Existing keys are overwritten unless you add --if-older. Keys that were deleted after the backup reappear, \
-            so use --prefix or --database to restore only what was lost. If the cluster contains keys, the command \
-            asks for confirmation before writing.
+            After a data loss, --if-older with the cluster's own backups is a repair: it applies the backed-up writes \
+            and deletes that the cluster has lost, and changes no other key. It exits with code 2 if the backups have \
+            a hole in the lost range, or end before it. Repeating a completed repair writes nothing.
 
-            For a directory written by shardkv backup --follow, the command restores the newest state, or the last \
-            state before --at (point-in-time recovery). A backup taken after data loss is used only if --at selects it \
-            or you pass its directory. A time more than a minute beyond the backups is rejected.
+            Any other restore brings back the keys that were deleted after the backup, so select keys with --prefix \
+            or --database. It overwrites existing keys unless you add --if-older or --if-absent. For a directory \
+            written by shardkv backup --follow, it restores the newest state, or the last state before --at.
 
-            With --if-older, the command also reapplies deletes that the cluster has lost, if the versions prove the \
-            loss. It lists the keys for which it cannot tell. It never deletes keys in a protected Redis database, and \
-            exits with code 2 if lost deletes remain there.
+            An empty Redis database gets its layout, memory limit and protection from the backup, unless you select it \
+            with --into. Other databases keep theirs.
 
-            Large backups need space for temporary files in TMPDIR or /var/tmp.
-
-            Redis keys are written in the layout of the target database, either sharded or unsharded. An empty \
-            database becomes sharded if it is sharded in the backup, unless you select it with --into.
-
-            The command checks the cluster's size limits and memory before the first write. If a key is rejected \
-            later, the command lists that key, restores the remaining keys, and exits with code 2.
-
-            The command adapts to the network speed, and retries during pauses and failovers. If it is interrupted, \
-            run it again with --yes.
+            If the cluster contains keys, the command asks for confirmation. It lists each key that the cluster \
+            rejects, restores the others, and exits with code 2. It retries during pauses and failovers. If it is \
+            interrupted, run it again with --yes. Large backups need space in TMPDIR or /var/tmp.
 
             EXAMPLES
               shardkv restore /backups/monday
+              shardkv restore /backups --if-older
               shardkv restore /backups/monday --prefix order: --if-older --dry-run
               shardkv restore /backups --at 2027-03-01T14:02:00Z --database 0 --if-older
               shardkv restore /backups/monday --database 2 --yes
@@ -48,8 +40,6 @@ struct RestoreCommand: AsyncParsableCommand {
               shardkv restore /var/lib/shardkv/n1 /var/lib/shardkv/n2 --shardmap other-cluster.json
             """
     )
-
-    private static let listedByDefault = 20
 
     @OptionGroup var source: ArchiveOptions
 
@@ -70,7 +60,7 @@ struct RestoreCommand: AsyncParsableCommand {
     )
     var ifOlder = false
 
-    @Flag(help: "List all newer, deleted and recreated keys. Requires --if-older.")
+    @Flag(help: "List all newer, deleted and recreated keys. With --at, also show both values of each newer key.")
     var listNewer = false
 
     @Flag(help: "Skip keys that already have a value.")
@@ -107,52 +97,98 @@ struct RestoreCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let archive = try await openArchive()
+        if ifOlder, try await repairLoss() { return }
+        let archive = try source.survey()
         let counts = try await options.withSession { session throws(CommandFailure) in
-            var restore = Restore(archive, into: session, rule: rule, database: into) {
-                StandardStream.note("cannot restore: \($0.onOneLine)")
-            }
-            restore.onSharding = {
-                StandardStream.note("note: this restore shards database \($0), as in the backup; that cannot be undone")
-            }
-            if confirmation.isGiven || dryRun {
-                StandardStream.note("note: \(caution)")
-            } else if try await transferOptions.withTransfer(restore.clusterHasKeys) {
-                try await confirm(restore)
-                restore.onSharding = { _ in }
-            } else if rule == .overwrite {
-                // Nobody was asked, so a client that begins to write meanwhile must keep its values.
-                restore.rule = .ifAbsent
-            }
-            // Restored keys are newer too, so a second run could not tell which ones the first has left.
-            let listedCounts = Mutex<[Restore.KeyNotice: Int]>([:])
-            restore.onWarning = { StandardStream.note("warning: \($0)") }
-            restore.onKey = { [listNewer, dryRun] notice, key in
-                if notice == .recreated, !listNewer { return }
-                let count = listedCounts.withLock { counts in
-                    counts[notice, default: 0] += 1
-                    return counts[notice, default: 0]
-                }
-                if !listNewer, notice == .newer || notice == .deleted, count > Self.listedByDefault { return }
-                let redisKey = RedisKey(record: key)
-                let name = String(decoding: Quoting.quoted(redisKey?.name ?? key), as: UTF8.self)
-                let label =
-                    switch notice {
-                    case .deleted where dryRun: "would delete"
-                    case .recreated where dryRun: "would recreate"
-                    default: notice.rawValue
-                    }
-                StandardStream.note(
-                    "\(label): \(name)" + (redisKey.map { " of database \($0.partition.database)" } ?? "")
-                )
-            }
-            if dryRun { return try await transferOptions.withTransfer(restore.forecast) }
-            return try await transferOptions.withTransfer(restore.run)
+            var restore = Restore(archive, into: session, rule: rule, database: into)
+            let mustAsk = try await mustAsk(session)
+            // Nobody is asked, so a client that begins to write meanwhile must keep its values.
+            if !mustAsk, !confirmation.isGiven, !dryRun, rule == .overwrite { restore.rule = .ifAbsent }
+            return try await perform(restore, caution: caution, mustAsk: mustAsk, session)
         }
         // A backup without any selected key may still prove that keys were deleted.
         if counts.deleted == nil, counts.protected == nil, counts.undecided == nil {
             try source.requireMatch(in: archive)
         }
+        try report(counts)
+    }
+
+    /// - Returns: false if the restore is no repair.
+    private func repairLoss() async throws -> Bool {
+        if let into, source.databases != [into] { return false }
+        let backups = BackupSet(source.directories)
+        let result = try await options.withSession { session throws(CommandFailure) -> (RestoreCounts, [String])? in
+            let found = try await transferOptions.withTransfer { transfer throws(CommandFailure) in
+                try await Repair(
+                    from: backups,
+                    at: source.time,
+                    in: session,
+                    selecting: source.selection,
+                    allowsDamage: source.allowDamage,
+                    transfer
+                )
+            }
+            guard let repair = found else { return nil }
+            for warning in repair.warnings { StandardStream.note("warning: \(warning)") }
+            if repair.shards.isEmpty, repair.faults.isEmpty {
+                StandardStream.note(
+                    "note: the loss that followed these backups is already repaired; to bring back deleted keys, use "
+                        + "--at or --if-absent"
+                )
+            }
+            let mustAsk = repair.shards.isEmpty ? false : try await mustAsk(session)
+            let caution =
+                "this repair applies the lost writes and deletes of \(repair.shards.listedShards): keys whose deletes "
+                + "were lost are deleted, and absent keys whose last write was lost are recreated"
+            let counts = try await perform(
+                repair,
+                caution: repair.shards.isEmpty ? nil : caution,
+                mustAsk: mustAsk,
+                session
+            )
+            return (counts, repair.faults)
+        }
+        guard let (counts, faults) = result else { return false }
+        for fault in faults { StandardStream.note(CommandFailure(fault).line) }
+        try report(counts)
+        if !faults.isEmpty { throw ExitCode(2) }
+        return true
+    }
+
+    private func mustAsk(_ session: ClusterSession) async throws(CommandFailure) -> Bool {
+        if confirmation.isGiven || dryRun { return false }
+        return try await transferOptions.withTransfer { transfer throws(CommandFailure) in
+            try await Restore.clusterHasKeys(session, transfer)
+        }
+    }
+
+    private func perform(_ given: some RestoreJob, caution: String?, mustAsk: Bool, _ session: ClusterSession)
+        async throws(CommandFailure) -> RestoreCounts
+    {
+        var job = given
+        job.listener.onFailure = { StandardStream.note("cannot restore: \($0.onOneLine)") }
+        job.listener.onNote = { StandardStream.note("note: \($0)") }
+        if let caution, mustAsk {
+            try await confirm(job, caution: caution)
+            job.listener.onNote = { _ in }
+        } else if let caution, confirmation.isGiven || dryRun {
+            StandardStream.note("note: \(caution)")
+        }
+        let showsValues = listNewer && source.at != nil
+        let listing = RestoreListing(
+            listsAll: listNewer,
+            isDryRun: dryRun,
+            showingValuesOf: showsValues ? session : nil
+        )
+        // A repair recreates a key only where it cannot rule out a later delete.
+        let listsRecreated = listNewer || job is Repair
+        job.listener.onKey = { if $0.kind != .recreated || listsRecreated { await listing.list($0) } }
+        job.listener.onWarning = { StandardStream.note("warning: \($0)") }
+        return try await transferOptions.withTransfer(dryRun ? job.forecast : job.run)
+    }
+
+    /// Prints the counts, and throws if a key was not restored.
+    private func report(_ counts: RestoreCounts) throws {
         try json.print(counts, or: summary(counts) + "\n")
         if let failed = counts.failed {
             throw CommandFailure("\(failed) keys, which are listed above, cannot be restored")
@@ -164,18 +200,7 @@ struct RestoreCommand: AsyncParsableCommand {
         }
     }
 
-    private func openArchive() async throws -> SurveyedArchive {
-        guard ifOlder else { return try source.open() }
-        guard source.at == nil else { return try source.open(repairing: nil) }
-        let cluster = try await options.withSession { session throws(CommandFailure) in
-            try await transferOptions.withTransfer { transfer throws(CommandFailure) in
-                try await Restore.clusterWithLoss(session, transfer)
-            }
-        }
-        return try source.open(repairing: cluster)
-    }
-
-    private func summary(_ counts: Restore.Counts) -> String {
+    private func summary(_ counts: RestoreCounts) -> String {
         let other =
             ifOlder
             ? ", or are unchanged" : rule == .overwrite && (confirmation.isGiven || dryRun) ? "" : ", or already exist"
@@ -192,7 +217,7 @@ struct RestoreCommand: AsyncParsableCommand {
     }
 
     /// Shows the counts of a dry run at a terminal, and throws unless the operator agrees.
-    private func confirm(_ restore: Restore) async throws(CommandFailure) {
+    private func confirm(_ restore: some RestoreJob, caution: String) async throws(CommandFailure) {
         guard Confirmation.canAsk(isJSON: json.isOn) else {
             throw CommandFailure(
                 "nothing was changed: the cluster has keys; \(caution); "

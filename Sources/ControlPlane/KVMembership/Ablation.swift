@@ -82,6 +82,8 @@ public enum Ablation: String, Sendable, CaseIterable {
     case lastWritable = "last-writable"
     /// R10: a shard is recovered without waiting for absent members, although its writes are not durable.
     case absentMembers = "absent-members"
+    /// R10: a silent node is left out although only one of the last members has reported its copy.
+    case secondVoucher = "second-voucher"
     /// R10: a shard is recovered automatically although its members have restarted without complete disks.
     case missingDisks = "missing-disks"
     /// R11: a member removes tombstones that are not committed.

@@ -55,6 +55,10 @@ struct CopyEvidence {
         }
     }
 
+    /// Whether the evidence holds even if one disk was rolled back or has lost its last flush unnoticed. Only a second
+    /// one of the `lastMembers` can tell that, because no other replica has to have the last entries.
+    var isConfirmed: Bool { vouchers.count >= 2 || isUnwritten }
+
     /// The nodes of the holders that may have flushed a committed entry beyond `version`. A former member has none
     /// from the view in which it left, or from a later one.
     func missingHolders(beyond version: Version) -> [String] {

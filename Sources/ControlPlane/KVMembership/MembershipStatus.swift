@@ -164,8 +164,14 @@ package struct MembershipStatus: Sendable {
         status.members = view.members
         status.joining = view.joining
         status.awaited = awaited(replicas[shard - 1])
+        status.lostRanges = (self.view(of: shard)?.lostRanges ?? []).map {
+            let isReported = self.view(of: shard)?.loss?.view == $0.view
+            return LostRange(position: $0.position, view: $0.view, repairedIn: $0.repairedIn, isReported: isReported)
+        }
         return status
     }
+
+    package func view(of shard: Int) -> ShardView? { replicas[shard - 1].view }
 
     /// Counts a shard's in-sync replicas that are not shutting down, and tells whether the shard map asks for more.
     package func urgency(of shard: Int) -> (members: Int, lacksReplica: Bool) {

@@ -66,6 +66,9 @@ struct RecoverEvaluator {
         guard let plan = replica.recovery?.plan, let view = replica.view else { return (.noRecovery, "") }
         guard let winner = plan.winner else { return (.stillWaits, "then waits for \(plan.awaited.listed)") }
         var (outcome, text) = consequence(of: winner, in: view)
+        if winner.loss == nil, !plan.isConfirmed {
+            text += ", unless a disk was restored from a snapshot or is corrupt"
+        }
         let ahead = plan.copies.filter { $0.key != winner.node && $0.value.newest > winner.position }.keys.sorted()
         if winner.loss != nil, !ahead.isEmpty {
             text += "; the incomplete copy of \(ahead.listed) has newer records, and is quarantined for shardkv restore"

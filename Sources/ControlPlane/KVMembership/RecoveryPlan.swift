@@ -46,6 +46,8 @@ struct RecoveryPlan: Sendable {
     let awaited: [String]
     /// Whether the shard may continue without the awaited nodes after a grace period.
     let mayLeaveOutAwaited: Bool
+    /// See `CopyEvidence.isConfirmed`.
+    let isConfirmed: Bool
     /// The nodes that have started without the data directories that the shard needs.
     let missingDisks: [String]
     /// If a durable shard would lose writes that no operator has given up, the holders that had them. Otherwise empty.
@@ -93,9 +95,10 @@ struct RecoveryPlan: Sendable {
         // which would conflict with this recovery's. It may be serving reads, so take the shard from it only with
         // enough nodes to commit again.
         let present = reports.keys.count { owners.contains($0) || $0 == winner?.node }
+        isConfirmed = evidence.isConfirmed || !known.keeps(.secondVoucher)
         mayLeaveOutAwaited =
             !awaited.isEmpty && !awaited.contains(where: known.reaches)
-            && (isDurable && isLossless || !known.keeps(.absentMembers))
+            && (isDurable && isLossless && isConfirmed || !known.keeps(.absentMembers))
             && present >= roster.map?.minMembers(of: shard) ?? 1
 
         let needsDisks = !isLossless && known.keeps(.missingDisks)

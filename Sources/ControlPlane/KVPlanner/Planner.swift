@@ -386,7 +386,22 @@ private struct Round {
             }
         }
         if !waiting.isEmpty { reasons.append(.notWhole(shards: waiting.sorted())) }
+        for node in Set(stuck.compactMap { leavers[$0] }).sorted() where conditions[node] != .diskFailed {
+            keepZones(of: leavers.indices.filter { leavers[$0] == node }, at: node)
+        }
         return stuck
+    }
+
+    /// Takes back the moves that would leave a shard in one zone, because their source cannot be emptied anyway.
+    private mutating func keepZones(of shards: [Int], at source: Int) {
+        func zoneCount(_ list: [Int]) -> Int { Set(list.map { placement.zones.numbers[$0] }).count }
+        for shard in shards where zoneCount(placement.original[shard]) > 1 && zoneCount(placement.lists[shard]) == 1 {
+            let list = placement.lists[shard]
+            guard !list.contains(source), conditions[source].canJoin,
+                let target = list.first(where: { !placement.original[shard].contains($0) })
+            else { continue }
+            placement.move(shard, from: target, to: source)
+        }
     }
 
     // MARK: The next map

@@ -40,7 +40,8 @@ extension SettingsReport {
             firstBackupMilliseconds: settings.firstBackupMilliseconds ?? 0,
             recoveryWindowShort: settings.isRecoveryWindowShort,
             shardedDatabases: settings.shardedDatabases,
-            nodesIgnoringLayouts: settings.nodes.filter { !$0.enforcesLayouts }.map(\.node)
+            nodesIgnoringLayouts: settings.nodes.filter { !$0.enforcesLayouts }.map(\.node),
+            backupVolumeTight: settings.isBackupVolumeTight
         )
     }
 
@@ -73,6 +74,7 @@ extension ChangeSettingsRequest {
         change.lastBackupMilliseconds = lastBackupMilliseconds == 0 ? nil : lastBackupMilliseconds
         change.firstBackupMilliseconds = firstBackupMilliseconds == 0 ? nil : firstBackupMilliseconds
         change.isRecoveryWindowShort = recoveryWindowShort
+        change.isBackupVolumeTight = backupVolumeTight
         for limit in databaseLimits { change.databaseLimits[limit.database] = limit.bytes }
         // The path is shown to administrators, so it must not look like an option or contain terminal escapes.
         let isPrintable = backupPath.unicodeScalars.allSatisfy { $0.properties.generalCategory != .control }

@@ -73,12 +73,14 @@ extension Problem {
 extension Problem {
     /// - Parameter isFresh: whether the loss happened in the last few minutes.
     /// - Parameter isAvoidable: whether none of the nodes had a disk.
+    /// - Parameter isRepaired: whether a restore has brought back the lost writes that the backups have.
     /// - Parameter backupPath: the path of the last recorded backup or series, if there is one.
     package static func recordsLost(
         _ loss: RecordLoss,
         shards: [Int],
         isFresh: Bool,
         isAvoidable: Bool,
+        isRepaired: Bool = false,
         backupPath: String?
     ) -> Problem {
         let restore = backupPath.map {
@@ -87,6 +89,7 @@ extension Problem {
         let isMild = loss.kind == .recentWrites
         let repair =
             switch loss.kind {
+            case _ where isRepaired: "the backed-up writes are restored; write later ones again if you need them"
             case .recentWrites: "write them again if you need them (a durable cluster keeps them)"
             case .savedWrites: "restore them by following the notice about the saved writes"
             case .olderCopy, .inconsistentCopy, .everything:

@@ -38,7 +38,7 @@ package struct Backup {
         let volume = BackupVolume(series.path)
         let retention = BackupRetention(series, of: cluster, on: volume, keep: keep, time: time, log: log)
         var backup = try await add(to: retention, as: .scheduled)
-        backup.window = (retention.windowStart(of: retention.entries), retention.isShort)
+        backup.window = (retention.windowStart(of: retention.entries), retention.isShort, retention.isTight)
         return backup
     }
 
@@ -52,7 +52,7 @@ package struct Backup {
         } space: {
             status,
             map throws(CommandFailure) in
-            volume.update(from: status, map)
+            retention.update(from: status, map)
             // Do not give up any history for a backup that clearly cannot fit.
             if retention.obtainableBytes < volume.dataBytes / 2 { throw retention.shortage }
             return BackupWriter.Space(segmentBytes: volume.segmentBytes) { bytes throws(CommandFailure) in
@@ -118,19 +118,21 @@ package struct Backup {
             label.positions[index] = max(position, copies[index].position)
         }
         label.endedAt = CalendarTime(milliseconds: time.milliseconds)
-        let doubt = try await doubt(about: label, map, statusBefore: before)
+        var doubt = FinishedBackup.Doubt?.some(.staleReads)
+        if !stale {
+            // A loss also counts if it was acknowledged meanwhile, because some shards were read before the repair.
+            let losses = try await losses(of: cluster, map)
+            doubt = before.reportsLoss || losses.isReported ? .reportedLoss : nil
+            label.lastLosses = map.shards.map(losses.lastLoss)
+        }
         label.isDoubtful = doubt != nil
-        try backup.finish(label)
+        try backup.finish(label, databases: before.settings.map(DatabaseSettings.init))
         let count = copies.reduce(0) { $0 + $1.recordCount }
         return FinishedBackup(path: path, label: label, recordCount: count, doubt: doubt)
     }
 
-    /// A loss also counts if it was acknowledged during the backup, because some shards were read before the repair.
     /// - Throws: if the cluster was replaced during the backup.
-    private func doubt(about label: BackupLabel, _ map: ShardMap, statusBefore: ClusterStatus)
-        async throws(CommandFailure) -> FinishedBackup.Doubt?
-    {
-        if stale { return .staleReads }
+    private func losses(of cluster: String, _ map: ShardMap) async throws(CommandFailure) -> ClusterLosses {
         let status = try await transfer.persist { _ throws(CommandFailure) -> ClusterStatus in
             let status = await session.status(of: map)
             guard status.statuses.isEmpty else { return status }
@@ -138,10 +140,10 @@ package struct Backup {
             failure.isTransient = true
             throw failure
         }
-        if !status.statuses.contains(where: { $0.cluster == label.cluster }) {
-            throw CommandFailure("cluster \(label.cluster) was replaced during the backup: run it again")
+        if !status.statuses.contains(where: { $0.cluster == cluster }) {
+            throw CommandFailure("cluster \(cluster) was replaced during the backup: run it again")
         }
-        return statusBefore.reportsLoss || status.reportsLoss ? .reportedLoss : nil
+        return ClusterLosses(status)
     }
 
     private struct CopiedShard {
@@ -197,7 +199,8 @@ package struct Backup {
             do throws(CommandFailure) {
                 let reader = try await ShardReader(session)
                 let position = try await reader.read(shard, asSnapshot: true, staleAllowed: stale) {
-                    records throws(CommandFailure) in
+                    page throws(CommandFailure) in
+                    let records = page.filter { !$0.isMessage }
                     hasBegun = true
                     try backup.append(records)
                     count += records.count
@@ -219,9 +222,4 @@ package struct Backup {
             }
         }
     }
-}
-
-extension ClusterStatus {
-    /// Whether the cluster reports a loss that no operator has acknowledged.
-    var reportsLoss: Bool { statuses.flatMap(\.problems).contains { $0.kind == Problem.Kind.recordsLost.rawValue } }
 }

@@ -11,6 +11,8 @@ package struct BackupLabel: Sendable, CustomStringConvertible {
     static let endNote = "ended at"
     /// The name of the entry that only a doubtful backup has.
     static let doubtNote = "doubtful"
+    /// The name of the entry with the `lastLosses`.
+    static let lossesNote = "last losses"
 
     package let cluster: String
     /// When the backup began, by the cluster's clocks. It has every write that returned before then.
@@ -22,6 +24,12 @@ package struct BackupLabel: Sendable, CustomStringConvertible {
     /// Whether the backup may lack acknowledged writes, because it was taken after a loss that no operator had
     /// acknowledged, or with `--stale`. Release 0.4.0 recorded this only in the name of a `BackupSeries.Entry`.
     package internal(set) var isDoubtful = false
+
+    /// `ClusterLosses.lastLoss` of each shard at the end of the backup. Release 0.5.0 has not recorded this.
+    var lastLosses: [UInt64] = []
+
+    func position(of shard: Int) -> Version { shard <= positions.count ? positions[shard - 1] : .none }
+    func lastLoss(of shard: Int) -> UInt64 { shard <= lastLosses.count ? lastLosses[shard - 1] : 0 }
 
     package var description: String { "backup of cluster \(cluster), taken \(takenAt.withAge())" }
 }
@@ -40,5 +48,6 @@ extension BackupLabel {
         endedAt = numbers.first.map(CalendarTime.init(milliseconds:))
         positions = numbers.dropFirst().map(Version.init(rawValue:))
         isDoubtful = notes[Self.doubtNote] != nil
+        lastLosses = NodeLogMetadata.numbers(notes[Self.lossesNote] ?? [])
     }
 }

@@ -1,12 +1,15 @@
+import KVCore
 import KVDiskLog
 import KVOperations
+import KVShardMap
+import KVStatus
 import Synchronization
 
 /// Decides which backups of one cluster are deleted from a series (rule A4 of docs/internals/change-capture.md).
 ///
-/// A *chain* is a full backup with the incremental backups up to the next full one. It is deleted only after a newer
-/// full backup has been verified. A doubtful backup displaces only doubtful ones. Sizes are in bytes, and times are in
-/// milliseconds since 1970.
+/// A *chain* is a full backup with the incremental backups up to the next full one. A good one is deleted only after a
+/// newer good one has been verified. A *loss chain* is one from which an unrepaired loss would be repaired. Sizes are in
+/// bytes, and times are in milliseconds since 1970.
 final class BackupRetention: Sendable {
     let series: BackupSeries
     let cluster: String
@@ -19,6 +22,10 @@ final class BackupRetention: Sendable {
     private let clusterTime: Mutex<ClusterTime>
     /// Whether a chain was deleted for lack of space. The lock also serializes all deletions.
     private let hasPruned = Mutex(false)
+    /// Nil until a node has answered.
+    private let losses = Mutex<ClusterLosses?>(nil)
+    /// By the names of the full backups.
+    private let labels = Mutex<[String: BackupLabel]>([:])
 
     init(
         _ series: BackupSeries,
@@ -43,6 +50,15 @@ final class BackupRetention: Sendable {
         get { clusterTime.withLock { $0 } }
         set { clusterTime.withLock { $0 = newValue } }
     }
+
+    /// Takes note of the size of the data, and of the cluster's losses.
+    func update(from status: ClusterStatus, _ map: ShardMap) {
+        volume.update(from: status, map)
+        if !status.statuses.isEmpty { losses.withLock { $0 = ClusterLosses(status) } }
+    }
+
+    /// Whether the cluster reports a loss that no operator has acknowledged, or has not answered yet.
+    var reportsLoss: Bool { losses.withLock { $0?.isReported ?? true } }
 
     /// Later times come from a clock that was wrong.
     var horizon: UInt64 { time.milliseconds + 120_000 }
@@ -80,16 +96,48 @@ final class BackupRetention: Sendable {
 
     private func withOverhead(_ bytes: Int) -> Int { bytes + bytes / 16 + 2 * volume.segmentBytes }
 
-    /// The space that would be available if only the newest good chain and the newest chain remained.
+    /// The space that would be available if only the chains remained that must stay.
     var obtainableBytes: Int {
         let entries = entries
         let lastGood = entries.last { !$0.isDoubtful }
-        let kept = [lastGood?.name, entries.last?.name]
+        let last = reportsLoss || lastGood == nil ? entries.last : nil
+        return bytes(without: keptLossChains.union([lastGood?.name, last?.name].compactMap(\.self)))
+    }
+
+    /// Whether the volume has no room for the loss chains beside two new full backups and their rounds. Without a loss,
+    /// it tells that of the chain that the next loss would need.
+    var isTight: Bool {
+        let names = lossChains
+        let kept = names.isEmpty ? Set(entries.filter { !$0.isDoubtful }.suffix(1).map(\.name)) : names
+        return bytes(without: kept) + BackupVolume.bytes(at: series.unfinishedPath) < nextFullBytes / 2 * 5
+    }
+
+    /// The space that would be available if only these chains remained.
+    private func bytes(without kept: Set<String>) -> Int {
+        let entries = entries
         let fullBytes = entries.filter { !kept.contains($0.name) }.reduce(0) { $0 + BackupVolume.bytes(at: $1.path) }
         let otherBytes = incrementalBytes { time in
             entries.last { $0.time <= time }.map { !kept.contains($0.name) } ?? false
         }
         return volume.availableBytes + fullBytes + otherBytes
+    }
+
+    /// The names of the loss chains.
+    private var lossChains: Set<String> {
+        guard let losses = losses.withLock({ $0 }) else { return [] }
+        let entries = entries
+        let known = labels.withLock { labels in
+            let known = entries.map { labels[$0.name] ?? $0.label }
+            labels = Dictionary(uniqueKeysWithValues: zip(entries.map(\.name), known)).compactMapValues(\.self)
+            return known
+        }
+        return Set(losses.bases(among: known).map { entries[$0].name })
+    }
+
+    /// The loss chains that no lack of space deletes. `shardkv recover --acknowledge` says when it gives them up.
+    private var keptLossChains: Set<String> {
+        let names = lossChains
+        return names.isEmpty || reportsLoss || !isTight ? names : []
     }
 
     /// Whether the newest incremental backups have used half of the space that they can get. The other half is for
@@ -108,17 +156,27 @@ final class BackupRetention: Sendable {
         return volume.shortage(of: needed - obtainableBytes, for: "two full backups")
     }
 
-    /// Deletes the oldest chains until so many bytes are available.
+    /// Deletes chains until so many bytes are available: doubtful ones first unless a loss is reported, then the oldest,
+    /// and loss chains last.
     /// - Returns: false if that would take a chain that must stay.
     /// - Throws: if a backup cannot be deleted.
     func makeRoom(for bytes: Int) throws(CommandFailure) -> Bool {
         if volume.availableBytes >= bytes { return true }
         return try hasPruned.withLock { hasPruned throws(CommandFailure) in
             deleteOrphans()
-            for entry in entries where volume.availableBytes < bytes && isReplaced(entry) {
+            let lossChains = lossChains
+            let kept = keptLossChains
+            let reportsLoss = reportsLoss
+            func rank(_ entry: BackupSeries.Entry) -> Int {
+                lossChains.contains(entry.name) ? 2 : !reportsLoss && entry.isDoubtful ? 0 : 1
+            }
+            let order = entries.filter { !kept.contains($0.name) }.map { (rank: rank($0), entry: $0) }
+            for (rank, entry) in order.sorted(by: { ($0.rank, $0.entry.name) < ($1.rank, $1.entry.name) })
+            where volume.availableBytes < bytes && (isReplaced(entry) || !reportsLoss && yieldsToGoodBackups(entry)) {
                 try delete(entry, withIncrementals: true)
                 hasPruned = true
-                log("deleted \(entry.name) for lack of space, which shortens the recovery window")
+                let effect = rank == 2 ? "gives up the repair of a loss" : "shortens the recovery window"
+                log("deleted \(entry.name) for lack of space, which \(effect)")
             }
             return volume.availableBytes >= bytes
         }
@@ -139,7 +197,9 @@ final class BackupRetention: Sendable {
         if kind != .extra, rivals.count >= keep {
             let oldestKept = rivals.suffix(keep - 1).first?.name ?? new.name
             try hasPruned.withLock { _ throws(CommandFailure) in
-                for old in kind == .doubtful ? rivals : older where old.name < oldestKept && isReplaced(old) {
+                let kept = reportsLoss ? lossChains : []
+                for old in kind == .doubtful ? rivals : older
+                where old.name < oldestKept && !kept.contains(old.name) && isReplaced(old) {
                     try delete(old, withIncrementals: kind == .doubtful)
                 }
             }
@@ -164,19 +224,27 @@ final class BackupRetention: Sendable {
         return hasSuccessor && series.isRemovable(old)
     }
 
+    /// Whether a chain is doubtful, and an intact good one remains without it.
+    private func yieldsToGoodBackups(_ entry: BackupSeries.Entry) -> Bool {
+        entry.isDoubtful && entries.reversed().contains { !$0.isDoubtful && verifier.label(of: $0) != nil }
+            && series.isRemovable(entry)
+    }
+
     /// The order lets a later run finish an interrupted deletion: no incremental backup becomes part of an older chain.
     /// - Parameter withIncrementals: whether to delete the chain's incremental backups even if an older chain stays.
     private func delete(_ entry: BackupSeries.Entry, withIncrementals: Bool) throws(CommandFailure) {
         let entries = entries
+        let next = entries.lazy.filter { $0.name > entry.name }.compactMap(\.label).first
+        // The rounds after a backup with --stale continue the older chain, which no loss has ended.
         if withIncrementals, let older = entries.last(where: { $0.name < entry.name }), let label = entry.label,
-            let next = entries.lazy.filter({ $0.name > entry.name }).compactMap(\.label).first
+            next != nil || !label.positions.allSatisfy(\.isNone)
         {
             let start = label.takenAt.milliseconds - 1
             // A loss may have happened during this backup, so the older chain keeps the files up to the one after it.
             let end = incrementals.times.first { $0 > (label.endedAt ?? label.takenAt).milliseconds } ?? .max
             let olderStart = older.label?.takenAt.milliseconds ?? older.time
             let needed = incrementals.unbrokenTimes(of: cluster, from: olderStart, through: end)
-            deleteIncrementals { $0 > max(needed.last ?? 0, start) && $0 < next.takenAt.milliseconds }
+            deleteIncrementals { $0 > max(needed.last ?? 0, start) && $0 < next?.takenAt.milliseconds ?? .max }
         }
         if copier?.isWaiting(entry) == true || UncopiedMarker(of: entry.path).exists {
             log("warning: deleting \(entry.name), which was not yet copied off site")

@@ -52,12 +52,12 @@ struct BackupSeries: Sendable {
             return names.reduce(0) { $0 + ((try? disk.open($1, room: nil).size()) ?? 0) }
         }
 
-        /// Reads all files.
+        /// Reads all files, and passes their records to `body`.
         /// - Throws: if one is missing or damaged.
-        func verifiedLabel() throws(CommandFailure) -> BackupLabel {
+        func verifiedLabel(_ body: (LogRecord) -> Void = { _ in }) throws(CommandFailure) -> BackupLabel {
             do {
                 let replay = try LogReplay(disk: FileDisk(reading: path), identity: nil)
-                while replay.loadNext({ _ in }) {}
+                while replay.loadNext({ if case .record(let record) = $0 { body(record) } }) {}
                 if let fault = replay.report.faults.first { throw CommandFailure("\(fault)") }
                 guard let label = BackupLabel(replay) else { throw CommandFailure("it has no date") }
                 return label

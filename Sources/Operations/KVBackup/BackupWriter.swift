@@ -1,6 +1,7 @@
 import KVCore
 import KVDiskLog
 import KVOperations
+import KVRedisKeys
 import KVReplica
 import KVShardMap
 import KVWire
@@ -88,7 +89,9 @@ final class BackupWriter {
         }
     }
 
-    func finish(_ label: BackupLabel) throws(CommandFailure) {
+    func finish(_ label: BackupLabel, databases: DatabaseSettings?) throws(CommandFailure) {
+        if let databases { log.setNote(DatabaseSettings.name, to: databases.bytes) }
+        log.setNote(BackupLabel.lossesNote, to: NodeLogMetadata.bytes(label.lastLosses))
         let end = [label.endedAt?.milliseconds ?? 0] + label.positions.map(\.rawValue)
         log.setNote(BackupLabel.endNote, to: NodeLogMetadata.bytes(end))
         if label.isDoubtful { log.setNote(BackupLabel.doubtNote, to: [1]) }
@@ -100,6 +103,9 @@ final class BackupWriter {
 }
 
 extension ShardValue {
+    /// Whether it is a published message, which no backup has.
+    var isMessage: Bool { key.withUnsafeBytes(RecordGroup.init(ofRecord:))?.kind == .message }
+
     /// - Parameter now: when the value has arrived, in milliseconds since 1970.
     func withLogRecord(now: UInt64, _ body: (LogRecord) throws -> Void) rethrows {
         let deadline = TimeToLive.deadline(ttlMilliseconds: ttlMillisecondsRemaining, now: now)

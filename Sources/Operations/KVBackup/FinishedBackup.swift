@@ -19,7 +19,7 @@ package struct FinishedBackup: Sendable {
     /// Nil for a good backup.
     package let doubt: Doubt?
     /// The recovery window of the series, with its start in milliseconds since 1970. It is nil for a single backup.
-    var window: (start: UInt64?, isShort: Bool)?
+    var window: (start: UInt64?, isShort: Bool, isTight: Bool)?
 
     /// Runs a shell command with the variables `BACKUP` and `BACKUP_NAME`. Throws if any step of it fails.
     package func copyOffSite(by command: String) throws(CommandFailure) {
@@ -38,6 +38,7 @@ package struct FinishedBackup: Sendable {
         var request = ChangeSettingsRequest(lastBackupMilliseconds: label.takenAt.milliseconds)
         request.firstBackupMilliseconds = window?.start ?? 0
         request.recoveryWindowShort = window?.isShort ?? false
+        request.backupVolumeTight = window?.isTight ?? false
         return request
     }
 

@@ -7,33 +7,13 @@ import KVStatus
 import KVWire
 import ShardKV
 
-/// Finds the keys that a cluster has although they are deleted in an archive (rule B4 of
-/// docs/internals/change-capture.md).
+/// Finds the keys that a cluster has although they are deleted in an archive, for a restore that is no `Repair` (rule B4
+/// of docs/internals/change-capture.md).
 ///
 /// It joins the cluster's keys with those of the archive. Both are partitioned by hash, so memory use is bounded.
 final class LostDeletes {
-    enum Verdict: Equatable {
-        /// Versions prove that the key was deleted after the cluster's value was written.
-        case delete
-        /// The same, but `shardkv redis protect` forbids bulk deletions in the key's database.
-        case protected(database: Int)
-        /// The cluster's value was written later. That write may have renewed a value that should have been gone.
-        case newer
-        /// The archive lacks the key, but that proves nothing.
-        case undecided
-        /// The cluster has lost a change that follows a gap in the backups.
-        case changedBeyondGap
-    }
-
-    struct Finding {
-        let key: [UInt8]
-        /// The version of the cluster's value.
-        let version: Version
-        let verdict: Verdict
-    }
-
     private struct Archived: BitwiseCopyable {
-        enum Kind: BitwiseCopyable { case live, expired, deleted, beyondGap }
+        enum Kind: BitwiseCopyable { case live, expired, deleted }
 
         let key: KeyDigest
         let version: Version
@@ -60,14 +40,8 @@ final class LostDeletes {
 
     /// - Throws: if the cluster does not answer.
     init(_ archive: SurveyedArchive, _ session: any TransferSession, _ transfer: Transfer) async throws {
-        let map = try await transfer.retry { try await session.shardMap() }
-        let status = try await transfer.retry { () async throws -> ClusterStatus in
-            let status = await session.status(of: map)
-            guard status.statuses.isEmpty else { return status }
-            var failure = CommandFailure("UNAVAILABLE: no node reports its status")
-            failure.isTransient = true
-            throw failure
-        }
+        let status = try await session.statusOfAllShards(transfer)
+        let map = status.map
         now = await ClusterTime(session).milliseconds
         self.archive = archive
         self.session = session
@@ -77,7 +51,7 @@ final class LostDeletes {
         protectedDatabases = status.settings?.protectedDatabases ?? []
         completePositions = archive.completePositions(for: map.routing)
         let keyCount = status.statuses.flatMap(\.shards).reduce(0) { $0 + Int($1.keys) }
-        let entryCount = keyCount + archive.survey.recordCount + archive.deleteCountBeyondGap
+        let entryCount = keyCount + archive.survey.recordCount
         let bucketCount = entryCount / NewestRecords.bucketSize + 1
         clusterKeys = SpillBuckets(count: bucketCount)
         archivedKeys = SpillBuckets(count: bucketCount)
@@ -88,46 +62,44 @@ final class LostDeletes {
     /// Reads the selected keys of the cluster and of the archive. It changes nothing.
     /// - Returns: false if the token may not list all selected keys.
     func load(_ layout: RestoreLayout) async throws -> Bool {
-        var prefixes = archive.selection.recordPrefixes
-        for database in archive.selection.namedDatabases where try await isShardedInCluster(database) {
-            prefixes.append(DatabaseTag.slotPrefix(of: database))
-        }
         var isPermitted = true
-        for prefix in prefixes where try await !scan(prefix) { isPermitted = false }
+        for prefix in layout.recordPrefixes(of: archive.selection) {
+            do throws(CommandFailure) { try await scan(prefix) } catch {
+                guard error.isAboutKey else { throw error }
+                isPermitted = false
+            }
+        }
         if hasClusterKeys { try await readArchive(layout) }
         return isPermitted
     }
 
     /// Compares the keys of one bucket. Call it once for each bucket, after `load`.
     /// - Throws: if a temporary file has failed.
-    func findings(in bucket: Int) throws(CommandFailure) -> [Finding] {
+    func findings(in bucket: Int) throws(CommandFailure) -> [DeleteFinding] {
         var archived: [KeyDigest: Archived] = [:]
-        var beyondGap: [KeyDigest: Version] = [:]
         try archivedKeys.drain(bucket) { entry, _ in
-            if entry.kind == .beyondGap {
-                beyondGap[entry.key] = entry.version
-            } else if archived[entry.key]?.kind != .live {
-                // A value from the other layout takes precedence over a tombstone.
-                archived[entry.key] = entry
-            }
+            // A value from the other layout takes precedence over a tombstone.
+            if archived[entry.key]?.kind != .live { archived[entry.key] = entry }
         }
-        var findings: [Finding] = []
+        var findings: [DeleteFinding] = []
         // A scan repeats keys after a failover.
         var found: Set<KeyDigest> = []
         try clusterKeys.drain(bucket) { version, key in
             let digest = KeyDigest(key)
-            var verdict = self.verdict(on: key, version, archived[digest])
-            if verdict != .delete, let later = beyondGap[digest], version < later { verdict = .changedBeyondGap }
-            guard let verdict, found.insert(digest).inserted else { return }
-            findings.append(Finding(key: Array(key), version: version, verdict: verdict))
+            guard let verdict = verdict(on: key, version, archived[digest]), found.insert(digest).inserted else {
+                return
+            }
+            findings.append(DeleteFinding(key: Array(key), version: version, verdict: verdict))
         }
         return findings
     }
 
-    private func verdict(on key: UnsafeRawBufferPointer, _ version: Version, _ archived: Archived?) -> Verdict? {
+    private func verdict(on key: UnsafeRawBufferPointer, _ version: Version, _ archived: Archived?) -> DeleteFinding
+        .Verdict?
+    {
         guard archived?.kind != .live, case .key(let userKey) = RecordRole(ofRecord: key) else { return nil }
         guard isSameCluster else { return archived?.kind == .expired ? nil : .newer }
-        var deletion = Verdict.delete
+        var deletion = DeleteFinding.Verdict.delete
         var isSharded = false
         var wasSharded = false
         if let database = userKey.database {
@@ -153,35 +125,19 @@ final class LostDeletes {
         return version.view == horizon.view && completePositions != nil ? nil : .newer
     }
 
-    /// - Returns: false if the token may not list these keys.
-    private func scan(_ prefix: [UInt8]) async throws -> Bool {
-        var request = ScanRequest(prefix: prefix, keysOnly: true, anyLayout: true)
-        var shard = 1
-        repeat {
-            let page = try await transfer.retry { [session, request, shard] () async throws -> ScanResponse? in
-                do {
-                    return try await session.scan(request, shard: shard)
-                } catch let error as ShardKVError where error.code == .permissionDenied { return nil }
+    private func scan(_ prefix: [UInt8]) async throws(CommandFailure) {
+        try await session.scan(ScanRequest(prefix: prefix, keysOnly: true, anyLayout: true), transfer) { item in
+            guard archive.selection.includes(record: item.key), case .key(let key) = RecordRole(ofRecord: item.key)
+            else { return }
+            if let database = key.database {
+                // Records in the other layout belong to an unfinished `shardkv redis shard`.
+                let isSharded = try await isShardedInCluster(database)
+                guard RedisKey(key.name, database: database, isSharded: isSharded).record == item.key else { return }
             }
-            guard let page else { return false }
-            for item in page.items where archive.selection.includes(record: item.key) {
-                guard case .key(let key) = RecordRole(ofRecord: item.key) else { continue }
-                if let database = key.database {
-                    // Records in the other layout belong to an unfinished `shardkv redis shard`.
-                    let isSharded = try await isShardedInCluster(database)
-                    guard RedisKey(key.name, database: database, isSharded: isSharded).record == item.key else {
-                        continue
-                    }
-                }
-                let digest = item.key.withUnsafeBytes(KeyDigest.init)
-                clusterKeys.append(item.version, item.key, to: digest.bucket(of: bucketCount))
-                hasClusterKeys = true
-            }
-            transfer.advance()
-            request.pageToken = page.nextPageToken
-            shard = page.nextShard
-        } while !request.pageToken.isEmpty
-        return true
+            let digest = item.key.withUnsafeBytes(KeyDigest.init)
+            clusterKeys.append(item.version, item.key, to: digest.bucket(of: bucketCount))
+            hasClusterKeys = true
+        }
     }
 
     private func isShardedInCluster(_ number: Int) async throws -> Bool {
@@ -210,11 +166,5 @@ final class LostDeletes {
             }
             transfer.advance()
         }
-        guard isSameCluster else { return }
-        archive.readBeyondGaps { key, version in
-            let entry = Archived(key: KeyDigest(key), version: version, kind: .beyondGap)
-            archivedKeys.append(entry, to: entry.key.bucket(of: bucketCount))
-        }
-        transfer.advance()
     }
 }

@@ -25,7 +25,7 @@ struct RecordWriter: Sendable {
     }
 
     typealias Record = RecordArchive.Record
-    typealias Outcome = (key: [UInt8], fate: Result<Fate, CommandFailure>)
+    typealias Outcome = (record: Record, fate: Result<Fate, CommandFailure>)
 
     private struct Step: BatchStep {
         let record: Record
@@ -34,10 +34,10 @@ struct RecordWriter: Sendable {
         var bytes: Int { record.bytes }
     }
 
+    let routing: KeyRouting
     private let session: any TransferSession
     private let transfer: Transfer
     private let rule: RestoreRule
-    private let routing: KeyRouting
     private let time: ClusterTime
     private let batches: BatchWriter
 
@@ -56,7 +56,7 @@ struct RecordWriter: Sendable {
             Step(record: $0, group: $0.key.withUnsafeBytes(routing.shard(of:)) * ($0.isStranded ? -1 : 1))
         }
         let small: [Outcome] = try await batches.perform(steps) { try await write(batch: $0.map(\.record)) }
-            .map { ($0.step.record.key, $0.outcome) }
+            .map { ($0.step.record, $0.outcome) }
         return try await small + each(records.filter(\.isJoined), limit: 16) { try await write(collection: $0) }
     }
 
@@ -74,6 +74,8 @@ struct RecordWriter: Sendable {
         let hasExpired = record.hasExpired(at: now)
         switch rule {
         case .overwrite: return hasExpired ? .leftOut : .written
+        // The repair has seen an older value, so the key was deleted since.
+        case _ where version.isNone && record.repairAction == .replace: return .newer
         case _ where version.isNone: return hasExpired || record.isDeleted ? .leftOut : .written
         case .ifAbsent: return .leftOut
         // An expired record deletes an older value, as it would have done if it had not been lost.
@@ -163,10 +165,10 @@ struct RecordWriter: Sendable {
             do throws(CommandFailure) {
                 let fate = try await transfer.retry { try await body(record) }
                 transfer.advance(records: 1, bytes: record.key.count + record.value.count)
-                return (record.key, .success(fate))
+                return (record, .success(fate))
             } catch {
                 guard error.isAboutKey else { throw error }
-                return (record.key, .failure(error))
+                return (record, .failure(error))
             }
         }
     }

@@ -75,6 +75,12 @@ package struct RedisDatabase: Sendable {
         )
     }
 
+    /// Whether the database exists, and its clients see no key.
+    func isEmpty() async throws(CommandFailure) -> Bool {
+        guard let isSharded = try await isSharded() else { return false }
+        return try await !hasKeys(inSlots: isSharded)
+    }
+
     /// Whether one layout has any key, whether or not it is in force.
     func hasKeys(inSlots: Bool) async throws(CommandFailure) -> Bool {
         try await CommandFailure.catching {

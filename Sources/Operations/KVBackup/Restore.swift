@@ -12,99 +12,36 @@ import ShardKV
 ///
 /// What can be known in advance is checked before the first write. After that, a key that the cluster cannot take is
 /// reported, and does not stop the others.
-package struct Restore: Sendable {
-    /// The numbers of records, as `--json` prints them.
-    package struct Counts: Encodable, Sendable {
-        package var restored = 0
-        package var skipped = 0
-        /// How many of the restored records replace a value. Only a dry run has it.
-        package var overwritten: Int?
-        /// How many keys could not be restored, or nil if there are none.
-        package var failed: Int?
-        /// How many keys were left because they are newer than the archive's. Only `RestoreRule.ifOlder` has it.
-        package var newer: Int?
-        /// How many keys were deleted because the cluster had lost their deletes, or nil if there are none.
-        package var deleted: Int?
-        /// How many such keys were kept because their database is protected, or nil if there are none.
-        package var protected: Int?
-        /// How many keys were kept because it is unknown whether they were deleted, or nil if there are none.
-        package var undecided: Int?
-
-        fileprivate mutating func count(_ notice: KeyNotice) {
-            switch notice {
-            case .newer: newer? += 1
-            case .deleted: deleted = (deleted ?? 0) + 1
-            case .protected: protected = (protected ?? 0) + 1
-            case .undecided: undecided = (undecided ?? 0) + 1
-            case .recreated: restored += 1
-            }
-        }
-
-        fileprivate mutating func add(_ fate: RecordWriter.Fate) {
-            switch fate {
-            case .written, .overwrites: restored += 1
-            case .leftOut: skipped += 1
-            case .newer: newer? += 1
-            }
-            if fate == .overwrites { overwritten? += 1 }
-        }
-    }
-
-    /// Why `RestoreRule.ifOlder` reports a key. `Counts` describes the cases.
-    package enum KeyNotice: String, Sendable {
-        case newer, deleted, protected, undecided
-        /// The key was absent. Versions cannot tell whether it was lost, or deleted after the backup.
-        case recreated
-    }
-
+package struct Restore: RestoreJob {
     package var rule: RestoreRule
-    /// Is told of each key that `RestoreRule.ifOlder` keeps, deletes or recreates, by its qualified name.
-    package var onKey: @Sendable (KeyNotice, [UInt8]) -> Void = { _, _ in }
-    /// Is told why some lost deletes are not applied, and what to do about it.
-    package var onWarning: @Sendable (String) -> Void = { _ in }
-    /// Is told of each empty database that the restore shards, because the archive has it so.
-    package var onSharding: @Sendable (_ database: Int) -> Void = { _ in }
+    package var listener = RestoreListener()
 
     private let archive: SurveyedArchive
     private let session: any TransferSession
     private let database: Int?
-    private let report: @Sendable (String) -> Void
 
-    /// - Parameters:
-    ///   - database: the Redis database that gets all selected Redis keys, and keeps its layout. If it is nil, each key
-    ///     goes into the database that it came from.
-    ///   - report: is told of each key that cannot be restored.
-    package init(
-        _ archive: SurveyedArchive,
-        into session: any TransferSession,
-        rule: RestoreRule,
-        database: Int? = nil,
-        report: @escaping @Sendable (String) -> Void = { _ in }
-    ) {
+    /// - Parameter database: the Redis database that gets all selected Redis keys, and keeps its layout and settings. If
+    ///   it is nil, each key goes into the database that it came from.
+    package init(_ archive: SurveyedArchive, into session: any TransferSession, rule: RestoreRule, database: Int? = nil)
+    {
         self.archive = archive
         self.session = session
         self.rule = rule
         self.database = database
-        self.report = report
     }
 
-    /// Restores the records. After a failure some may have been written, and it is safe to run it again.
-    package func run(_ transfer: Transfer) async throws(CommandFailure) -> Counts {
+    package func run(_ transfer: Transfer) async throws(CommandFailure) -> RestoreCounts {
         let layout = try await check(transfer)
-        if let database = layout.databasesToShard.first, try await !database.mayBeSharded(transfer) {
-            let number = database.number
-            throw CommandFailure(
-                "nothing was changed: this restore would shard database \(number), which needs the permissions write "
-                    + "and administer; use such a token, or keep the layout with --database \(number) --into \(number)"
-            )
-        }
+        try await layout.requirePermission(transfer)
+        let settings = try await CommandFailure.catching { try await missingSettings(transfer) }
         let deletes = try await CommandFailure.catching { try await findLostDeletes(in: layout, transfer) }
         try await CommandFailure.catching { try await raiseVersions(transfer) }
         do {
-            for database in layout.databasesToShard {
-                _ = try await DatabaseSharding(database.number, in: session, transfer).run()
-            }
+            try await layout.shardDatabases(in: session, transfer)
+            try await apply(ChangeSettingsRequest(protect: settings.protect), transfer)
             let counts = try await restoreAll(in: layout, deletes, isDryRun: false, transfer)
+            // A database that was full would refuse its last keys.
+            try await apply(ChangeSettingsRequest(databaseLimits: settings.databaseLimits), transfer)
             try await transfer.retry { try await layout.confirm(in: session) }
             return counts
         } catch {
@@ -112,26 +49,39 @@ package struct Restore: Sendable {
         }
     }
 
-    /// A dry run: counts what `run` would do, and changes nothing.
-    package func forecast(_ transfer: Transfer) async throws(CommandFailure) -> Counts {
+    package func forecast(_ transfer: Transfer) async throws(CommandFailure) -> RestoreCounts {
         try await CommandFailure.catching {
             let layout = try await check(transfer)
+            _ = try await missingSettings(transfer)
             return try await restoreAll(in: layout, findLostDeletes(in: layout, transfer), isDryRun: true, transfer)
         }
     }
 
-    /// Returns the cluster's name if it reports a loss that no operator has acknowledged.
-    /// - Throws: if the shard map cannot be read.
-    package static func clusterWithLoss(_ session: any TransferSession, _ transfer: Transfer)
-        async throws(CommandFailure) -> String?
-    {
-        let map = try await transfer.retry { try await session.shardMap() }
-        let status = await session.status(of: map)
-        return status.reportsLoss ? status.statuses.first?.cluster : nil
+    /// The limits and the protection that the archive has for databases that are empty in the cluster.
+    private func missingSettings(_ transfer: Transfer) async throws -> ChangeSettingsRequest {
+        guard database == nil, let archived = archive.survey.databases else { return ChangeSettingsRequest() }
+        let (change, others) = try await archived.missing(in: session, archive.selection, transfer)
+        for command in change.databaseCommands { listener.onNote("as in the backup, this restore runs \(command)") }
+        for command in others {
+            listener.onNote("a database with keys keeps its settings; to use those of the backup, run \(command)")
+        }
+        return change
+    }
+
+    private func apply(_ change: ChangeSettingsRequest, _ transfer: Transfer) async throws(CommandFailure) {
+        guard !change.databaseCommands.isEmpty else { return }
+        do { try await transfer.retry { try await session.changeSettings(change) } } catch {
+            guard error.isAboutKey else { throw error }
+            for command in change.databaseCommands {
+                listener.onWarning("this token may not change settings; with the permission administer, run \(command)")
+            }
+        }
     }
 
     /// Whether the cluster has any key. Throws if the token may not look.
-    package func clusterHasKeys(_ transfer: Transfer) async throws(CommandFailure) -> Bool {
+    package static func clusterHasKeys(_ session: any TransferSession, _ transfer: Transfer)
+        async throws(CommandFailure) -> Bool
+    {
         try await transfer.retry {
             do {
                 return try await session.hasRecord(withPrefix: []) { DatabaseLayout.database(controlledBy: $0) == nil }
@@ -146,9 +96,17 @@ package struct Restore: Sendable {
     /// Finds out where the records go, and throws if the cluster's size limits or memory are too small for them.
     private func check(_ transfer: Transfer) async throws(CommandFailure) -> RestoreLayout {
         let layout = try await transfer.persist { _ throws(CommandFailure) in
-            try await RestoreLayout(of: archive, in: session, into: database, transfer)
+            let databases = Set(archive.survey.selectedDatabases.compactMap(\.self))
+            return try await RestoreLayout(
+                archive.survey.layouts,
+                databases,
+                archive.selection,
+                in: session,
+                into: database,
+                transfer
+            )
         }
-        for database in layout.databasesToShard { onSharding(database.number) }
+        for database in layout.databasesToShard { listener.noteSharding(of: database.number) }
         var capacity = try await ClusterCapacity(session, transfer)
         capacity.keepsMargin = database != nil
         let survey = archive.survey
@@ -170,7 +128,7 @@ package struct Restore: Sendable {
                     continue
                 }
                 if archive.allowsDamage { continue }
-                report("key \(Quoting.excerpt(record: record.key)): \(excess)")
+                listener.onFailure("key \(Quoting.excerpt(record: record.key)): \(excess)")
                 oversizedCount += 1
             }
         }
@@ -191,10 +149,7 @@ package struct Restore: Sendable {
         let version = max(archive.survey.greatestVersion, Version(view: now, count: 0))
         let shards = map.shards.filter { !map.members(of: $0).isEmpty }
         try await session.raiseVersions(of: shards, above: version, transfer)
-        // This call comes last, because one that has to wait for a view is repeated, and would be logged each time.
-        guard let shard = shards.first else { return }
-        let request = RaiseVersionsRequest(shard: shard, above: version, beginsRestore: true)
-        _ = try await transfer.retry { try await session.send(request, toShard: shard, timeout: session.timeouts.read) }
+        if let shard = shards.first { try await session.announceRestore(at: shard, transfer) }
     }
 
     /// Returns nil unless the rule applies deletes, and the keys stay in their database.
@@ -203,7 +158,7 @@ package struct Restore: Sendable {
         if let database, archive.selection.namedDatabases != [database] { return nil }
         let deletes = try await LostDeletes(archive, session, transfer)
         if try await !deletes.load(layout) {
-            onWarning(
+            listener.onWarning(
                 "lost deletes may not have been applied, because this token cannot list the selected keys: run the "
                     + "command again with a token that can read all keys"
             )
@@ -211,73 +166,22 @@ package struct Restore: Sendable {
         return deletes
     }
 
-    /// Deletes come before the values, so that they free memory for them.
-    /// - Parameter writer: nil for a dry run.
-    private func apply(_ deletes: LostDeletes, with writer: RecordWriter?, to counts: inout Counts) async throws {
-        func note(_ notice: KeyNotice, _ key: [UInt8]) {
-            counts.count(notice)
-            if case .key(let userKey) = RecordRole(ofRecord: key) { onKey(notice, userKey.qualifiedName) }
-        }
-        var protectedDatabases: Set<Int> = []
-        var hasLossBeyondGap = false
-        for bucket in 0..<deletes.bucketCount {
-            var tombstones: [RecordArchive.Record] = []
-            for finding in try deletes.findings(in: bucket) {
-                switch finding.verdict {
-                case .newer: note(.newer, finding.key)
-                case .undecided: note(.undecided, finding.key)
-                case .changedBeyondGap:
-                    hasLossBeyondGap = true
-                    note(.undecided, finding.key)
-                case .protected(let database):
-                    protectedDatabases.insert(database)
-                    note(.protected, finding.key)
-                case .delete where writer == nil: note(.deleted, finding.key)
-                case .delete:
-                    // This version is above the value that was examined, but not above any later one.
-                    let version = Version(rawValue: finding.version.rawValue + 1)
-                    tombstones.append(
-                        .init(key: finding.key, value: [], deadline: 0, version: version, isDeleted: true)
-                    )
-                }
-            }
-            guard let writer else { continue }
-            for (key, outcome) in try await writer.write(tombstones) {
-                switch outcome {
-                case .success(let fate): note(fate == .newer ? .newer : .deleted, key)
-                case .failure(let failure):
-                    report("the delete of key \(Quoting.excerpt(record: key)): \(failure.message)")
-                    counts.failed = (counts.failed ?? 0) + 1
-                }
-            }
-        }
-        if hasLossBeyondGap {
-            onWarning(
-                "the backups have a gap before the loss, and the changes after that gap cannot be restored: check "
-                    + "the undecided keys; keys that were created after the gap may be missing"
-            )
-        }
-        for number in protectedDatabases.sorted() {
-            onWarning(
-                "database \(number) is protected, so its lost deletes are not applied: to apply them, run shardkv "
-                    + "redis protect \(number) --off, repeat this command, and run shardkv redis protect \(number)"
-            )
-        }
-    }
-
     private func restoreAll(in layout: RestoreLayout, _ deletes: LostDeletes?, isDryRun: Bool, _ transfer: Transfer)
-        async throws -> Counts
+        async throws -> RestoreCounts
     {
         let reader = try await transfer.retry { try await ShardReader(session) }
         let cluster = rule == .ifOlder ? try await transfer.retry { try await reader.clusterName() } : ""
         let isOwn = archive.survey.clusters == [cluster]
         let writer = await RecordWriter(session, transfer, rule: rule, routing: reader.map.routing)
-        var counts = Counts(overwritten: isDryRun ? 0 : nil, newer: rule == .ifOlder ? 0 : nil)
-        func fail(_ message: String) {
-            report(message)
-            counts.failed = (counts.failed ?? 0) + 1
+        var tally = RestoreTally(writer, listener, rule: rule, isDryRun: isDryRun)
+        // Deletes come before the values, so that they free memory for them.
+        if let deletes { for bucket in 0..<deletes.bucketCount { try await tally.apply(deletes.findings(in: bucket)) } }
+        for number in tally.protectedDatabases.sorted() {
+            listener.onWarning(
+                "database \(number) is protected, so its lost deletes are not applied: to apply them, run shardkv "
+                    + "redis protect \(number) --off, repeat this command, and run shardkv redis protect \(number)"
+            )
         }
-        if let deletes { try await apply(deletes, with: isDryRun ? nil : writer, to: &counts) }
         var hasSavedDeletes = false
         var batches = archive.batches()
         while let batch = try await batches.next() {
@@ -286,7 +190,7 @@ package struct Restore: Sendable {
             for var record in batch.records where !record.isDeleted {
                 switch layout.place(record) {
                 // `LostDeletes` has treated this value as a delete.
-                case .key where record.hasExpired(at: deletes?.now ?? 0): counts.add(.leftOut)
+                case .key where record.hasExpired(at: deletes?.now ?? 0): tally.skip()
                 case .key(let key):
                     // Versions can be compared only within one shard of one cluster.
                     if !isOwn || key != record.key { record.version = .none }
@@ -294,32 +198,16 @@ package struct Restore: Sendable {
                     record.isStranded = layout.isStranded(key)
                     records.append(record)
                 case .nowhere: break
-                case .refused(let reason): fail("key \(Quoting.excerpt(record.key)): \(reason)")
+                case .refused(let reason): tally.fail("key \(Quoting.excerpt(record.key)): \(reason)")
                 }
             }
-            for (key, outcome) in isDryRun ? try await writer.predict(records) : try await writer.write(records) {
-                switch outcome {
-                case .failure(let failure): fail("key \(Quoting.excerpt(record: key)): \(failure.message)")
-                case .success(.newer):
-                    // A script is named after its content, so a newer one is no different.
-                    guard case .key(let userKey) = RecordRole(ofRecord: key) else {
-                        counts.add(.leftOut)
-                        continue
-                    }
-                    onKey(.newer, userKey.qualifiedName)
-                    counts.add(.newer)
-                case .success(.written) where rule == .ifOlder:
-                    if case .key(let userKey) = RecordRole(ofRecord: key) { onKey(.recreated, userKey.qualifiedName) }
-                    counts.count(.recreated)
-                case .success(let fate): counts.add(fate)
-                }
-            }
-            batch.faults.forEach(fail)
+            try await tally.write(records)
+            for fault in batch.faults { tally.fail(fault) }
             transfer.reach(batch.fraction)
         }
         if hasSavedDeletes, rule != .ifOlder {
-            onWarning("the saved writes include deletes, which only a restore with --if-older applies")
+            listener.onWarning("the saved writes include deletes, which only a restore with --if-older applies")
         }
-        return counts
+        return tally.counts
     }
 }

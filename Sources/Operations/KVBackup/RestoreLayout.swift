@@ -22,15 +22,20 @@ struct RestoreLayout: Sendable {
     /// Where the keys of each of the archive's databases go.
     private var targets: [Int: (number: Int, isSharded: Bool)] = [:]
 
-    /// - Parameter chosen: the database that gets all Redis keys, and keeps its layout even if it is empty.
-    init(of archive: SurveyedArchive, in session: any TransferSession, into chosen: Int?, _ transfer: Transfer)
-        async throws(CommandFailure)
-    {
-        archived = archive.survey.layouts
-        let sharded = archived.declared.filter {
-            archive.selection.includes(record: RecordSpace.layout.prefix(in: RedisPartition(whole: $0)))
-        }
-        for number in sharded.union(archive.survey.selectedDatabases.compactMap(\.self)).sorted() {
+    /// - Parameters:
+    ///   - databases: those of which the archive has a selected key.
+    ///   - chosen: the database that gets all Redis keys, and keeps its layout even if it is empty.
+    init(
+        _ archived: ArchivedLayouts,
+        _ databases: Set<Int>,
+        _ selection: KeySelection,
+        in session: any TransferSession,
+        into chosen: Int? = nil,
+        _ transfer: Transfer
+    ) async throws(CommandFailure) {
+        self.archived = archived
+        let sharded = archived.declared.filter { selection.includes(record: DatabaseLayout.key(of: $0)) }
+        for number in sharded.union(databases).union(selection.namedDatabases).sorted() {
             let database = RedisDatabase(chosen ?? number, in: session)
             guard var isSharded = try await database.isSharded() else { continue }
             if !isSharded, chosen == nil, sharded.contains(number) {
@@ -44,6 +49,33 @@ struct RestoreLayout: Sendable {
             }
             targets[number] = (database.number, isSharded)
         }
+    }
+
+    /// Throws unless the token may shard the `databasesToShard`.
+    func requirePermission(_ transfer: Transfer) async throws(CommandFailure) {
+        guard let database = databasesToShard.first, try await !database.mayBeSharded(transfer) else { return }
+        let number = database.number
+        throw CommandFailure(
+            "nothing was changed: this restore would shard database \(number), which needs the permissions write "
+                + "and administer; use such a token, or keep the layout with --database \(number) --into \(number)"
+        )
+    }
+
+    func shardDatabases(in session: any TransferSession, _ transfer: Transfer) async throws {
+        for database in databasesToShard {
+            _ = try await DatabaseSharding(database.number, in: session, transfer).run()
+        }
+    }
+
+    /// Whether the database has another layout in the cluster than in the archive.
+    func changesLayout(of database: Int) -> Bool {
+        targets[database].map { $0.isSharded != archived.isSharded(database) } ?? false
+    }
+
+    /// The prefixes of the cluster's records that hold the selected keys.
+    func recordPrefixes(of selection: KeySelection) -> [[UInt8]] {
+        let sharded = selection.namedDatabases.filter { targets[$0]?.isSharded == true }
+        return selection.recordPrefixes + sharded.map(DatabaseTag.slotPrefix)
     }
 
     /// Throws if a database has become sharded, so that its clients may not see what was restored.
@@ -77,8 +109,8 @@ struct RestoreLayout: Sendable {
         case .script(let number):
             guard let target = targets[number], target.number != number else { return .key(record.key) }
             return .key(RedisPartition(whole: target.number).tag + record.key.drop { $0 != UInt8(ascii: "!") })
-        case .message, .tree: return .key(record.key)
-        case .layout, .procedureState: return .nowhere
+        case .tree: return .key(record.key)
+        case .layout, .message, .procedureState: return .nowhere
         }
     }
 }

@@ -55,6 +55,21 @@ extension TransferSession {
         }
     }
 
+    /// Passes all items of a scan to `body`, and retries each page. A key may come twice.
+    func scan(_ first: ScanRequest, _ transfer: Transfer, _ body: (ScanResponse.Item) async throws -> Void)
+        async throws(CommandFailure)
+    {
+        var request = first
+        var shard = 1
+        repeat {
+            let page = try await transfer.retry { try await scan(request, shard: shard) }
+            try await CommandFailure.catching { for item in page.items { try await body(item) } }
+            transfer.advance()
+            request.pageToken = page.nextPageToken
+            shard = page.nextShard
+        } while !request.pageToken.isEmpty
+    }
+
     /// Whether a record with this prefix passes `test`.
     func hasRecord(withPrefix prefix: [UInt8], where test: (UnsafeRawBufferPointer) -> Bool) async throws -> Bool {
         var isFound = false
@@ -68,10 +83,31 @@ extension TransferSession {
     /// Makes the future versions of these shards greater than `version`.
     func raiseVersions(of shards: [Int], above version: Version, _ transfer: Transfer) async throws {
         _ = try await shards.concurrentMap(limit: 64) { shard in
-            let request = RaiseVersionsRequest(shard: shard, above: version)
-            _ = try await transfer.retry { try await send(request, toShard: shard, timeout: timeouts.read) }
-            transfer.advance()
+            try await raiseVersions(RaiseVersionsRequest(shard: shard, above: version), transfer)
         }
+    }
+
+    /// Tells the audit log that a restore begins. The call waits for no view, so it is not repeated and logged again.
+    func announceRestore(at shard: Int, _ transfer: Transfer) async throws(CommandFailure) {
+        try await raiseVersions(RaiseVersionsRequest(shard: shard, beginsRestore: true), transfer)
+    }
+
+    func raiseVersions(_ request: RaiseVersionsRequest, _ transfer: Transfer) async throws(CommandFailure) {
+        _ = try await transfer.retry { try await send(request, toShard: request.shard, timeout: timeouts.read) }
+        transfer.advance()
+    }
+
+    /// Sends the request to each node in turn, until one has carried it out.
+    func changeSettings(_ request: ChangeSettingsRequest) async throws(CommandFailure) {
+        var failure = CommandFailure("the shard map has no node")
+        for node in try await shardMap().nodeNames {
+            do throws(ShardKVError) {
+                _ = try await send(request, to: node, timeout: timeouts.read)
+                return
+            } catch { failure = CommandFailure(error) }
+            if failure.isAboutKey { break }
+        }
+        throw failure
     }
 }
 

@@ -131,6 +131,8 @@ package struct Scenario: Sendable {
     var hasStutteringCopy = false
     /// After all other checks, recoveries and tombstone purges interrupt a copy (`ResumeChecker`).
     var hasResumedCopy = false
+    /// A `RepairHistory` of the same seed follows.
+    var hasRepairs = false
     package var ablations: Set<Ablation> = []
     /// The trace that the history replays, or nil if the seed decides all of it.
     let trace: Trace?
@@ -197,6 +199,7 @@ package struct Scenario: Sendable {
         if has("slices") { drawSlices() }
         drawLimits()
         drawCopies()
+        hasRepairs = has("repairs", chance: 0.25)
     }
 
     /// Whether the history has an optional part. A replay has exactly those that its trace lists. So whatever is new in
@@ -343,7 +346,7 @@ package struct Scenario: Sendable {
     package mutating func keepOnly(_ fault: Fault) {
         population = nil
         (keepsMemoryLimit, endsWithPowerCut, hasStutteringCopy) = (false, false, false)
-        hasResumedCopy = false
+        (hasResumedCopy, hasRepairs) = (false, false)
         thresholds = Thresholds()
         (pauses, reach, hasLastingFaults, standstill, milliseconds) = ([fault: 200], .oneNode, true, nil, 5000)
     }

@@ -37,24 +37,25 @@ extension SimulatedCluster {
         return bringPlannerToRest()
     }
 
-    /// Whether all replicas of the map serve and some shards have too few, but the documented limit of 80 % keeps each
-    /// of those shards off all other nodes (docs/reference/shard-map.md).
+    /// Whether all replicas of the map serve, but the documented limit of 80 % keeps a shard of a removed node, or each
+    /// shard with too few replicas, off all other nodes (docs/reference/shard-map.md).
     private var lacksRoomForReplicas: Bool {
         guard let map, let policy, isSettled(map) else { return false }
         let statuses = Set(processes.keys).subtracting(policy.removed).compactMap(status)
         let incomplete = map.shards.filter { map.members(of: $0).count < policy.replicas }
-        return !incomplete.isEmpty
-            && incomplete.allSatisfy { shard in
-                let sizes = statuses.flatMap(\.shards).filter { $0.shard == shard }.map {
-                    Planner.Memory.bytes(keys: Int($0.keys + $0.tombstones), bytes: Int($0.bytes))
-                }
-                func lacksRoom(_ node: GetStatusResponse) -> Bool {
-                    let bytes = node.memoryBytes + UInt64(sizes.max() ?? 0)
-                    return node.memoryLimitBytes > 0 && bytes > node.memoryLimitBytes / 100 * 80
-                }
-                let others = statuses.filter { !map.members(of: shard).contains($0.node) }
-                return !others.isEmpty && others.allSatisfy(lacksRoom)
+        func fitsNowhere(_ shard: Int) -> Bool {
+            let sizes = statuses.flatMap(\.shards).filter { $0.shard == shard }.map {
+                Planner.Memory.bytes(keys: Int($0.keys + $0.tombstones), bytes: Int($0.bytes))
             }
+            func lacksRoom(_ node: GetStatusResponse) -> Bool {
+                let bytes = node.memoryBytes + UInt64(sizes.max() ?? 0)
+                return node.memoryLimitBytes > 0 && bytes > node.memoryLimitBytes / 100 * 80
+            }
+            let others = statuses.filter { !map.members(of: shard).contains($0.node) }
+            return !others.isEmpty && others.allSatisfy(lacksRoom)
+        }
+        return !incomplete.isEmpty && incomplete.allSatisfy(fitsNowhere)
+            || policy.removed.flatMap(map.shards(of:)).contains(where: fitsNowhere)
     }
 
     private func placementFaults(_ map: ShardMap, _ policy: ClusterPolicy) -> [String] {

@@ -135,6 +135,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     private var agenda = Agenda()
     private var clientNumbers: [String: UInt64] = [:]
     private var lastProcess: UInt64 = 0
+    /// The last process that has started on each machine.
+    private(set) var lastProcesses: [String: UInt64] = [:]
     private var ended: Set<UInt64> = []
     private var lastInstant: UInt64 = 0
     /// For how long nothing happened, anywhere.
@@ -367,6 +369,7 @@ package final class SimulatedCluster: @unchecked Sendable {
         if name == lostHost { return }
         lastProcess += 1
         let number = lastProcess
+        lastProcesses[name] = number
         let clock = ProcessClock(clocks[name] ?? MachineClock(), now: now)
         let environment = SimulatedEnvironment(cluster: self, name: name, process: number, clock: clock)
         let process = SimulatedProcess(name: name, number: number, environment: environment, steps: steps)

@@ -154,6 +154,9 @@ package struct SimulatedHistory: Sendable {
         if scenario.hasResumedCopy, settledAfter != nil {
             steps.prepare("resumed copy") { ResumeChecker(probe: probe, checkers: checkers)?.check() }
         }
+        let repairs = scenario.hasRepairs ? runRepairs() : Report(scenario: scenario)
+        if let count = repairs.checks[.repairs] { checkers.verdict.count(.repairs, times: count) }
+        for finding in repairs.findings { checkers.verdict.report(finding.symptom, finding.text) }
 
         report.replicasAfter = settledAfter ?? 0
         (report.faults, report.isTolerated) = (checkers.ledger.counts, checkers.ledger.isTolerated)
@@ -167,9 +170,21 @@ package struct SimulatedHistory: Sendable {
         report.losses = cluster.losses.count { $0.remains != .all } - cluster.invisibleLosses.count
         report.views = cluster.viewCount
         report.milliseconds = cluster.awake - cluster.beginning
-        report.events = cluster.events
+        report.events = cluster.events + repairs.events
         report.trace = steps.trace
         return report
+    }
+
+    /// Runs only the scenario's `RepairHistory`.
+    package func runRepairs() -> Report {
+        let history = RepairHistory(seed: scenario.seed, ablations: scenario.ablations, isLogging: isLogging)
+        history.run()
+        return Report(
+            scenario: scenario,
+            checks: [.repairs: history.repairCount],
+            findings: history.findings,
+            events: history.events
+        )
     }
 
     private func client(_ name: String, of cluster: SimulatedCluster) -> any StoreClient {

@@ -43,6 +43,9 @@ struct SimulateCommand: AsyncParsableCommand {
     @Flag(help: "Skip the seeds whose kind of history takes the most CPU time, and run the next ones instead.")
     var skipCostly = false
 
+    @Flag(help: "Run only each seed's history of losses and repairs, which cannot be shrunk.")
+    var repairs = false
+
     @Option(help: "Every history has a planned cluster of so many nodes.")
     var plannedNodes: Int?
 
@@ -98,7 +101,7 @@ struct SimulateCommand: AsyncParsableCommand {
 
     func run() async throws {
         if eachRule { return try await leaveOutEachRule() }
-        let seconds = shrinkSeconds ?? (verbose || !replay.isEmpty ? 0 : 120)
+        let seconds = shrinkSeconds ?? (verbose || repairs || !replay.isEmpty ? 0 : 120)
         if journal == nil, seconds > 0 { return try supervise(shrinkSeconds: seconds) }
         let seed = try trace()?.seed ?? seed
         tell("seeds from \(seed)")
@@ -182,7 +185,7 @@ struct SimulateCommand: AsyncParsableCommand {
     private static let commonRules: [Ablation] = [
         .membership, .holdWrite, .holdRead, .deduplication, .gather, .inOrder, .flushed, .holders, .receiptFlush,
         .lockQueue, .lockWithdrawal, .subscriberReports, .makingRoom, .detour, .savedWrites, .writeAge, .absences,
-        .callPages, .resumedLog, .resumedPurge, .oneLayout,
+        .callPages, .resumedLog, .resumedPurge, .oneLayout, .secondVoucher,
     ]
 
     /// The checker is checked: it has to notice servers that break a rule.
@@ -225,7 +228,10 @@ struct SimulateCommand: AsyncParsableCommand {
                 if let end, started > 0, .now >= end { break }
                 started += 1
                 scenario.ablations = rules
-                group.addTask { [scenario, verbose, journal] in Self.run(scenario, isLogging: verbose, journal) }
+                group.addTask { [scenario, verbose, journal, repairs] in
+                    if repairs { return SimulatedHistory(scenario, isLogging: verbose).runRepairs() }
+                    return Self.run(scenario, isLogging: verbose, journal)
+                }
             }
             for await report in group where !take(report) { return }
         }

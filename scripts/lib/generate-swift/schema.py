@@ -89,6 +89,7 @@ FIELD_TYPES = {
     "GetShardContentsResponse.position": "Version",
     "GetStatusResponse.memory_budget_bytes": "Int",
     "Hello.protocol_version": "UInt32",
+    "LostRange.position": "Version",
     "Member.port": "UInt16",
     "MemoryPart.bytes": "Int",
     "RaiseVersionsRequest.above": "Version",

@@ -1,6 +1,7 @@
 # Runs the deterministic simulation of whole clusters under faults, and checks their histories.
 #
 #   scripts/test.sh simulate [--histories N | --minutes M] [--seed S] [--jobs J] [--result PAGE] [--verbose]
+#   scripts/test.sh simulate --repairs [--histories N] [--seed S] [--verbose]
 #   scripts/test.sh simulate --each-rule [--histories N]
 #   scripts/test.sh simulate --unsafe-off RULE …
 #   scripts/test.sh simulate --replay TRACE [--verbose] [--shrink-seconds T]
@@ -12,6 +13,7 @@
 #
 # --minutes M runs the seeds from S on until that time is over. --jobs J histories run at a time, --verbose tells
 # everything that happens, and --unsafe-off RULE makes the servers break a rule.
+# --repairs runs only the part of each history in which a cluster loses writes and is repaired from its backups.
 # --each-rule disables each rule in turn and exits with 1 if the check does not notice it in N histories. It skips the
 # rules that only a scripted test exercises.
 #

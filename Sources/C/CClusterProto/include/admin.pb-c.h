@@ -32,6 +32,7 @@ typedef struct Kv__MemoryPart Kv__MemoryPart;
 typedef struct Kv__DatabaseMemory Kv__DatabaseMemory;
 typedef struct Kv__ConnectionUsage Kv__ConnectionUsage;
 typedef struct Kv__ShardStatus Kv__ShardStatus;
+typedef struct Kv__LostRange Kv__LostRange;
 typedef struct Kv__GetTopRequest Kv__GetTopRequest;
 typedef struct Kv__GetTopResponse Kv__GetTopResponse;
 typedef struct Kv__GetTopResponse__Key Kv__GetTopResponse__Key;
@@ -271,10 +272,14 @@ struct  Kv__GetStatusResponse
    */
   size_t n_layouts;
   Kv__LayoutReport **layouts;
+  /*
+   * The node fills in ShardStatus.lost_ranges, and records repairs.
+   */
+  protobuf_c_boolean reports_lost_ranges;
 };
 #define KV__GET_STATUS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_response__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, NULL, 0,NULL, 0, NULL, 0, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, NULL, 0,NULL, 0, NULL, 0, 0,NULL, 0 }
 
 
 /*
@@ -667,10 +672,40 @@ struct  Kv__ShardStatus
    * JOINING: an estimate of the time that the copy still needs, or 0 if there is none yet.
    */
   uint64_t copy_remaining_ms;
+  /*
+   * The oldest comes first. Of those that recoveries have left, a shard remembers eight.
+   */
+  size_t n_lost_ranges;
+  Kv__LostRange **lost_ranges;
 };
 #define KV__SHARD_STATUS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__shard_status__descriptor) \
-    , 0, KV__SHARD_STATE__SHARD_STATE_UNSPECIFIED, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0,NULL, 0, 0, 0,NULL, 0, 0, 0 }
+    , 0, KV__SHARD_STATE__SHARD_STATE_UNSPECIFIED, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string, 0,NULL, 0, 0,NULL, 0, 0, 0,NULL, 0, 0, 0, 0,NULL }
+
+
+/*
+ * The versions that a shard has given up in a recovery, or that precede its first view.
+ */
+struct  Kv__LostRange
+{
+  ProtobufCMessage base;
+  /*
+   * The range has the versions above `position` whose view is below `view`.
+   */
+  uint64_t position;
+  uint64_t view;
+  /*
+   * The view that has recorded a completed repair of the range, or 0.
+   */
+  uint64_t repaired_in;
+  /*
+   * The shard reports this loss, because no operator has acknowledged it.
+   */
+  protobuf_c_boolean is_reported;
+};
+#define KV__LOST_RANGE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__lost_range__descriptor) \
+    , 0, 0, 0, 0 }
 
 
 /*
@@ -881,10 +916,14 @@ struct  Kv__Settings
    */
   size_t n_nodes_ignoring_layouts;
   char **nodes_ignoring_layouts;
+  /*
+   * The series has no room to keep the backups from before a loss beside new good ones.
+   */
+  protobuf_c_boolean backup_volume_tight;
 };
 #define KV__SETTINGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__settings__descriptor) \
-    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0, 0,NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0, 0,NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0 }
 
 
 /*
@@ -952,6 +991,7 @@ struct  Kv__ChangeSettingsRequest
    */
   uint64_t first_backup_ms;
   protobuf_c_boolean recovery_window_short;
+  protobuf_c_boolean backup_volume_tight;
   /*
    * With last_backup_ms: the absolute path of the backup or series on its host. It is used in the advice after a loss.
    */
@@ -959,7 +999,7 @@ struct  Kv__ChangeSettingsRequest
 };
 #define KV__CHANGE_SETTINGS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__change_settings_request__descriptor) \
-    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0, 0, 0, (char *)protobuf_c_empty_string }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -1278,13 +1318,23 @@ struct  Kv__RaiseVersionsRequest
   int32_t shard;
   uint64_t above;
   /*
+   * The `view` of each LostRange whose repair is complete. The call succeeds once the shard has recorded that.
+   */
+  size_t n_repaired;
+  uint64_t *repaired;
+  /*
+   * With `repaired`: the `view` of the shard's last LostRange when the repair began. After a further loss, the call
+   * fails with FAILED_PRECONDITION.
+   */
+  uint64_t last_loss;
+  /*
    * A restore sets this once, before its first write, for the audit log.
    */
   protobuf_c_boolean begins_restore;
 };
 #define KV__RAISE_VERSIONS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__raise_versions_request__descriptor) \
-    , 0, 0, 0 }
+    , 0, 0, 0,NULL, 0, 0 }
 
 
 struct  Kv__RaiseVersionsResponse
@@ -1652,6 +1702,25 @@ Kv__ShardStatus *
                       const uint8_t       *data);
 void   kv__shard_status__free_unpacked
                      (Kv__ShardStatus *message,
+                      ProtobufCAllocator *allocator);
+/* Kv__LostRange methods */
+void   kv__lost_range__init
+                     (Kv__LostRange         *message);
+size_t kv__lost_range__get_packed_size
+                     (const Kv__LostRange   *message);
+size_t kv__lost_range__pack
+                     (const Kv__LostRange   *message,
+                      uint8_t             *out);
+size_t kv__lost_range__pack_to_buffer
+                     (const Kv__LostRange   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__LostRange *
+       kv__lost_range__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__lost_range__free_unpacked
+                     (Kv__LostRange *message,
                       ProtobufCAllocator *allocator);
 /* Kv__GetTopRequest methods */
 void   kv__get_top_request__init
@@ -2060,6 +2129,9 @@ typedef void (*Kv__ConnectionUsage_Closure)
 typedef void (*Kv__ShardStatus_Closure)
                  (const Kv__ShardStatus *message,
                   void *closure_data);
+typedef void (*Kv__LostRange_Closure)
+                 (const Kv__LostRange *message,
+                  void *closure_data);
 typedef void (*Kv__GetTopRequest_Closure)
                  (const Kv__GetTopRequest *message,
                   void *closure_data);
@@ -2248,6 +2320,7 @@ extern const ProtobufCMessageDescriptor kv__memory_part__descriptor;
 extern const ProtobufCMessageDescriptor kv__database_memory__descriptor;
 extern const ProtobufCMessageDescriptor kv__connection_usage__descriptor;
 extern const ProtobufCMessageDescriptor kv__shard_status__descriptor;
+extern const ProtobufCMessageDescriptor kv__lost_range__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_top_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_top_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_top_response__key__descriptor;

@@ -869,10 +869,14 @@ struct  Kv__ScanRequest
    * As in TransactRequest.
    */
   protobuf_c_boolean any_layout;
+  /*
+   * Also return the keys that were deleted or have expired in about the last minute.
+   */
+  protobuf_c_boolean with_deleted;
 };
 #define KV__SCAN_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__scan_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, 0, {0,NULL}, 0 }
+    , {0,NULL}, {0,NULL}, 0, 0, 0, {0,NULL}, 0, 0 }
 
 
 struct  Kv__ScanResponse__Item
@@ -886,10 +890,14 @@ struct  Kv__ScanResponse__Item
   int64_t ttl_ms_remaining;
   uint64_t version;
   uint32_t value_bytes;
+  /*
+   * Only with with_deleted: the key has no value, and `version` is that of its removal.
+   */
+  protobuf_c_boolean deleted;
 };
 #define KV__SCAN_RESPONSE__ITEM__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__scan_response__item__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, 0 }
+    , {0,NULL}, {0,NULL}, 0, 0, 0, 0 }
 
 
 struct  Kv__ScanResponse

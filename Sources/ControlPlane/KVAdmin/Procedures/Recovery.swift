@@ -146,6 +146,18 @@ package struct Recovery {
     /// The losses that the shards report.
     package var reportedLosses: [Step] { losses(in: status) }
 
+    /// What becomes of the backups from before a reported loss, or nil if the loss is repaired or there are none.
+    package var backupWarning: String? {
+        let ranges = status.newestViews.filter { shard == nil || shard == $0.key }.values.flatMap(\.lostRanges)
+        guard let settings = status.settings, settings.lastBackupMilliseconds > 0,
+            ranges.contains(where: { $0.isReported && $0.repairedIn == 0 })
+        else { return nil }
+        return settings.backupVolumeTight
+            ? "the loss is not repaired, and the backup volume has no room for its backups beside new ones: the "
+                + "acknowledgment gives up the chain of backups from before the loss, so restore first"
+            : "the loss is not repaired; you can still restore until the backups from before the loss age out"
+    }
+
     /// Acknowledges `reportedLosses`, and waits until they are no longer reported. The operator has not seen any loss
     /// of a later view, so that stays reported.
     /// - Parameter applied: gets each shard as soon as its report has ended.

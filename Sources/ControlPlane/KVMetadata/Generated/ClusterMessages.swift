@@ -110,6 +110,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     package var enforcesLayouts: Bool
     /// What the shards of which this node is the primary say about the layouts of the Redis databases.
     package var layouts: [LayoutReport]
+    /// The node fills in ShardStatus.lost_ranges, and records repairs.
+    package var reportsLostRanges: Bool
 
     package init(
         node: String = "",
@@ -142,7 +144,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         wallMilliseconds: UInt64 = 0,
         host: HostUsage? = nil,
         enforcesLayouts: Bool = false,
-        layouts: [LayoutReport] = []
+        layouts: [LayoutReport] = [],
+        reportsLostRanges: Bool = false
     ) {
         self.node = node
         self.serverVersion = serverVersion
@@ -175,6 +178,7 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.host = host
         self.enforcesLayouts = enforcesLayouts
         self.layouts = layouts
+        self.reportsLostRanges = reportsLostRanges
     }
 
     package init(_ message: Kv__GetStatusResponse) {
@@ -209,10 +213,11 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.host = message.host == nil ? nil : HostUsage(message.host!.pointee)
         self.enforcesLayouts = message.enforces_layouts != 0
         self.layouts = UnsafeBufferPointer(start: message.layouts, count: message.n_layouts).map { LayoutReport($0!.pointee) }
+        self.reportsLostRanges = message.reports_lost_ranges != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 220
+        var count = 223
         count += self.node.utf8.count
         count += self.serverVersion.utf8.count
         count += 7 * self.shards.count
@@ -298,6 +303,7 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         message.enforces_layouts = self.enforcesLayouts ? 1 : 0
         message.n_layouts = self.layouts.count
         message.layouts = arena.list(self.layouts) { element, arena in element.stored(in: &arena) }
+        message.reports_lost_ranges = self.reportsLostRanges ? 1 : 0
         return message
     }
 }
@@ -1145,6 +1151,8 @@ package struct ShardStatus: GeneratedMessage, Hashable {
     package var lastVersion: Version
     /// JOINING: an estimate of the time that the copy still needs, or 0 if there is none yet.
     package var copyRemainingMilliseconds: UInt64
+    /// The oldest comes first. Of those that recoveries have left, a shard remembers eight.
+    package var lostRanges: [LostRange]
 
     package init(
         shard: Int = 0,
@@ -1163,7 +1171,8 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         joining: [View.Member] = [],
         idsRefusedMilliseconds: UInt64 = 0,
         lastVersion: Version = .none,
-        copyRemainingMilliseconds: UInt64 = 0
+        copyRemainingMilliseconds: UInt64 = 0,
+        lostRanges: [LostRange] = []
     ) {
         self.shard = shard
         self.state = state
@@ -1182,6 +1191,7 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         self.idsRefusedMilliseconds = idsRefusedMilliseconds
         self.lastVersion = lastVersion
         self.copyRemainingMilliseconds = copyRemainingMilliseconds
+        self.lostRanges = lostRanges
     }
 
     package init(_ message: Kv__ShardStatus) {
@@ -1202,10 +1212,11 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         self.idsRefusedMilliseconds = message.ids_refused_ms
         self.lastVersion = Version(rawValue: message.last_version)
         self.copyRemainingMilliseconds = message.copy_remaining_ms
+        self.lostRanges = UnsafeBufferPointer(start: message.lost_ranges, count: message.n_lost_ranges).map { LostRange($0!.pointee) }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 154
+        var count = 161
         count += self.source.utf8.count
         count += 7 * self.awaited.count
         for element in self.awaited { count += element.utf8.count }
@@ -1213,6 +1224,8 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         for element in self.members { count += element.maxEncodedBytes }
         count += 7 * self.joining.count
         for element in self.joining { count += element.maxEncodedBytes }
+        count += 7 * self.lostRanges.count
+        for element in self.lostRanges { count += element.maxEncodedBytes }
         return count
     }
 
@@ -1248,6 +1261,61 @@ package struct ShardStatus: GeneratedMessage, Hashable {
         message.ids_refused_ms = self.idsRefusedMilliseconds
         message.last_version = self.lastVersion.rawValue
         message.copy_remaining_ms = self.copyRemainingMilliseconds
+        message.n_lost_ranges = self.lostRanges.count
+        message.lost_ranges = arena.list(self.lostRanges) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+/// The versions that a shard has given up in a recovery, or that precede its first view.
+package struct LostRange: GeneratedMessage, Hashable {
+    /// The range has the versions above `position` whose view is below `view`.
+    package var position: Version
+    package var view: UInt64
+    /// The view that has recorded a completed repair of the range, or 0.
+    package var repairedIn: UInt64
+    /// The shard reports this loss, because no operator has acknowledged it.
+    package var isReported: Bool
+
+    package init(
+        position: Version = .none,
+        view: UInt64 = 0,
+        repairedIn: UInt64 = 0,
+        isReported: Bool = false
+    ) {
+        self.position = position
+        self.view = view
+        self.repairedIn = repairedIn
+        self.isReported = isReported
+    }
+
+    package init(_ message: Kv__LostRange) {
+        self.position = Version(rawValue: message.position)
+        self.view = message.view
+        self.repairedIn = message.repaired_in
+        self.isReported = message.is_reported != 0
+    }
+
+    package var maxEncodedBytes: Int {
+        33
+    }
+
+    @inline(__always)
+    static var blank: Kv__LostRange {
+        var message = Kv__LostRange()
+        kv__lost_range__init(&message)
+        return message
+    }
+
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__LostRange {
+        var message = Self.blank
+        message.position = self.position.rawValue
+        message.view = self.view
+        message.repaired_in = self.repairedIn
+        message.is_reported = self.isReported ? 1 : 0
         return message
     }
 }
@@ -1690,6 +1758,8 @@ package struct SettingsReport: GeneratedMessage, Hashable {
     package var shardedDatabases: [Int]
     /// The nodes that last started with a release without GetStatusResponse.enforces_layouts.
     package var nodesIgnoringLayouts: [String]
+    /// The series has no room to keep the backups from before a loss beside new good ones.
+    package var backupVolumeTight: Bool
 
     package init(
         durability: DurabilityLevel = .sameLevel,
@@ -1704,7 +1774,8 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         firstBackupMilliseconds: UInt64 = 0,
         recoveryWindowShort: Bool = false,
         shardedDatabases: [Int] = [],
-        nodesIgnoringLayouts: [String] = []
+        nodesIgnoringLayouts: [String] = [],
+        backupVolumeTight: Bool = false
     ) {
         self.durability = durability
         self.maxKeyBytes = maxKeyBytes
@@ -1719,6 +1790,7 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         self.recoveryWindowShort = recoveryWindowShort
         self.shardedDatabases = shardedDatabases
         self.nodesIgnoringLayouts = nodesIgnoringLayouts
+        self.backupVolumeTight = backupVolumeTight
     }
 
     package init(_ message: Kv__Settings) {
@@ -1735,10 +1807,11 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         self.recoveryWindowShort = message.recovery_window_short != 0
         self.shardedDatabases = UnsafeBufferPointer(start: message.sharded_databases, count: message.n_sharded_databases).map { Int(clamping: $0) }
         self.nodesIgnoringLayouts = UnsafeBufferPointer(start: message.nodes_ignoring_layouts, count: message.n_nodes_ignoring_layouts).map { String(cString: $0!) }
+        self.backupVolumeTight = message.backup_volume_tight != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 89
+        var count = 92
         count += 7 * self.databaseLimits.count
         for element in self.databaseLimits { count += element.maxEncodedBytes }
         count += 7 * self.protectedDatabases.count
@@ -1777,6 +1850,7 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         message.sharded_databases = arena.list(self.shardedDatabases) { element, arena in UInt32(clamping: element) }
         message.n_nodes_ignoring_layouts = self.nodesIgnoringLayouts.count
         message.nodes_ignoring_layouts = arena.list(self.nodesIgnoringLayouts) { element, arena in arena.text(element) }
+        message.backup_volume_tight = self.backupVolumeTight ? 1 : 0
         return message
     }
 }
@@ -1847,6 +1921,7 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
     /// These are recorded together with last_backup_ms. See Settings.
     package var firstBackupMilliseconds: UInt64
     package var recoveryWindowShort: Bool
+    package var backupVolumeTight: Bool
     /// With last_backup_ms: the absolute path of the backup or series on its host. It is used in the advice after a loss.
     package var backupPath: String
 
@@ -1863,6 +1938,7 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         continuousBackupsEnded: Bool = false,
         firstBackupMilliseconds: UInt64 = 0,
         recoveryWindowShort: Bool = false,
+        backupVolumeTight: Bool = false,
         backupPath: String = ""
     ) {
         self.durability = durability
@@ -1877,6 +1953,7 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         self.continuousBackupsEnded = continuousBackupsEnded
         self.firstBackupMilliseconds = firstBackupMilliseconds
         self.recoveryWindowShort = recoveryWindowShort
+        self.backupVolumeTight = backupVolumeTight
         self.backupPath = backupPath
     }
 
@@ -1893,11 +1970,12 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         self.continuousBackupsEnded = message.continuous_backups_ended != 0
         self.firstBackupMilliseconds = message.first_backup_ms
         self.recoveryWindowShort = message.recovery_window_short != 0
+        self.backupVolumeTight = message.backup_volume_tight != 0
         self.backupPath = String(cString: message.backup_path!)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 82
+        var count = 85
         count += 7 * self.databaseLimits.count
         for element in self.databaseLimits { count += element.maxEncodedBytes }
         count += 7 * self.protect.count
@@ -1933,6 +2011,7 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         message.continuous_backups_ended = self.continuousBackupsEnded ? 1 : 0
         message.first_backup_ms = self.firstBackupMilliseconds
         message.recovery_window_short = self.recoveryWindowShort ? 1 : 0
+        message.backup_volume_tight = self.backupVolumeTight ? 1 : 0
         message.backup_path = arena.text(self.backupPath)
         return message
     }
@@ -2572,27 +2651,40 @@ package struct RecoverResponse: GeneratedMessage, Hashable {
 package struct RaiseVersionsRequest: GeneratedMessage, Hashable {
     package var shard: Int
     package var above: Version
+    /// The `view` of each LostRange whose repair is complete. The call succeeds once the shard has recorded that.
+    package var repaired: [UInt64]
+    /// With `repaired`: the `view` of the shard's last LostRange when the repair began. After a further loss, the call
+    /// fails with FAILED_PRECONDITION.
+    package var lastLoss: UInt64
     /// A restore sets this once, before its first write, for the audit log.
     package var beginsRestore: Bool
 
     package init(
         shard: Int = 0,
         above: Version = .none,
+        repaired: [UInt64] = [],
+        lastLoss: UInt64 = 0,
         beginsRestore: Bool = false
     ) {
         self.shard = shard
         self.above = above
+        self.repaired = repaired
+        self.lastLoss = lastLoss
         self.beginsRestore = beginsRestore
     }
 
     package init(_ message: Kv__RaiseVersionsRequest) {
         self.shard = Int(clamping: message.shard)
         self.above = Version(rawValue: message.above)
+        self.repaired = UnsafeBufferPointer(start: message.repaired, count: message.n_repaired).map { $0 }
+        self.lastLoss = message.last_loss
         self.beginsRestore = message.begins_restore != 0
     }
 
     package var maxEncodedBytes: Int {
-        25
+        var count = 42
+        count += 10 * self.repaired.count
+        return count
     }
 
     @inline(__always)
@@ -2609,6 +2701,9 @@ package struct RaiseVersionsRequest: GeneratedMessage, Hashable {
         var message = Self.blank
         message.shard = Int32(clamping: self.shard)
         message.above = self.above.rawValue
+        message.n_repaired = self.repaired.count
+        message.repaired = arena.list(self.repaired) { element, arena in element }
+        message.last_loss = self.lastLoss
         message.begins_restore = self.beginsRestore ? 1 : 0
         return message
     }

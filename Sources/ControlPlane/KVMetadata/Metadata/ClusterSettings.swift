@@ -42,6 +42,8 @@ package struct ClusterSettings: Sendable, Hashable {
     package private(set) var firstBackupMilliseconds: UInt64?
     /// Whether the series keeps less history than it is configured to.
     package private(set) var isRecoveryWindowShort = false
+    /// Whether the series has no room to keep the backups from before a loss beside new good ones.
+    package private(set) var isBackupVolumeTight = false
     /// The Redis databases that refuse flushes, in ascending order.
     package private(set) var protectedDatabases: [Int] = []
     /// The Redis databases that are sharded, in ascending order. The nodes note them here, where the loss of a shard
@@ -74,6 +76,7 @@ package struct ClusterSettings: Sendable, Hashable {
         if recordsBackup || change.hasContinuousBackups == false {
             next.firstBackupMilliseconds = change.firstBackupMilliseconds
             next.isRecoveryWindowShort = change.isRecoveryWindowShort
+            next.isBackupVolumeTight = change.isBackupVolumeTight
         }
         if change.lastBackupMilliseconds != nil, change.hasContinuousBackups == true || !next.hasContinuousBackups {
             next.backupPath = change.backupPath
@@ -175,6 +178,7 @@ package struct SettingsChange: Sendable, Hashable {
     package var lastBackupMilliseconds: UInt64?
     package var firstBackupMilliseconds: UInt64?
     package var isRecoveryWindowShort = false
+    package var isBackupVolumeTight = false
     package var hasContinuousBackups: Bool?
     package var backupPath: String?
     /// The Redis databases that are to refuse flushes, and those that are to allow them again.
@@ -256,6 +260,7 @@ extension ClusterSettings: RegistryValue {
         lastBackupMilliseconds = try fields.takeIfPresent("lastBackupMilliseconds")
         firstBackupMilliseconds = try fields.takeIfPresent("firstBackupMilliseconds")
         isRecoveryWindowShort = try fields.takeIfPresent("recoveryWindowShort") ?? false
+        isBackupVolumeTight = try fields.takeIfPresent("backupVolumeTight") ?? false
         databaseLimits = try fields.takeIfPresent("databaseLimits") ?? [:]
         hasContinuousBackups = try fields.takeIfPresent("continuousBackups") ?? false
         protectedDatabases = try fields.takeIfPresent("protectedDatabases") ?? []
@@ -283,6 +288,7 @@ extension ClusterSettings: RegistryValue {
         fields.put("backupPath", backupPath)
         fields.put("firstBackupMilliseconds", firstBackupMilliseconds)
         fields.put("recoveryWindowShort", isRecoveryWindowShort ? true : nil)
+        fields.put("backupVolumeTight", isBackupVolumeTight ? true : nil)
     }
 }
 

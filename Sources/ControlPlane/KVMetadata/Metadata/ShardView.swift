@@ -69,12 +69,16 @@ package struct ShardView: Sendable, Hashable {
     package struct Gap: Sendable, Hashable {
         package var view: UInt64
         package var position: Version
+        /// The number of the view that has recorded a completed repair from backups, or 0.
+        package var repairedIn: UInt64 = 0
         package var unknownFields = UnknownFields()
 
         package init(view: UInt64, position: Version) {
             self.view = view
             self.position = position
         }
+
+        package func contains(_ version: Version) -> Bool { position < version && version.view < view }
     }
 
     /// A recovery that may have lost acknowledged writes (R10).
@@ -152,6 +156,9 @@ package struct ShardView: Sendable, Hashable {
     package private(set) var hasEarlierLog = false
     /// The recoveries that may have left records behind, oldest first.
     package private(set) var gaps: [Gap] = []
+    /// The versions before the shard's first view. It is nil while that view's replication log lasts, unless a repair
+    /// has restored them, and if release 0.5.0 has recovered the shard.
+    private var origin: Gap?
     /// The other recoveries, oldest first. Beyond their positions only uncommitted entries can exist, unless a disk was
     /// rolled back. A copy that has such entries saves them, but still counts as evidence (R16).
     package private(set) var cuts: [Gap] = []
@@ -160,7 +167,7 @@ package struct ShardView: Sendable, Hashable {
     package var unknownFields = UnknownFields()
 
     /// The number of gaps that a view remembers. A copy that missed more recoveries catches up without a backup.
-    private static let maxGaps = 8
+    package static let maxGaps = 8
     /// The number of cuts that a view remembers, besides those that its former replicas have missed.
     private static let maxCuts = 3
 
@@ -195,23 +202,48 @@ package struct ShardView: Sendable, Hashable {
         next.number = member.joined
         next.members = [member]
         next.joining = []
+        next.origin = beginning
         next.logStart = member.joined
         next.base = position
         next.hasEarlierLog = true
         if leavesGap {
-            // Drop the gaps that begin at or after `position`, because the new gap covers them.
-            let earlier = gaps.filter { $0.position < position }.suffix(Self.maxGaps - 1)
-            next.gaps = earlier + [Gap(view: next.number, position: position)]
+            next.gaps.append(Gap(view: next.number, position: position))
+            // A later gap may cover an earlier one. Only a repair needs both, because their writes are no sequence.
+            let covered = gaps.indices.first { old in
+                next.gaps[(old + 1)...].contains { $0.position <= gaps[old].position }
+            }
+            if next.gaps.count > Self.maxGaps { next.gaps.remove(at: covered ?? 0) }
             next.lastCommitted = 0
         }
         return next
+    }
+
+    private var beginning: Gap? { origin ?? (hasEarlierLog ? nil : Gap(view: logStart, position: .none)) }
+
+    /// The versions that the shard lacks although backups may have them, oldest first.
+    package var lostRanges: [Gap] { (beginning.map { [$0] } ?? []) + gaps }
+
+    /// Whether one of the `lostRanges` with these views has no repair from after the last loss. An earlier repair may
+    /// have been lost itself.
+    package func lacksRepair(of views: [UInt64]) -> Bool {
+        let ranges = lostRanges
+        return ranges.contains { views.contains($0.view) && $0.repairedIn <= ranges[ranges.count - 1].view }
+    }
+
+    /// Records in this new view that the `lostRanges` with these views are repaired.
+    package mutating func noteRepair(of views: [UInt64]) {
+        if var beginning, views.contains(beginning.view) {
+            beginning.repairedIn = number
+            origin = beginning
+        }
+        for index in gaps.indices where views.contains(gaps[index].view) { gaps[index].repairedIn = number }
     }
 
     /// Whether a copy whose newest record has this version may hold records that the shard has abandoned: those in a
     /// gap, or from before the shard's first view. Such a copy must be backed up before it rejoins (R16).
     package func hasAbandoned(_ newest: Version) -> Bool {
         if !hasEarlierLog { return !newest.isNone && newest.view < logStart }
-        return gaps.contains { $0.position < newest && newest.view < $0.view }
+        return gaps.contains { $0.contains(newest) }
     }
 
     /// Records that the recovery which makes this view has continued from `position`, and has left no gap.
@@ -299,6 +331,7 @@ extension ShardView: RegistryValue {
             hasEarlierLog = true
         }
         gaps = try fields.takeIfPresent("gaps") ?? []
+        origin = try fields.takeIfPresent("origin")
         cuts = try fields.takeIfPresent("cuts") ?? []
         loss = try fields.takeIfPresent("loss")
         guard Set(replicas.map(\.node)).count == replicas.count else {
@@ -322,6 +355,7 @@ extension ShardView: RegistryValue {
         fields.put("streamStart", logStart)
         fields.put("restartedAt", hasEarlierLog ? base.rawValue : nil)
         fields.put("gaps", gaps.isEmpty ? nil : gaps)
+        fields.put("origin", origin)
         fields.put("cuts", cuts.isEmpty ? nil : cuts)
         fields.put("loss", loss)
     }
@@ -365,11 +399,13 @@ extension ShardView.Gap: RegistryObject {
     package init(fields: inout RegistryFieldDecoder) throws(RegistryValueError) {
         view = try fields.take("view")
         position = Version(rawValue: try fields.take("position"))
+        repairedIn = try fields.takeIfPresent("repairedIn") ?? 0
     }
 
     package func write(to fields: inout RegistryFieldEncoder) {
         fields.put("view", view)
         fields.put("position", position.rawValue)
+        fields.put("repairedIn", repairedIn > 0 ? repairedIn : nil)
     }
 }
 

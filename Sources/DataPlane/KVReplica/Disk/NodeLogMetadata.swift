@@ -23,6 +23,15 @@ package enum NodeLogMetadata {
     /// About how many records each shard has.
     package static let recordCounts = "record-counts"
 
+    /// Returns an entry of the registry, as a node has saved it.
+    package static func registryEntry(_ key: String, in notes: [String: [UInt8]]) -> (revision: UInt64, value: [UInt8])?
+    {
+        guard let bytes = notes[registryPrefix + key], let revision = numbers(Array(bytes.prefix(8))).first else {
+            return nil
+        }
+        return (revision, Array(bytes.dropFirst(8)))
+    }
+
     package static func bytes(_ numbers: [UInt64]) -> [UInt8] {
         numbers.map(\.littleEndian).withUnsafeBytes { Array($0) }
     }
@@ -49,9 +58,14 @@ extension WriteAheadLog {
 
 extension LogReplay {
     /// How the write-ahead log's keys map to shards, or nil if the log has no routing note. Load the whole log first.
-    package var routing: KeyRouting? {
+    package var routing: KeyRouting? { KeyRouting(notes: notes) }
+}
+
+extension KeyRouting {
+    /// Returns nil unless the notes of a write-ahead log have the routing.
+    package init?(notes: [String: [UInt8]]) {
         let numbers = NodeLogMetadata.numbers(notes[NodeLogMetadata.routing] ?? [])
         guard numbers.count == 2, numbers[0] > 0 else { return nil }
-        return KeyRouting(shardCount: Int(clamping: numbers[0]), hashTags: numbers[1] != 0)
+        self.init(shardCount: Int(clamping: numbers[0]), hashTags: numbers[1] != 0)
     }
 }

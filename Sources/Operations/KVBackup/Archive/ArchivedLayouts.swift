@@ -12,6 +12,16 @@ struct ArchivedLayouts: Sendable {
     /// The databases that `shardkv redis shard` was working on.
     private var beingSharded: Set<Int> = []
 
+    init() {}
+
+    /// The layouts of databases of which exactly these were sharded.
+    init(sharded: Set<Int>) {
+        declared = sharded
+        withOrdinaryShard = Set(0..<RedisPartition.databaseCount)
+    }
+
+    mutating func declare(_ sharded: [Int]) { declared.formUnion(sharded) }
+
     /// - Parameter value: nil for a tombstone, which is all that a round has of a guard that came and went.
     mutating func note(key: Bytes, value: Bytes?) {
         guard let group = RecordGroup(ofRecord: key) else { return }

@@ -24,6 +24,10 @@ struct TreeName: Hashable, Sendable {
     }
 
     var keyPrefix: [UInt8] { RecordSpace.key.prefix(in: partition) }
+    /// The key of the root, with which the keys of the pages begin.
+    var rootKey: [UInt8] { RecordSpace.tree.prefix(in: partition) + id.rootName }
+    /// The version of the write that has made the collection a large one.
+    var creation: Version { Version(rawValue: id.version) }
 }
 
 /// Gathers the records of the large Redis collections in an archive, which come in no order, and joins each collection
@@ -54,20 +58,19 @@ final class ArchivedTrees {
         return true
     }
 
-    /// Calls `body` with each whole collection, and returns the keys of those that are damaged.
+    var bucketCount: Int { buckets.count }
+
+    /// Calls `body` with each whole collection of a bucket, and returns the keys of those that are damaged. Of several
+    /// records of a page, the last one counts.
     /// - Throws: if the temporary file has failed.
-    func join(_ body: (RecordArchive.Record) -> Void) throws(CommandFailure) -> [[UInt8]] {
-        var damaged: [[UInt8]] = []
-        for bucket in 0..<buckets.count {
-            let assembler = TreeAssembler()
-            try buckets.drain(bucket) { header, bytes in
-                let key = Array(bytes[..<header.keyBytes])
-                let value = Array(bytes[header.keyBytes...])
-                assembler.add(.init(key: key, value: value, deadline: header.deadline, version: header.version))
-            }
-            damaged += assembler.join(body)
+    func join(_ bucket: Int, _ body: (RecordArchive.Record) -> Void) throws(CommandFailure) -> [[UInt8]] {
+        let assembler = TreeAssembler()
+        try buckets.drain(bucket) { header, bytes in
+            let key = Array(bytes[..<header.keyBytes])
+            let value = Array(bytes[header.keyBytes...])
+            assembler.add(.init(key: key, value: value, deadline: header.deadline, version: header.version))
         }
-        return damaged
+        return assembler.join(body)
     }
 }
 

@@ -19,6 +19,8 @@ struct RecordArchive: Sendable {
         var isDeleted = false
         /// Whether the record is to be written although clients of its Redis database cannot see it.
         var isStranded = false
+        /// What a repair has decided about the record.
+        var repairAction: RepairJoin.Action?
 
         /// The record's approximate size on the wire and in memory.
         var bytes: Int { key.count + value.count + 128 }
@@ -46,6 +48,10 @@ struct RecordArchive: Sendable {
         /// The size of the roots and pages of all large Redis collections.
         var pageBytes = 0
         var layouts = ArchivedLayouts()
+        /// The newest settings of the Redis databases that a directory has, or nil.
+        var databases: DatabaseSettings?
+        /// The directories whose records are merged with another's by key, because no position orders the two.
+        var unorderedPaths: [String] = []
         /// The sizes of the longest selected key and value, and of all records together, in any layout. Overwritten
         /// versions count.
         var maxKeyBytes = 0
@@ -64,10 +70,17 @@ struct RecordArchive: Sendable {
         var hasSavedWrites = false
         /// For each shard that was erased, the number of the first record that came afterwards.
         var erasures: [Int: Int] = [:]
+        /// For each shard of which another directory has a better copy, the version up to which that one counts.
+        var floors: [Int: Version] = [:]
 
-        func isErased(_ key: UnsafeRawBufferPointer, number: Int) -> Bool {
-            guard !erasures.isEmpty, let routing else { return false }
-            return number < erasures[routing.shard(of: key)] ?? 0
+        /// Whether a record belongs to a copy that was erased, or that another directory's copy replaces.
+        func ignores(_ key: UnsafeRawBufferPointer, version: Version, number: Int) -> Bool {
+            guard !erasures.isEmpty || !floors.isEmpty, let routing else { return false }
+            let shard = routing.shard(of: key)
+            if number < erasures[shard] ?? 0 { return true }
+            guard let floor = floors[shard], version <= floor else { return false }
+            // A later record may refer to the older pages of its large collection.
+            return floor == CopyChoice.everything || TreeRecordKey(key) == nil
         }
     }
 
@@ -115,12 +128,15 @@ struct RecordArchive: Sendable {
     /// Scans all records to collect statistics, without keeping the records in memory.
     func read() throws(CommandFailure) -> Survey {
         var survey = Survey()
+        var choice = CopyChoice()
         for index in disks.indices {
             var directory = Directory()
+            var copies = disks.count == 1 ? nil : try? CopyChoice.Directory(disks[index].path, on: disks[index].disk)
             // An eviction keeps the earlier records until a catch-up completes (docs/internals/write-ahead-log.md).
             var evictions: [Int: (number: Int, earlier: Int?)] = [:]
             let logReplay = try replay(index) { entry in
                 survey.greatestVersion = max(survey.greatestVersion, entry.version)
+                copies?.note(entry)
                 switch entry {
                 case .record(let record):
                     directory.recordCount += 1
@@ -159,11 +175,18 @@ struct RecordArchive: Sendable {
                 disks.count == 1 && logReplay.notes[Self.distinctKeysNote] != nil
                 && incrementals?.chain.hasChanges != true
             survey.clusters.insert(logReplay.report.identity.cluster)
+            let later = incrementals.flatMap { $0.chain.databaseSettings(in: $0.folder) }
+            let own = DatabaseSettings(notes: logReplay.notes)
+            // A change of the layout is a gap in the rounds, so only the full backup can tell it.
+            if let own, BackupLabel(logReplay) != nil, disks.count == 1 { survey.layouts.declare(own.sharded) }
+            survey.databases = [survey.databases, own, later].compactMap(\.self).max { $0.revision < $1.revision }
+            if let copies { choice.add(copies, number: index, logReplay) }
         }
+        choice.apply(to: &survey)
         return survey
     }
 
-    /// Passes `body` the records and TTL renewals of one directory with their numbers, except those of erased shards.
+    /// Passes `body` the records and TTL renewals of one directory with their numbers, unless it ignores them.
     func readAgain(
         _ index: Int,
         _ survey: Survey,
@@ -178,7 +201,7 @@ struct RecordArchive: Sendable {
             case .renewal(let renewal): key = renewal.key
             case .shard: return
             }
-            if !directory.isErased(key, number: count) { body(entry, key, count) }
+            if !directory.ignores(key, version: entry.version, number: count) { body(entry, key, count) }
             count += 1
         }
         guard count == directory.recordCount else {
@@ -196,5 +219,13 @@ struct RecordArchive: Sendable {
             }
             return logReplay
         } catch { throw CommandFailure("\(disks[index].path): \(error)") }
+    }
+}
+
+extension RecordArchive.Record {
+    init(_ record: LogRecord, withValue: Bool = true) {
+        self.init(key: Array(record.key), value: withValue ? Array(record.value) : [], deadline: record.deadline)
+        version = record.version
+        isDeleted = record.kind != .live
     }
 }

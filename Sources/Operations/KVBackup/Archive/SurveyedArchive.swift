@@ -1,6 +1,7 @@
 import Glibc
 import KVCore
 package import KVDiskLog
+import KVMetadata
 package import KVOperations
 import KVShardMap
 
@@ -13,13 +14,11 @@ package struct SurveyedArchive: Sendable {
     private var isDamaged = false
 
     /// - Parameter time: the time to which a series of backups is restored, or nil for its newest state.
-    /// - Parameter clusterWithLoss: the name of the cluster whose reported loss is being repaired, if any.
     /// - Parameter warn: is told of each damage that `allowsDamage` accepts, now or while the records are read.
     /// - Throws: if a directory cannot be read, or is damaged without `allowsDamage`.
     package init(
         _ directories: [String],
         at time: CalendarTime?,
-        repairing clusterWithLoss: String? = nil,
         selecting selection: KeySelection,
         allowsDamage: Bool,
         warn: @escaping @Sendable (String) -> Void
@@ -39,7 +38,7 @@ package struct SurveyedArchive: Sendable {
                     "\(series) holds a series of backups, and cannot be combined with other directories"
                 )
             }
-            let point = try RestorePoint(in: series, at: time, repairing: clusterWithLoss)
+            let point = try RestorePoint(in: series, at: time)
             archive = try RecordArchive([point.entry.path], selecting: selection)
             archive.incrementals = (point.chain, point.incrementals)
             reach = CalendarTime(milliseconds: point.chain.reach)
@@ -60,6 +59,12 @@ package struct SurveyedArchive: Sendable {
             for (path, label) in survey.backups where label.isDoubtful {
                 warn("\(path) may lack acknowledged writes, because it was taken after a loss or with --stale")
             }
+        }
+        if !survey.unorderedPaths.isEmpty {
+            warn(
+                "no position orders the copies in \(survey.unorderedPaths.listed), so their records are merged by key, "
+                    + "and deleted keys may come back"
+            )
         }
         faults += survey.faults
         if let fault = faults.first, !allowsDamage {
@@ -100,31 +105,12 @@ package struct SurveyedArchive: Sendable {
         return positions
     }
 
-    /// The number of deletes in the incremental backups that follow a gap.
-    var deleteCountBeyondGap: Int { archive.incrementals?.chain.beyondGap.deleteCount ?? 0 }
-
-    /// Passes `body` the selected changes that follow a gap in their shard, and therefore cannot be restored.
-    func readBeyondGaps(_ body: (_ key: UnsafeRawBufferPointer, Version) -> Void) {
-        guard let (chain, folder) = archive.incrementals, let routing = survey.directories.first?.routing,
-            routing.shardCount == chain.shards.count
-        else { return }
-        for time in chain.beyondGap.times {
-            // These files were verified, but `BackupRetention` may delete them at any time.
-            try? folder.open(time).read { record in
-                let position = chain.shards[routing.shard(of: record.key) - 1].position
-                if record.version > position, selection.includes(record: record.key) {
-                    body(record.key, record.version)
-                }
-            }
-        }
-    }
-
     /// Starts reading the selected keys and tombstones in the background, without their values.
-    func keys() -> RecordArchive.Batches { archive.batches(survey, keysOnly: true) }
+    func keys() -> RecordBatches { archive.batches(survey, keysOnly: true) }
 
     /// Starts reading the selected records in the background.
     /// - Parameter warns: whether to warn of damage. A pass that another one follows need not.
-    func batches(warns: Bool = true) -> RecordArchive.Batches {
+    func batches(warns: Bool = true) -> RecordBatches {
         var archive = archive
         if !warns { archive.onDamage = nil }
         return archive.batches(survey)

@@ -36,8 +36,8 @@ package struct BackupChain: Sendable {
     private(set) var end: UInt64
     /// The latest time that `--at` can restore without a fault.
     private(set) var latestUsableTime: UInt64
-    /// The files from the first gap on, by their times, and how many deletes they contain.
-    private(set) var beyondGap: (times: [UInt64], deleteCount: Int) = ([], 0)
+    /// When the last intact file ended, whether or not it continues a shard.
+    private var lastRound: UInt64?
     private let label: BackupLabel
     private let ablations: Ablations
     private var links: [Link] = []
@@ -81,10 +81,6 @@ package struct BackupChain: Sendable {
                 }
                 if time <= limit { append(incremental) }
                 if time <= limit || isLate { noteGaps(before: incremental) }
-                if time <= limit, !broken.isEmpty {
-                    beyondGap.times.append(time)
-                    beyondGap.deleteCount += Int(clamping: incremental.deleteCount)
-                }
                 if fileFaults.isEmpty, broken.isEmpty, end <= reach + Self.usualLagMilliseconds {
                     latestUsableTime = end
                 }
@@ -130,6 +126,16 @@ package struct BackupChain: Sendable {
         }
     }
 
+    /// The settings that the last round has recorded, if any.
+    func databaseSettings(in folder: IncrementalBackupFolder) -> DatabaseSettings? {
+        guard let lastRound else { return nil }
+        var settings: DatabaseSettings?
+        try? folder.open(lastRound).read { record in
+            if record.version == ShardReader.beginning { settings = DatabaseSettings(decoding: record.value) }
+        }
+        return settings
+    }
+
     private mutating func append(_ incremental: IncrementalBackup) {
         var floors = [Version](repeating: .none, count: shards.count)
         for (index, piece) in zip(shards.indices, incremental.pieces) where !piece.since.isNone {
@@ -142,6 +148,7 @@ package struct BackupChain: Sendable {
             shards[index] = Shard(position: max(position, piece.position), reach: reach)
             end = max(end, incremental.ended)
         }
+        lastRound = incremental.ended
         bytes += incremental.bytes
         if incremental.bytes > 0 { links.append(Link(time: incremental.ended, floors: floors)) }
     }

@@ -40,7 +40,6 @@ package final class ContinuousBackups: Sendable {
 
     private struct State {
         var lastIncremental: IncrementalBackup?
-        var reportsLoss = false
         var incrementals = IncrementalState.running
         /// The bytes to reserve if the last full backup did not fit. They are calculated between attempts.
         var reducedReservation: Int?
@@ -258,8 +257,14 @@ package final class ContinuousBackups: Sendable {
         let status = await session.status(of: map)
         let time = await ClusterTime(session)
         if time.isKnown { retention.time = time }
-        retention.volume.update(from: status, map)
-        if !status.statuses.isEmpty { state.withLock { $0.reportsLoss = status.reportsLoss } }
+        update(from: status, map)
+    }
+
+    private func update(from status: ClusterStatus, _ map: ShardMap) {
+        let hadLoss = retention.reportsLoss
+        retention.update(from: status, map)
+        // The doubtful chain may now make room, so an earlier failure is no reason to wait.
+        if hadLoss, !retention.reportsLoss { wake(.fullBackup) }
     }
 
     // MARK: Incremental backups
@@ -276,17 +281,20 @@ package final class ContinuousBackups: Sendable {
     }
 
     /// With an outdated size, incremental backups could take the space that the next full backup needs.
-    private func measureData() async throws {
+    /// - Returns: the cluster's settings, if a node has answered.
+    private func measureData() async throws -> SettingsReport? {
         var session = session
         let map = try await session.shardMap()
         // A node that hangs must not delay the incremental backup for long.
         session.timeouts.chosen = .seconds(2)
-        retention.volume.update(from: await session.status(of: map), map)
+        let status = await session.status(of: map)
+        update(from: status, map)
+        return status.settings
     }
 
     private func takeIncremental() async throws {
         try await requireSameCluster()
-        try await measureData()
+        let settings = try await measureData()
         var reserved = retention.nextFullBytes
         if let reduced = state.withLock({ $0.reducedReservation }), retention.obtainableBytes < reserved {
             reserved = reduced
@@ -301,6 +309,7 @@ package final class ContinuousBackups: Sendable {
             in: IncrementalBackupFolder(series.folder),
             time: retention.time,
             id: .random(in: 1 ... .max),
+            settings: settings,
             requireRoom: { [reserved] in try self.requireRoom(for: $0, reservedForFullBackup: reserved) }
         )
         let (incremental, failures) = try await writer.run()
@@ -370,7 +379,7 @@ package final class ContinuousBackups: Sendable {
             return (.extra, "disk space is low")
         }
         guard Duration.milliseconds(now - min(now, last.time)) >= Self.fullSpacing else { return nil }
-        if last.kind == .doubtful, !state.withLock({ $0.reportsLoss }) {
+        if last.kind == .doubtful, !retention.reportsLoss {
             return (.extra, "the last full backup may lack acknowledged writes")
         }
         guard let label = verifier.label(of: last) else { return (.extra, "the last full backup is damaged") }
@@ -402,9 +411,10 @@ package final class ContinuousBackups: Sendable {
         if time == nil, isStarting, copiedEntries.isEmpty { return }
         var request = ChangeSettingsRequest(lastBackupMilliseconds: time ?? 0)
         request.continuousBackups = true
-        let (start, isShort) = try await offload {
-            (self.retention.windowStart(of: self.copiedEntries), self.retention.isShort)
+        let (start, isShort, isTight) = try await offload {
+            (self.retention.windowStart(of: self.copiedEntries), self.retention.isShort, self.retention.isTight)
         }
+        request.backupVolumeTight = isTight
         if let start {
             let window = Duration.milliseconds(now - min(now, start))
             request.firstBackupMilliseconds = start
@@ -415,13 +425,8 @@ package final class ContinuousBackups: Sendable {
     }
 
     private func record(_ request: ChangeSettingsRequest) async throws {
-        var failure = "the shard map has no node"
-        for node in try await session.shardMap().nodeNames {
-            do throws(ShardKVError) {
-                _ = try await session.send(request, to: node, timeout: session.timeouts.read)
-                return
-            } catch { failure = CommandFailure(error).message }
+        do { try await session.changeSettings(request) } catch {
+            throw CommandFailure("the newest backups could not be recorded for shardkv status: \(error.message)")
         }
-        throw CommandFailure("the newest backups could not be recorded for shardkv status: \(failure)")
     }
 }

@@ -1,5 +1,6 @@
 import KVCore
 import KVDiskLog
+package import KVMetadata
 package import KVOperations
 import KVRedisKeys
 import KVShardMap
@@ -26,6 +27,7 @@ package final class IncrementalBackupWriter: Sendable {
 
     /// - Parameters:
     ///   - id: a random number.
+    ///   - settings: the cluster's settings, if a node has reported them.
     ///   - requireRoom: throws unless so many more bytes may be written.
     package init(
         _ reader: ShardReader,
@@ -34,6 +36,7 @@ package final class IncrementalBackupWriter: Sendable {
         in folder: IncrementalBackupFolder,
         time: ClusterTime,
         id: UInt64,
+        settings: SettingsReport? = nil,
         requireRoom: @escaping @Sendable (Int) throws -> Void = { _ in }
     ) throws {
         self.reader = reader
@@ -63,6 +66,12 @@ package final class IncrementalBackupWriter: Sendable {
             id: id,
             summaryBytes: incremental.encoded.count
         )
+        if let settings {
+            // No chain has a position below this version, so the record is never taken for a key.
+            let bytes = DatabaseSettings(settings).bytes
+            try ShardValue(key: Array(DatabaseSettings.name.utf8), value: bytes, version: ShardReader.beginning)
+                .withLogRecord(now: 0) { try file.append($0) }
+        }
         state = Mutex(State(file: file, incremental: incremental))
     }
 
@@ -112,8 +121,8 @@ package final class IncrementalBackupWriter: Sendable {
                 do { try requireRoom(bytes + records.count * Self.recordOverheadBytes) } catch { state.failure = error }
             }
             for record in records where state.failure == nil {
+                if record.isMessage { continue }
                 let kind = record.key.withUnsafeBytes(RecordGroup.init(ofRecord:))?.kind ?? .key
-                if kind == .message { continue }
                 if kind == .key, record.deleted { state.incremental.deleteCount += 1 }
                 state.incremental.bytes += UInt64(record.key.count + record.value.count)
                 do { try record.withLogRecord(now: now) { try state.file.append($0) } } catch { state.failure = error }

@@ -16,23 +16,12 @@ struct RestorePoint {
     private static let maxOvershootMilliseconds: UInt64 = 60_000
 
     /// Takes the last undamaged full backup that ended by that time, with its incremental backups.
-    /// - Parameters:
-    ///   - time: nil for the newest state that does not rest on a doubtful backup.
-    ///   - clusterWithLoss: without a time, only this cluster's backups count, and each shard ends at its first gap.
+    /// - Parameter time: nil for the newest state that does not rest on a doubtful backup.
     /// - Throws: if no backup qualifies, or the time is more than a minute beyond the backups.
-    init(in path: String, at time: CalendarTime?, repairing clusterWithLoss: String? = nil) throws(CommandFailure) {
+    init(in path: String, at time: CalendarTime?) throws(CommandFailure) {
         var entries = BackupSeries.entries(in: path)
-        let isRepair = time == nil && clusterWithLoss != nil && entries.contains { $0.cluster == clusterWithLoss }
-        if isRepair { entries.removeAll { $0.cluster != nil && $0.cluster != clusterWithLoss } }
         do { incrementals = IncrementalBackupFolder(try FileDisk(reading: path)) } catch {
             throw CommandFailure("\(error)")
-        }
-        if isRepair, entries.allSatisfy(\.isDoubtful) {
-            throw CommandFailure(
-                "\(path) has no good backup from before the loss: restore from the off-site copy, or from the backups "
-                    + "of the previous backup host. To use a backup that you took with --stale before the loss, pass "
-                    + "that backup's own directory"
-            )
         }
         var skipped: String?
         if time == nil {
@@ -42,6 +31,12 @@ struct RestorePoint {
                 if let option = Self.latestOption(for: [last], incrementals) { skipped? += "; \(option) selects it" }
             }
             entries.removeAll { $0.kind == .doubtful }
+            guard !entries.isEmpty else {
+                throw CommandFailure(
+                    "\(path) has no good backup from before the loss: restore from the off-site copy, or from the backups "
+                        + "of the previous backup host. To use a doubtful backup, pass that backup's own directory"
+                )
+            }
         }
         let limit = time?.milliseconds ?? .max
         var damaged: [(time: UInt64, message: String)] = []
@@ -62,8 +57,7 @@ struct RestorePoint {
             if entry.time > CalendarTime.now.milliseconds, Self.hasNewer(than: label, entries, by: limit) { continue }
             self.entry = entry
             chain = BackupChain(label, in: incrementals, through: limit, verifies: true)
-            // A loss always leaves a gap, and the repair needs everything up to that gap.
-            faults = isRepair ? chain.fileFaultsBeforeGap : chain.faults
+            faults = chain.faults
             if let skipped { warnings.append(skipped) }
             // The rounds replace a full backup whose upload was cut short.
             for (time, message) in damaged {

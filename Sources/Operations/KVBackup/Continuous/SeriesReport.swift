@@ -33,52 +33,63 @@ package struct SeriesReport: Encodable {
         let entries = BackupSeries.entries(in: path)
         guard !entries.isEmpty, let disk = try? FileDisk(reading: path) else { return nil }
         let incrementals = IncrementalBackupFolder(disk)
-        var backups: [(name: String, label: BackupLabel, ended: UInt64)] = []
+        var backups: [(entry: BackupSeries.Entry, label: BackupLabel, ended: UInt64)] = []
         for entry in entries {
             do throws(CommandFailure) {
                 let label = try entry.verifiedLabel()
-                backups.append((entry.name, label, (label.endedAt ?? label.takenAt).milliseconds))
+                backups.append((entry, label, (label.endedAt ?? label.takenAt).milliseconds))
             } catch { faults.append(error.message) }
         }
+        // The full backups whose keys do not follow from the earlier files.
+        var starts: [BackupSeries.Entry] = []
+        var isBroken = true
         for (backup, limit) in zip(backups, backups.dropFirst().map(\.ended) + [.max]) {
             let chain = BackupChain(backup.label, in: incrementals, through: limit, verifies: true)
+            if exchange(&isBroken, with: !chain.faults.isEmpty) { starts.append(backup.entry) }
             let through = Self.text(max(backup.ended, chain.undamagedReach))
             spans.append(
                 Span(
-                    backup: backup.name,
+                    backup: backup.entry.name,
                     cluster: backup.label.cluster,
                     from: Self.text(backup.ended),
                     through: through
                 )
             )
             for fault in chain.faults where !faults.contains(fault) {
-                if limit == .max || chain.fileFaults.contains(fault) {
+                if limit == .max || chain.fileFaultsBeforeGap.contains(fault) {
                     faults.append(fault)
                 } else {
                     gaps.append(fault)
                 }
             }
         }
-        findBursts(in: incrementals, since: backups.first?.ended ?? 0)
+        findBursts(in: incrementals, after: starts, since: backups.first?.ended ?? 0)
     }
 
-    /// Sessions expire all the time, so a burst has ten times the deletes of a usual round, and at least a hundred.
     /// - Parameter since: the earliest time that can be restored.
-    private mutating func findBursts(in folder: IncrementalBackupFolder, since: UInt64) {
-        let incrementals = folder.times.compactMap {
-            (try? folder.incremental($0)).map {
-                (after: $0.ended > since ? max($0.previous, since) : $0.previous, count: $0.deleteCount)
+    private mutating func findBursts(
+        in folder: IncrementalBackupFolder,
+        after starts: [BackupSeries.Entry],
+        since: UInt64
+    ) {
+        var survey = DeletionSurvey()
+        var starts = starts[...]
+        var rounds: [(after: UInt64, count: UInt64)] = []
+        for round in folder.times.lazy.compactMap({ try? folder.incremental($0) }) {
+            while let start = starts.first, start.time <= round.ended {
+                _ = try? start.verifiedLabel { survey.note($0, at: start.time) }
+                starts.removeFirst()
             }
+            survey.add(round, in: folder)
+            rounds.append((round.ended > since ? max(round.previous, since) : round.previous, round.deleteCount))
         }
-        guard !incrementals.isEmpty else { return }
-        let threshold = max(100, 10 * incrementals.map(\.count).sorted()[(incrementals.count - 1) / 2])
-        for (index, incremental) in incrementals.enumerated() where incremental.count >= threshold {
-            if index == 0 || incrementals[index - 1].count < threshold {
-                let earlier =
-                    index > 0 && incrementals[index - 1].count > 0 ? Self.text(incrementals[index - 1].after) : nil
-                bursts.append(Burst(after: Self.text(incremental.after), deletes: 0, perhapsAfter: earlier))
+        let isBurst = survey.isBurst
+        for (index, round) in rounds.enumerated() where isBurst[index] {
+            if index == 0 || !isBurst[index - 1] {
+                let earlier = index > 0 && rounds[index - 1].count > 0 ? Self.text(rounds[index - 1].after) : nil
+                bursts.append(Burst(after: Self.text(round.after), deletes: 0, perhapsAfter: earlier))
             }
-            bursts[bursts.count - 1].deletes += incremental.count
+            bursts[bursts.count - 1].deletes += round.count
         }
     }
 

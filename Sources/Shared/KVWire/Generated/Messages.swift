@@ -1284,6 +1284,8 @@ package struct ScanRequest: GeneratedMessage, Hashable {
     package var namePrefix: [UInt8]
     /// As in TransactRequest.
     package var anyLayout: Bool
+    /// Also return the keys that were deleted or have expired in about the last minute.
+    package var withDeleted: Bool
 
     package init(
         prefix: [UInt8] = [],
@@ -1292,7 +1294,8 @@ package struct ScanRequest: GeneratedMessage, Hashable {
         maxPageBytes: Int = 0,
         beginsDeletion: Bool = false,
         namePrefix: [UInt8] = [],
-        anyLayout: Bool = false
+        anyLayout: Bool = false,
+        withDeleted: Bool = false
     ) {
         self.prefix = prefix
         self.pageToken = pageToken
@@ -1301,6 +1304,7 @@ package struct ScanRequest: GeneratedMessage, Hashable {
         self.beginsDeletion = beginsDeletion
         self.namePrefix = namePrefix
         self.anyLayout = anyLayout
+        self.withDeleted = withDeleted
     }
 
     package init(_ message: Kv__ScanRequest) {
@@ -1311,10 +1315,11 @@ package struct ScanRequest: GeneratedMessage, Hashable {
         self.beginsDeletion = message.begins_deletion != 0
         self.namePrefix = [UInt8](message.name_prefix.view)
         self.anyLayout = message.any_layout != 0
+        self.withDeleted = message.with_deleted != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 37
+        var count = 40
         count += self.prefix.count
         count += self.pageToken.count
         count += self.namePrefix.count
@@ -1340,6 +1345,7 @@ package struct ScanRequest: GeneratedMessage, Hashable {
         message.begins_deletion = self.beginsDeletion ? 1 : 0
         message.name_prefix = arena.bytes(self.namePrefix)
         message.any_layout = self.anyLayout ? 1 : 0
+        message.with_deleted = self.withDeleted ? 1 : 0
         return message
     }
 }
@@ -1403,19 +1409,23 @@ extension ScanResponse {
         package var ttlMillisecondsRemaining: Int64
         package var version: Version
         package var valueBytes: Int
+        /// Only with with_deleted: the key has no value, and `version` is that of its removal.
+        package var deleted: Bool
 
         package init(
             key: [UInt8] = [],
             value: [UInt8] = [],
             ttlMillisecondsRemaining: Int64 = 0,
             version: Version = .none,
-            valueBytes: Int = 0
+            valueBytes: Int = 0,
+            deleted: Bool = false
         ) {
             self.key = key
             self.value = value
             self.ttlMillisecondsRemaining = ttlMillisecondsRemaining
             self.version = version
             self.valueBytes = valueBytes
+            self.deleted = deleted
         }
 
         package init(_ message: Kv__ScanResponse__Item) {
@@ -1424,10 +1434,11 @@ extension ScanResponse {
             self.ttlMillisecondsRemaining = message.ttl_ms_remaining
             self.version = Version(rawValue: message.version)
             self.valueBytes = Int(clamping: message.value_bytes)
+            self.deleted = message.deleted != 0
         }
 
         package var maxEncodedBytes: Int {
-            var count = 43
+            var count = 46
             count += self.key.count
             count += self.value.count
             return count
@@ -1451,6 +1462,7 @@ extension ScanResponse {
             message.ttl_ms_remaining = self.ttlMillisecondsRemaining
             message.version = self.version.rawValue
             message.value_bytes = UInt32(clamping: self.valueBytes)
+            message.deleted = self.deleted ? 1 : 0
             return message
         }
     }

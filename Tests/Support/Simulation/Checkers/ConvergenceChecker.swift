@@ -103,7 +103,7 @@ struct ConvergenceChecker {
 
     /// The shards give a silent node 30 leases, and then resume without it. Afterwards a new machine takes its place.
     private func checkRecoveryWithoutHost(_ person: SimulatedOperator) {
-        var waiting = (1...scenario.shardCount).filter { checkers[$0].mustRecover }
+        var waiting = (1...scenario.shardCount).filter { checkers[$0].mustRecover(without: cluster.lostHost ?? "") }
         for _ in 1...50 where !waiting.isEmpty {
             cluster.run(milliseconds: lease)
             // The first attempt fails if no node has started yet. A map file does not follow nodes that have moved.

@@ -21,6 +21,7 @@ package enum Promise: String, Sendable, CaseIterable {
     case recoveryWaits = "waits of recoveries"
     case watchRestarts = "watchers that begin again"
     case commands = "operators' commands"
+    case repairs
 }
 
 /// A broken promise.
@@ -39,6 +40,7 @@ package struct Finding: Sendable, CustomStringConvertible {
         case missedChange, overtakenWaiter, abandonedLock, needlessRefusal
         case wrongChange, lateChange, lateHandoff, wrongSubscriberCount, wrongStore, unfinishedDrain
         case wrongCommand, endlessCopy, missingCall
+        case untouchedKeyChanged, laterWriteUndone, lostWriteNotRestored, wrongRepairReport
 
         package var promise: Promise {
             switch self {
@@ -66,6 +68,7 @@ package struct Finding: Sendable, CustomStringConvertible {
             case .wrongStore: .stores
             case .unfinishedDrain: .drains
             case .wrongCommand: .commands
+            case .untouchedKeyChanged, .laterWriteUndone, .lostWriteNotRestored, .wrongRepairReport: .repairs
             case .endlessCopy: .copies
             case .missingCall: .copiedCalls
             }

@@ -5,7 +5,8 @@ internal import KVShardMap
 internal import SimulatedDisk
 
 /// A recovery in which a holder's disk has been replaced by its snapshot, and every disk with the newest answered write
-/// is absent or lost. No node can then know of that write. An absent disk must save it when it returns.
+/// is lost, or is absent while two of the last members answer. No node can then know of that write. An absent disk must
+/// save it when it returns.
 struct Rollback {
     /// The entries after `reachable`, up to `erased`, were on the replaced disk, and are on no disk that takes part.
     private let reachable: Version
@@ -14,9 +15,11 @@ struct Rollback {
     private let absent: [String: (disk: SimulatedDisk, position: Version)]
 
     /// Returns nil unless the recovery that `author` begins after the view `old` is such a one.
+    /// - Parameter heard: the last members that may have answered.
     init?(
         after old: ShardView,
         by author: String,
+        heard: [String],
         _ disks: HolderChecker,
         _ cluster: SimulatedCluster,
         _ ledger: FaultLedger
@@ -34,6 +37,8 @@ struct Rollback {
         self.absent = absent.reduce(into: [:]) { $0[$1.key] = (cluster.disks[$1.key]!, $1.value) }
         reachable = positions.filter { absent[$0.key] == nil }.values.max() ?? .none
         guard reachable < min(erased, max(disks.newestTold, disks.newestAbsence)) else { return nil }
+        let ahead = absent.filter { [reachable] in $0.value > reachable && old.member($0.key) != nil }
+        guard ahead.isEmpty || heard.count(where: { ahead[$0] == nil }) >= 2 else { return nil }
     }
 
     func explains(lossOf version: Version) -> Bool { reachable < version && version <= erased }

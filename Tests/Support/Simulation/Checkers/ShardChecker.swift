@@ -3,6 +3,7 @@ internal import KVHistory
 internal import KVMembership
 internal import KVMetadata
 internal import KVNode
+internal import KVRedisKeys
 import KVReplica
 internal import KVShardMap
 internal import KVWire
@@ -13,6 +14,7 @@ internal import KVWire
 /// - So is the copy of each new member, and each copy on a disk that claims an exact position.
 /// - A new member refuses the calls that its replication log has forgotten, and would execute no other call again.
 /// - A durable shard loses a write that a caller has seen only if an operator has run `recover`.
+/// - A durable shard resumes without a silent member only if two of its last members run, or an operator says so.
 /// - Any shard loses such a write only in a recovery that reports it, and only if no copy is left that must have it.
 final class ShardChecker {
     /// A caller has been told of an entry: its writer, or a reader.
@@ -57,6 +59,8 @@ final class ShardChecker {
     private var leases = LeaseChecker()
     private var views: [UInt64: ShardView] = [:]
     private var newestView: ShardView?
+    /// The members of the last view that has accepted writes, and those that have become members since.
+    private var lastMembers: [ShardView.Replica] = []
     /// The newest replication log that a primary has opened.
     private var openStream: UInt64 = 0
     /// When the youngest process started that has ever been a member. Earlier values may have come from its disk.
@@ -96,8 +100,9 @@ final class ShardChecker {
             pending.forbidsLoss = ledger.isDurable && !isGivenUp
             pending.isTolerated = ledger.promisesDurability
             if let name = author.flatMap(cluster.living)?.name ?? view.primary?.node, pending.rollback == nil {
-                pending.rollback = Rollback(after: old, by: name, holderChecker, cluster, ledger)
+                pending.rollback = Rollback(after: old, by: name, heard: heardMembers, holderChecker, cluster, ledger)
             }
+            if pending.forbidsLoss, old.durableCopies > 0 { checkSilentMembers(of: old) }
             if mustRecover { verdict.count(.recovery) }
         }
         if let old = newestView {
@@ -112,10 +117,33 @@ final class ShardChecker {
             )
         }
         (views[view.number], newestView) = (view, view)
+        let earlier = view.lastWritable == view.number ? [] : lastMembers.filter { view.member($0.node) == nil }
+        lastMembers = earlier + view.members
         holders.note(view, of: shard, isOpen: view.logStart == openStream, in: cluster)
         holderChecker.note(view)
         checkHolders()
         checkLeases()
+    }
+
+    /// The last members that may have answered a recovery: they run, or a process has started on their machines since.
+    private var heardMembers: [String] {
+        lastMembers.filter { cluster.lastProcesses[$0.node] != $0.process || cluster.living($0.process) != nil }.map(
+            \.node
+        )
+    }
+
+    private func checkSilentMembers(of view: ShardView) {
+        let heard = heardMembers
+        let silent = view.members.map(\.node).filter { !heard.contains($0) }
+        guard !silent.isEmpty, view.lastWritable > 0 else { return }
+        verdict.count(.noSilentLoss)
+        if heard.count < 2 { fail(.unaskedLoss, "resumes without \(silent), on the word of \(heard)") }
+    }
+
+    /// Whether the shard must resume by itself although this node stays silent: two of its last members have intact disks.
+    func mustRecover(without node: String) -> Bool {
+        let others = lastMembers.filter { $0.node != node && !ledger.harmedDisks.contains($0.node) }
+        return mustRecover && (others.count >= 2 || !lastMembers.contains { $0.node == node })
     }
 
     func checkLeases() {
@@ -134,7 +162,8 @@ final class ShardChecker {
     /// A rebuild of the registry is about to write this view.
     func noteRebuild(_ view: ShardView) {
         guard let old = newestView else { return }
-        if let name = view.primary?.node, let rollback = Rollback(after: old, by: name, holderChecker, cluster, ledger)
+        if let name = view.primary?.node,
+            let rollback = Rollback(after: old, by: name, heard: heardMembers, holderChecker, cluster, ledger)
         {
             rebuildRollbacks.append(rollback)
         }
@@ -211,11 +240,14 @@ final class ShardChecker {
     }
 
     /// A backup has the shard after one entry, and each write that was acknowledged before it began. A stale one may
-    /// have any values that were written. Rounds have no published messages.
-    func checkBackup(_ values: [ShardValue], begunAt begin: UInt64, isStale: Bool, hasMessages: Bool = true) {
+    /// have any values that were written. No backup has published messages.
+    func checkBackup(_ values: [ShardValue], begunAt begin: UInt64, isStale: Bool) {
+        if values.contains(where: { $0.key.withUnsafeBytes(RecordGroup.init(ofRecord:))?.kind == .message }) {
+            fail(.wrongCopy, "has a backup with a published message")
+        }
         guard let copy = tree.state(of: values) else { return fail(.wrongCopy, "has a backup that no entries wrote") }
         if isStale || tree.tip.isNone { return }
-        guard let entry = tree.newestEntry(with: copy, now: expiryTime, hasMessages: hasMessages) else {
+        guard let entry = tree.newestEntry(with: copy, now: expiryTime, hasMessages: false) else {
             return fail(.wrongCopy, "has a backup that shows it after no entry")
         }
         let missing = acknowledgements.values.filter { $0.instant < begin && $0.version > entry }

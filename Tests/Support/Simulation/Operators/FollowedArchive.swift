@@ -26,13 +26,15 @@ package final class FollowedArchive {
         fullBackups.last.map { chain(of: $0.label, through: .max).reasonForFullBackup(fullBytes: 0) != nil } ?? true
     }
 
-    func takeRound(_ session: SimulatedSession) async throws {
+    /// - Returns: whether every shard has answered.
+    @discardableResult
+    func takeRound(_ session: SimulatedSession) async throws -> Bool {
         let clock = if let time { time } else { await ClusterTime(session) }
         time = clock
         let reader = try await ShardReader(session)
         let name = cluster.identity.name
         instants.merge([clock.milliseconds: cluster.instant()], uniquingKeysWith: min)
-        _ = try await IncrementalBackupWriter(
+        return try await IncrementalBackupWriter(
             reader,
             of: name,
             after: rounds.newest(of: name),
@@ -40,7 +42,7 @@ package final class FollowedArchive {
             time: clock,
             id: 1
         )
-        .run()
+        .run().failures.isEmpty
     }
 
     func takeFullBackup(_ session: SimulatedSession) async throws {
@@ -53,6 +55,14 @@ package final class FollowedArchive {
         let label = try await backup.write(to: "backup") { directory }.label
         instants.merge([label.takenAt.milliseconds: begin], uniquingKeysWith: min)
         fullBackups.append((label, directory))
+    }
+
+    var backupSet: BackupSet { BackupSet(fullBackups.map { ($0.label, $0.disk) }, rounds: disk) }
+
+    /// Removes all but the last full backup and the last round.
+    func forgetHistory() throws {
+        fullBackups = fullBackups.suffix(1)
+        for name in try disk.names().sorted().dropLast() { try disk.remove(name) }
     }
 
     /// Removes the last round but one.
@@ -92,7 +102,7 @@ package final class FollowedArchive {
             let nodes = ConsoleConnections(task, chosenNode: nil, onRecovery: nil)
             nodes.hasTinyPages = true
             let session = SimulatedSession(nodes, map: cluster.map!)
-            try? await takeRound(session)
+            _ = try? await takeRound(session)
             if allowsFullBackup, needsFullBackup { try? await takeFullBackup(session) }
         }
         cluster.run(milliseconds: 10)

@@ -91,7 +91,7 @@ final class SimulatedBackups {
                 // A value that expires before the round reads it must hide the lasting one before it.
                 let ttl: Duration? = schedule.random.chance(0.5) ? .milliseconds(1) : nil
                 _ = try? await session.set(key, key, ttl: ttl, ifAbsent: false)
-                try? await archive.takeRound(session)
+                _ = try? await archive.takeRound(session)
                 if schedule.random.chance(0.1) { try archive.loseRound() }
                 if fullBackup?.isFinished != false, !nodes.task.isCancelled, archive.needsFullBackup {
                     fullBackup = console.run("a full backup") {
@@ -100,12 +100,7 @@ final class SimulatedBackups {
                 }
                 let time = schedule.random.chance(0.3) ? archive.times.randomElement(using: &schedule.random) : nil
                 for (index, shard) in try archive.restore(at: time ?? .max).enumerated() {
-                    checkers[index + 1].checkBackup(
-                        shard.values,
-                        begunAt: shard.instant,
-                        isStale: false,
-                        hasMessages: false
-                    )
+                    checkers[index + 1].checkBackup(shard.values, begunAt: shard.instant, isStale: false)
                 }
                 try await session.clock.sleep(for: .milliseconds(schedule.random.number(100...900)))
             }
@@ -181,7 +176,7 @@ final class SimulatedBackups {
             }
         }
         let restore = Restore(archive, into: session, rule: ifAbsent ? .ifAbsent : .overwrite)
-        if schedule.random.chance(0.3), try await restore.clusterHasKeys(session.makeTransfer()) {
+        if schedule.random.chance(0.3), try await Restore.clusterHasKeys(session, session.makeTransfer()) {
             let counts = try await restore.forecast(session.makeTransfer())
             let kept = records.count - deleted.count
             if counts.overwritten != (ifAbsent ? 0 : kept) || counts.skipped != (ifAbsent ? kept : 0) {

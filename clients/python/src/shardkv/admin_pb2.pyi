@@ -53,8 +53,9 @@ class ChangePolicyRequest(_message.Message):
     def __init__(self, mode: _Optional[_Union[PlacementMode, str]] = ..., replicas: _Optional[int] = ..., min_members: _Optional[int] = ..., replace_after_ms: _Optional[int] = ..., pause_ms: _Optional[int] = ..., remove: _Optional[_Iterable[str]] = ..., add: _Optional[_Iterable[str]] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., shard_map: _Optional[str] = ..., dry_run: bool = ...) -> None: ...
 
 class ChangeSettingsRequest(_message.Message):
-    __slots__ = ["backup_path", "continuous_backups", "continuous_backups_ended", "database_limits", "durability", "first_backup_ms", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "protect", "recovery_window_short", "unprotect"]
+    __slots__ = ["backup_path", "backup_volume_tight", "continuous_backups", "continuous_backups_ended", "database_limits", "durability", "first_backup_ms", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "protect", "recovery_window_short", "unprotect"]
     BACKUP_PATH_FIELD_NUMBER: _ClassVar[int]
+    BACKUP_VOLUME_TIGHT_FIELD_NUMBER: _ClassVar[int]
     CONTINUOUS_BACKUPS_ENDED_FIELD_NUMBER: _ClassVar[int]
     CONTINUOUS_BACKUPS_FIELD_NUMBER: _ClassVar[int]
     DATABASE_LIMITS_FIELD_NUMBER: _ClassVar[int]
@@ -68,6 +69,7 @@ class ChangeSettingsRequest(_message.Message):
     RECOVERY_WINDOW_SHORT_FIELD_NUMBER: _ClassVar[int]
     UNPROTECT_FIELD_NUMBER: _ClassVar[int]
     backup_path: str
+    backup_volume_tight: bool
     continuous_backups: bool
     continuous_backups_ended: bool
     database_limits: _containers.RepeatedCompositeFieldContainer[DatabaseLimit]
@@ -80,7 +82,7 @@ class ChangeSettingsRequest(_message.Message):
     protect: _containers.RepeatedScalarFieldContainer[int]
     recovery_window_short: bool
     unprotect: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protect: _Optional[_Iterable[int]] = ..., unprotect: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ..., continuous_backups_ended: bool = ..., first_backup_ms: _Optional[int] = ..., recovery_window_short: bool = ..., backup_path: _Optional[str] = ...) -> None: ...
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protect: _Optional[_Iterable[int]] = ..., unprotect: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ..., continuous_backups_ended: bool = ..., first_backup_ms: _Optional[int] = ..., recovery_window_short: bool = ..., backup_volume_tight: bool = ..., backup_path: _Optional[str] = ...) -> None: ...
 
 class ConnectionUsage(_message.Message):
     __slots__ = ["bytes", "count", "ended_for_memory", "limit", "limit_bytes", "reserved", "turned_away"]
@@ -219,7 +221,7 @@ class GetStatusRequest(_message.Message):
     def __init__(self, with_load: bool = ..., node: _Optional[str] = ..., with_details: bool = ...) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ["cluster", "connections", "cross_slot_uses", "databases", "draining", "enforces_layouts", "etcd_members", "events", "has_disk", "host", "is_planned", "layouts", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "server_version", "serves_changes", "settings", "shards", "tokens", "uptime_ms", "wall_ms"]
+    __slots__ = ["cluster", "connections", "cross_slot_uses", "databases", "draining", "enforces_layouts", "etcd_members", "events", "has_disk", "host", "is_planned", "layouts", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "reports_lost_ranges", "server_version", "serves_changes", "settings", "shards", "tokens", "uptime_ms", "wall_ms"]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
     CROSS_SLOT_USES_FIELD_NUMBER: _ClassVar[int]
@@ -244,6 +246,7 @@ class GetStatusResponse(_message.Message):
     PEERS_FIELD_NUMBER: _ClassVar[int]
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     REGISTRY_FIELD_NUMBER: _ClassVar[int]
+    REPORTS_LOST_RANGES_FIELD_NUMBER: _ClassVar[int]
     SERVER_VERSION_FIELD_NUMBER: _ClassVar[int]
     SERVES_CHANGES_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
@@ -275,6 +278,7 @@ class GetStatusResponse(_message.Message):
     peers: _containers.RepeatedCompositeFieldContainer[PeerStatus]
     problems: _containers.RepeatedCompositeFieldContainer[ProblemReport]
     registry: str
+    reports_lost_ranges: bool
     server_version: str
     serves_changes: bool
     settings: Settings
@@ -282,7 +286,7 @@ class GetStatusResponse(_message.Message):
     tokens: TokensInForce
     uptime_ms: int
     wall_ms: int
-    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ..., is_planned: bool = ..., has_disk: bool = ..., etcd_members: _Optional[_Iterable[_Union[EtcdMember, _Mapping]]] = ..., databases: _Optional[_Iterable[_Union[DatabaseMemory, _Mapping]]] = ..., serves_changes: bool = ..., cross_slot_uses: _Optional[_Iterable[_Union[CrossSlotUse, _Mapping]]] = ..., tokens: _Optional[_Union[TokensInForce, _Mapping]] = ..., events: _Optional[_Iterable[_Union[EventReport, _Mapping]]] = ..., wall_ms: _Optional[int] = ..., host: _Optional[_Union[HostUsage, _Mapping]] = ..., enforces_layouts: bool = ..., layouts: _Optional[_Iterable[_Union[LayoutReport, _Mapping]]] = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ..., is_planned: bool = ..., has_disk: bool = ..., etcd_members: _Optional[_Iterable[_Union[EtcdMember, _Mapping]]] = ..., databases: _Optional[_Iterable[_Union[DatabaseMemory, _Mapping]]] = ..., serves_changes: bool = ..., cross_slot_uses: _Optional[_Iterable[_Union[CrossSlotUse, _Mapping]]] = ..., tokens: _Optional[_Union[TokensInForce, _Mapping]] = ..., events: _Optional[_Iterable[_Union[EventReport, _Mapping]]] = ..., wall_ms: _Optional[int] = ..., host: _Optional[_Union[HostUsage, _Mapping]] = ..., enforces_layouts: bool = ..., layouts: _Optional[_Iterable[_Union[LayoutReport, _Mapping]]] = ..., reports_lost_ranges: bool = ...) -> None: ...
 
 class GetTopRequest(_message.Message):
     __slots__ = ["node"]
@@ -409,6 +413,18 @@ class LoadSample(_message.Message):
     requests: int
     def __init__(self, age_ms: _Optional[int] = ..., duration_ms: _Optional[int] = ..., requests: _Optional[int] = ..., median_microseconds: _Optional[int] = ..., p99_microseconds: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., ports: _Optional[_Iterable[_Union[PortLoad, _Mapping]]] = ...) -> None: ...
 
+class LostRange(_message.Message):
+    __slots__ = ["is_reported", "position", "repaired_in", "view"]
+    IS_REPORTED_FIELD_NUMBER: _ClassVar[int]
+    POSITION_FIELD_NUMBER: _ClassVar[int]
+    REPAIRED_IN_FIELD_NUMBER: _ClassVar[int]
+    VIEW_FIELD_NUMBER: _ClassVar[int]
+    is_reported: bool
+    position: int
+    repaired_in: int
+    view: int
+    def __init__(self, position: _Optional[int] = ..., view: _Optional[int] = ..., repaired_in: _Optional[int] = ..., is_reported: bool = ...) -> None: ...
+
 class MemoryPart(_message.Message):
     __slots__ = ["bytes", "name"]
     BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -492,14 +508,18 @@ class ProblemReport(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., severity: _Optional[str] = ..., subject: _Optional[str] = ..., nodes: _Optional[_Iterable[str]] = ..., shards: _Optional[_Iterable[int]] = ..., summary: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
 
 class RaiseVersionsRequest(_message.Message):
-    __slots__ = ["above", "begins_restore", "shard"]
+    __slots__ = ["above", "begins_restore", "last_loss", "repaired", "shard"]
     ABOVE_FIELD_NUMBER: _ClassVar[int]
     BEGINS_RESTORE_FIELD_NUMBER: _ClassVar[int]
+    LAST_LOSS_FIELD_NUMBER: _ClassVar[int]
+    REPAIRED_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
     above: int
     begins_restore: bool
+    last_loss: int
+    repaired: _containers.RepeatedScalarFieldContainer[int]
     shard: int
-    def __init__(self, shard: _Optional[int] = ..., above: _Optional[int] = ..., begins_restore: bool = ...) -> None: ...
+    def __init__(self, shard: _Optional[int] = ..., above: _Optional[int] = ..., repaired: _Optional[_Iterable[int]] = ..., last_loss: _Optional[int] = ..., begins_restore: bool = ...) -> None: ...
 
 class RaiseVersionsResponse(_message.Message):
     __slots__ = []
@@ -576,7 +596,8 @@ class ReplicaMove(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., source: _Optional[str] = ..., target: _Optional[str] = ...) -> None: ...
 
 class Settings(_message.Message):
-    __slots__ = ["continuous_backups", "database_limits", "durability", "first_backup_ms", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "nodes_ignoring_layouts", "protected_databases", "recovery_window_short", "revision", "sharded_databases"]
+    __slots__ = ["backup_volume_tight", "continuous_backups", "database_limits", "durability", "first_backup_ms", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "nodes_ignoring_layouts", "protected_databases", "recovery_window_short", "revision", "sharded_databases"]
+    BACKUP_VOLUME_TIGHT_FIELD_NUMBER: _ClassVar[int]
     CONTINUOUS_BACKUPS_FIELD_NUMBER: _ClassVar[int]
     DATABASE_LIMITS_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
@@ -590,6 +611,7 @@ class Settings(_message.Message):
     RECOVERY_WINDOW_SHORT_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     SHARDED_DATABASES_FIELD_NUMBER: _ClassVar[int]
+    backup_volume_tight: bool
     continuous_backups: bool
     database_limits: _containers.RepeatedCompositeFieldContainer[DatabaseLimit]
     durability: Durability
@@ -603,10 +625,10 @@ class Settings(_message.Message):
     recovery_window_short: bool
     revision: int
     sharded_databases: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protected_databases: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ..., first_backup_ms: _Optional[int] = ..., recovery_window_short: bool = ..., sharded_databases: _Optional[_Iterable[int]] = ..., nodes_ignoring_layouts: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protected_databases: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ..., first_backup_ms: _Optional[int] = ..., recovery_window_short: bool = ..., sharded_databases: _Optional[_Iterable[int]] = ..., nodes_ignoring_layouts: _Optional[_Iterable[str]] = ..., backup_volume_tight: bool = ...) -> None: ...
 
 class ShardStatus(_message.Message):
-    __slots__ = ["awaited", "bytes", "copied_bytes", "copied_keys", "copy_elapsed_ms", "copy_remaining_ms", "digest", "epoch", "ids_refused_ms", "joining", "keys", "last_version", "members", "shard", "source", "state", "tombstones"]
+    __slots__ = ["awaited", "bytes", "copied_bytes", "copied_keys", "copy_elapsed_ms", "copy_remaining_ms", "digest", "epoch", "ids_refused_ms", "joining", "keys", "last_version", "lost_ranges", "members", "shard", "source", "state", "tombstones"]
     AWAITED_FIELD_NUMBER: _ClassVar[int]
     BYTES_FIELD_NUMBER: _ClassVar[int]
     COPIED_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -619,6 +641,7 @@ class ShardStatus(_message.Message):
     JOINING_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     LAST_VERSION_FIELD_NUMBER: _ClassVar[int]
+    LOST_RANGES_FIELD_NUMBER: _ClassVar[int]
     MEMBERS_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
     SOURCE_FIELD_NUMBER: _ClassVar[int]
@@ -636,12 +659,13 @@ class ShardStatus(_message.Message):
     joining: _containers.RepeatedCompositeFieldContainer[_kv_pb2.Member]
     keys: int
     last_version: int
+    lost_ranges: _containers.RepeatedCompositeFieldContainer[LostRange]
     members: _containers.RepeatedCompositeFieldContainer[_kv_pb2.Member]
     shard: int
     source: str
     state: ShardState
     tombstones: int
-    def __init__(self, shard: _Optional[int] = ..., state: _Optional[_Union[ShardState, str]] = ..., keys: _Optional[int] = ..., bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., copied_keys: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., source: _Optional[str] = ..., awaited: _Optional[_Iterable[str]] = ..., epoch: _Optional[int] = ..., members: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., copy_elapsed_ms: _Optional[int] = ..., digest: _Optional[int] = ..., joining: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., ids_refused_ms: _Optional[int] = ..., last_version: _Optional[int] = ..., copy_remaining_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, shard: _Optional[int] = ..., state: _Optional[_Union[ShardState, str]] = ..., keys: _Optional[int] = ..., bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., copied_keys: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., source: _Optional[str] = ..., awaited: _Optional[_Iterable[str]] = ..., epoch: _Optional[int] = ..., members: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., copy_elapsed_ms: _Optional[int] = ..., digest: _Optional[int] = ..., joining: _Optional[_Iterable[_Union[_kv_pb2.Member, _Mapping]]] = ..., ids_refused_ms: _Optional[int] = ..., last_version: _Optional[int] = ..., copy_remaining_ms: _Optional[int] = ..., lost_ranges: _Optional[_Iterable[_Union[LostRange, _Mapping]]] = ...) -> None: ...
 
 class TokensInForce(_message.Message):
     __slots__ = ["fingerprint", "is_new"]

@@ -250,6 +250,7 @@ final class AccessControl: Authenticator {
             recording.continuousBackupsEnded = change.continuousBackupsEnded
             recording.firstBackupMilliseconds = change.firstBackupMilliseconds
             recording.recoveryWindowShort = change.recoveryWindowShort
+            recording.backupVolumeTight = change.backupVolumeTight
             return change == recording
         }
         if case .watch(let watch) = request, let feed = Feed(key: watch.key, isPrefix: watch.isPrefix) {

@@ -155,7 +155,7 @@ final class ScanPageBuilder: ShardPage {
                 else { return false }
                 // Count omitted records too: a key's absence must not be revealed before its deletion is committed.
                 place.dependency.include(record.version)
-                guard record.hasValue(at: now) else {
+                guard record.hasValue(at: now) || request.withDeleted && record.kind == .deleted else {
                     if record.kind == .live { expired.append(Array(record.key)) }
                     return false
                 }
@@ -181,7 +181,10 @@ final class ScanPageBuilder: ShardPage {
     }
 
     private func item(_ record: RecordView, now: MonotonicTime) -> ScanResponse.Item {
-        ScanResponse.Item(
+        guard record.kind == .live else {
+            return ScanResponse.Item(key: Array(record.key), version: record.version, deleted: true)
+        }
+        return ScanResponse.Item(
             key: Array(record.key),
             value: request.keysOnly ? [] : Array(record.value),
             ttlMillisecondsRemaining: TimeToLive.remainingMilliseconds(

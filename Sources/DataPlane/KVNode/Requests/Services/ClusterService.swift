@@ -152,6 +152,7 @@ struct ClusterService {
         try node.check(shard: request.shard)
         let (view, isPrimary) = node.replicas.withReplica(request.shard) { ($0.view, $0.role.isPrimary) }
         guard isPrimary else { throw Refusal.wrongView(shard: request.shard).error(method: .raiseVersions, node: node) }
+        if !request.repaired.isEmpty { try recordRepair(request) }
         if view > request.above.view { return RaiseVersionsResponse() }
         let present = ShardView.leastNumber(wallMilliseconds: node.clock.wall.milliseconds)
         let limit = Version(view: min(ShardView.lastClockNumber, present + 1 << 32), count: 0)
@@ -162,6 +163,16 @@ struct ClusterService {
             )
         }
         node.membership.step(.raiseView(shard: request.shard, above: request.above.view))
+        throw node.directory.notReady(request.shard)
+    }
+
+    /// Throws "not ready" until the shard's view records the repair.
+    private func recordRepair(_ request: RaiseVersionsRequest) throws(RPCError) {
+        guard let view = node.membership.read({ $0.view(of: request.shard) }),
+            view.lostRanges.last?.view == request.lastLoss
+        else { throw RPCError(.failedPrecondition, "shard \(request.shard) has lost records again") }
+        guard view.lacksRepair(of: request.repaired) else { return }
+        node.membership.step(.repaired(shard: request.shard, views: request.repaired, lastLoss: request.lastLoss))
         throw node.directory.notReady(request.shard)
     }
 }

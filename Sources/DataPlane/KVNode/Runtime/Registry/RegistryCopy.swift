@@ -25,10 +25,10 @@ package struct RegistryCopy: Sendable {
     /// Decodes the copy from the notes of a node's write-ahead log.
     package init(notes: [String: [UInt8]] = [:]) {
         generation = NodeLogMetadata.numbers(notes[NodeLogMetadata.generation] ?? []).first
-        for (name, bytes) in notes where name.hasPrefix(NodeLogMetadata.registryPrefix) {
-            guard let revision = NodeLogMetadata.numbers(Array(bytes.prefix(8))).first else { continue }
+        for name in notes.keys where name.hasPrefix(NodeLogMetadata.registryPrefix) {
             let key = String(name.dropFirst(NodeLogMetadata.registryPrefix.count))
-            byKey[key] = RegistryEntry(key: key, value: Array(bytes.dropFirst(8)), revision: revision)
+            guard let (revision, value) = NodeLogMetadata.registryEntry(key, in: notes) else { continue }
+            byKey[key] = RegistryEntry(key: key, value: value, revision: revision)
         }
     }
 

@@ -42,12 +42,16 @@ struct MembershipProblems {
         let freshSince = wall.earlier(by: Self.freshLossMilliseconds).milliseconds
         let fresh = Set(losses.filter { $0.loss.wallMilliseconds >= freshSince }.map { RecordLoss($0.loss) })
         return Self.grouped(losses.map { ($0.shard, RecordLoss($0.loss)) }).map { loss, shards in
+            let isRepaired = shards.compactMap(status.view).allSatisfy { view in
+                view.gaps.contains { $0.view == view.loss?.view && $0.repairedIn > 0 }
+            }
             let isAvoidable = loss.kind == .everything && !loss.nodes.contains(where: status.hasDisk)
             return .recordsLost(
                 loss,
                 shards: shards,
                 isFresh: fresh.contains(loss),
                 isAvoidable: isAvoidable,
+                isRepaired: isRepaired,
                 backupPath: backupPath
             )
         }

@@ -134,6 +134,7 @@ final class StatusReporter: Sendable {
         // Release 0.5.0 reads this marker. Without it, that release refuses `redis protect` and `redis shard`.
         status.servesChanges = true
         status.enforcesLayouts = true
+        status.reportsLostRanges = true
         status.layouts = layouts.reports
         status.crossSlotUses = redis.crossSlotUses
         status.memoryBudgetBytes = node.budget.totalBytes
