@@ -67,9 +67,13 @@ struct RestoreLayout: Sendable {
         }
     }
 
-    /// Whether the database has another layout in the cluster than in the archive.
-    func changesLayout(of database: Int) -> Bool {
-        targets[database].map { $0.isSharded != archived.isSharded(database) } ?? false
+    /// The key that one of the cluster's records has in the archive's layout. `into` must have been nil.
+    func archivedKey(of record: [UInt8]) -> [UInt8] {
+        guard let key = RedisKey(record: record), case let number = key.partition.database,
+            let target = targets[number],
+            target.isSharded != archived.isSharded(number)
+        else { return record }
+        return RedisKey(key.name, database: number, isSharded: !target.isSharded).record
     }
 
     /// The prefixes of the cluster's records that hold the selected keys.

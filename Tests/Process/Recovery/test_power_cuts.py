@@ -113,15 +113,19 @@ def test_logs_that_have_lost_their_ends_do_not_count_as_whole_disks() -> None:
 
 
 @pytest.mark.parametrize("is_clean", [False, True])
-def test_two_of_three_go_on_without_the_node_that_stopped_last(is_clean: bool) -> None:
+def test_a_node_that_stopped_first_cannot_stand_in_for_the_one_that_stopped_last(is_clean: bool) -> None:
+    """n3 has missed the last writable view, so nobody can confirm that the disk of n2 is current."""
     with filled_site() as site:
         stop = site.cluster.stop if is_clean else site.cut_power
         stop("n3")
+        eventually("the shards take writes without n3", lambda: site.write(b"before"), 60)
         stop("n2")
         for shard in SHARDS:
             wait_for_members(site.cluster, "n1", ["n1"], shard)
         stop("n1")
         site.cluster.start("n2", "n3")
+        site.expect_to_wait_for("n1", "n2", "n3")
+        assert "unless a disk was restored from a snapshot" in site.cluster.run("recover", "--without", "n1", "--yes")
         wait_until_served(site.cluster, "n2")
         site.expect(b"before", "n2", "n3")
         eventually("the shards take writes", lambda: site.write(b"after"), 60)

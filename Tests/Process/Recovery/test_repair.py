@@ -83,7 +83,7 @@ def test_a_disk_that_was_catching_up_recovers_the_shard(keeps_running: bool) -> 
 
 @pytest.mark.waits
 def test_a_disk_that_returns_after_a_rollback_gives_its_writes_back() -> None:
-    """n3 is in maintenance when the power fails. n1's volume is replaced by its snapshot, and n2 boots late."""
+    """n3 is in maintenance when the power fails. n1 returns with a snapshot, and an operator gives n2 up."""
     keys = keys_of("order", 300)
     with one_shard() as cluster:
         wait_settled(cluster)
@@ -101,6 +101,8 @@ def test_a_disk_that_returns_after_a_rollback_gives_its_writes_back() -> None:
         shutil.rmtree(data)
         snapshot.rename(data)
         cluster.start("n1", "n3")
+        eventually("the shard waits for n2", lambda: cluster.problems("shards_await_absent"))
+        cluster.run("recover", "--without", "n2", "--yes")
         eventually("the shard resumes", lambda: sorted(members_at(cluster, "n3")) == ["n1", "n3"], 90)
         write_all(cluster, "n1", [b"untouched"], b"newer")
         cluster.start("n2")

@@ -203,7 +203,30 @@ def test_backups_after_a_loss_keep_the_last_good_chain(site: Cluster) -> None:
     back_up(site, new_host := site.folder / "new-backup-host")
     with pytest.raises(HarnessError, match="no good backup from before the loss: restore from the off-site copy"):
         site.run("restore", new_host, "--if-older", "--dry-run")
-    assert "can replace the last backup from before the loss" in site.run("recover", "--acknowledge", "--yes")
+
+
+@pytest.mark.parametrize(("mebibytes", "is_kept"), [(9, False), (20, True)])
+def test_good_backups_resume_after_an_unrepaired_loss(site: Cluster, mebibytes: int, is_kept: bool) -> None:
+    folder = small_volume(site, mebibytes)
+    renew_sessions(site, 0)
+    back_up(site, folder)
+    (before_loss,) = full_backups(folder)
+    site.kill()
+    shutil.rmtree(site.nodes["n1"].data)
+    site.start()
+    eventually("the shards resume", lambda: site.run("recover", "--without-disks", "--yes"), pause=0.5)
+    site.wait_ready()
+    renew_sessions(site, 1)
+    back_up(site, folder)
+    acknowledgment = site.launch("recover", "--acknowledge", "--yes")
+    assert acknowledgment.finish() == 0
+    assert ("gives up the chain" in acknowledgment.errors) != is_kept
+    for generation in range(2, 7):
+        renew_sessions(site, generation)
+        back_up(site, folder)
+        assert restorable_generation(site, folder) == generation
+    assert before_loss.exists() == is_kept
+    assert not list(folder.glob("*-doubtful"))
 
 
 def test_newest_good_backup_is_copied_first(site: Cluster, tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Restores after a loss: lost deletes, the choice of the backup, and the amount of reading."""
+"""Repairs after a loss, lost deletes, the choice of the backup, and the amount of reading."""
 
 from __future__ import annotations
 
@@ -32,10 +32,9 @@ def accept_loss(cluster: Cluster) -> None:
     def has_resumed() -> bool:
         cluster.launch("recover", "--without-disks", "--yes").finish()
         shards = {shard for problem in cluster.problems("records_lost") for shard in problem["shards"]}
-        return len(shards) == 4
+        return len(shards) == 4 and cluster.launch("status", "--wait-ready", 1).finish() == 0
 
-    eventually("all shards resume", has_resumed, 90, pause=1)
-    cluster.wait_ready(90)
+    eventually("all shards resume", has_resumed, 120, pause=0.5)
 
 
 def change_randomly(client: redis.Redis, generator: random.Random, count: int) -> set[bytes]:
@@ -81,13 +80,13 @@ def test_the_advised_restore_repairs_a_random_history(own: Cluster, tmp_path: Pa
     eventually("status has the backup", lambda: monitored(own))
     follower.process.kill()
     own.stop("n3")
-    change(50)
+    lost = change(50)
     # The series starts again, so no file has tombstones for those changes.
     shutil.rmtree(follower.folder)
     follower.take_round()
     eventually("a new full backup", follower.full_backups)
     for _ in range(generator.randint(1, 3)):
-        change(30)
+        lost = [earlier | more for earlier, more in zip(lost, change(30), strict=True)]
         follower.take_round()
     backed_up = state()
     own.kill("n1", "n2")
@@ -107,7 +106,7 @@ def test_the_advised_restore_repairs_a_random_history(own: Cluster, tmp_path: Pa
     status.finish()
     assert advice in status.output
     command = shlex.split(advice)
-    with pytest.raises(HarnessError, match=r"nothing was changed.*are deleted"):
+    with pytest.raises(HarnessError, match=r"nothing was changed.*this repair"):
         own.run(*command)
     forecast = show(own, *command, "--dry-run")
     assert state() == damaged
@@ -115,42 +114,22 @@ def test_the_advised_restore_repairs_a_random_history(own: Cluster, tmp_path: Pa
 
     for database, restored in enumerate(state()):
         later = {key: value for key, value in damaged[database].items() if key in touched[database]}
-        assert restored == backed_up[database] | later
+        recreated = restored.keys() - damaged[database].keys()
+        # A later delete may have found no key, or may look like the expiry of the value that the loss had left.
+        gone = touched[database] - later.keys() - recreated
+        assert restored == {key: value for key, value in backed_up[database].items() if key not in gone} | later
+        assert recreated <= lost[database]
         deleted = damaged[database].keys() - restored.keys()
         assert deleted and deleted == named(output, "deleted", database) == named(forecast, "would delete", database)
-        assert named(output, "newer", database) == later.keys()
-        recreated = restored.keys() - damaged[database].keys()
+        assert named(output, "newer", database) <= touched[database]
         assert recreated == named(output, "recreated", database) == named(forecast, "would recreate", database)
         assert not named(output, "undecided", database)
 
-
-def test_lost_changes_that_follow_an_earlier_gap_are_named(tmp_path: Path) -> None:
-    with one_node() as site:
-        data = site.nodes["n1"].data
-        connect(site).mset({"session": 1, "payment": 1, "stays": 1, "later": 1})
-        follower = Follower(site, tmp_path / "backups", "--every", "1000d")
-        follower.process.kill()
-        # The restart discards the tombstone, which causes the gap.
-        connect(site).delete("later")
-        site.stop("n1")
-        shutil.copytree(data, tmp_path / "snapshot")
-        site.start()
-        site.wait_ready()
-        follower.take_round()
-        connect(site).delete("session")
-        connect(site).set("payment", 2)
-        follower.take_round()
-        site.stop("n1")
-        shutil.rmtree(data)
-        shutil.move(tmp_path / "snapshot", data)
-        site.start()
-        accept_loss(site)
-        follower.take_round()
-        connect(site).set("later", 2)
-        follower.take_round()
-        output = restore(site, follower.folder)
-        assert named(output, "undecided") == {b"session", b"payment"} and "gap before the loss" in output
-        assert connect(site).mget("stays", "later") == [b"1", b"2"]
+    assert "are restored" in own.problems("records_lost")[0]["remedy"]
+    for database in (0, 1):
+        connect(own, db=database).flushdb()
+    assert "already repaired" in show(own, *command)
+    assert state() == [{}, {}]
 
 
 @pytest.fixture(scope="module")
@@ -218,15 +197,18 @@ def test_absence_from_an_untrusted_backup_deletes_nothing(rolled_back: Cluster, 
 
 def test_a_protected_database_keeps_and_names_its_keys(rolled_back: Cluster) -> None:
     rolled_back.run("redis", "protect", 3)
-    command = ("restore", rolled_back.folder / "good", "--if-older", "--yes", "--database", 3)
+    command = ("restore", rolled_back.folder / "disk", "--if-older", "--yes", "--database", 3)
     incomplete = rolled_back.launch(*command, "--token-file", rolled_back.folder / "weak.token")
     assert incomplete.finish() == 2
     output = incomplete.errors
     assert named(output, "protected", 3) == {b"a:gone", b"b:gone"}
     assert connect(rolled_back, db=3).dbsize() == 3
     (advice,) = re.findall(r"run shardkv (.*), repeat this command", output)
+    # A repair knows which deletes were lost, so it applies them all the same.
+    restore(rolled_back, "good", "--database", 3, "--prefix", "a:", "--token-file", rolled_back.folder / "weak.token")
+    assert connect(rolled_back, db=3).dbsize() == 2
     rolled_back.run(*advice.split())
-    restore(rolled_back, "good", "--database", 3)
+    restore(rolled_back, "disk", "--database", 3)
     assert connect(rolled_back, db=3).keys() == [b"stays"]
 
 
@@ -238,7 +220,7 @@ def test_a_rollback_keeps_the_layout_and_strands_the_old_keys(rolled_back: Clust
 
 def test_a_backup_with_another_layout_deletes_nothing(rolled_back: Cluster) -> None:
     rolled_back.run("redis", "shard", 5, "--yes")
-    assert named(restore(rolled_back, "good", "--database", 5), "undecided", 5) == {b"a:gone", b"b:gone"}
+    assert named(restore(rolled_back, "good", "--database", 5), "newer", 5) == {b"a:gone", b"b:gone"}
     restore(rolled_back, "disk", "--database", 5)
     assert connect(rolled_back, db=5).dbsize() == 3
 

@@ -53,6 +53,17 @@ import Testing
         #expect(outcome(plan(.make(5, all), ["n1": at(5, 7), "n2": at(0, 0, inconsistent: true)])) == "waits n3")
     }
 
+    /// The disk of n1 may be a snapshot, or may have lost its last flush. Only n2 could tell.
+    @Test mutating func aSilentNodeIsLeftOutOnlyIfTwoOfTheLastMembersReport() {
+        known.restart("n1", "n3")
+        let duringRestart = ShardView.make(6, ["n1", "n2"], former: ["n3": 6])
+        #expect(outcome(plan(duringRestart, ["n1": at(6, 7), "n3": at(5, 9)])) == "waits n2")
+        #expect(outcome(plan(duringRestart, ["n1": at(6, 7, intact: true), "n3": at(5, 9)])) == "waits n2")
+        #expect(outcome(plan(duringRestart, ["n1": at(6, 7), "n3": at(5, 9)], without: ["n2"])) == "n1")
+        known.restart("n2", hasDisk: false)
+        #expect(outcome(plan(duringRestart, ["n1": at(6, 7), "n2": at(0, 0), "n3": at(5, 9)])) == "n1")
+    }
+
     /// P5: n3 was dropped just before the crash, and is no former replica, because the map no longer wants it.
     @Test mutating func aDroppedProcessMayReadUntilItAnswersOrTheViewCommits() {
         known.restart("n1", "n2")

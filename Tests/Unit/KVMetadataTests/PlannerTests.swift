@@ -198,6 +198,18 @@ import Testing
         #expect(moves.map(\.shard).sorted() == shared && !shared.isEmpty && moves.allSatisfy { $0.from == "n1" })
     }
 
+    /// n2 is the only node of its zone, and one of its shards fits on no other node.
+    @Test func aRemovalThatCannotFinishLeavesNoShardInOneZone() throws {
+        var cluster = try PlannerModel(nodes: 3, shards: 4, replicas: 2, zones: 2)
+        let owner = try #require(cluster.map.members(of: 1).first { $0 != "n2" })
+        let size = { (shard: Int) -> UInt64 in shard == 1 ? 7000 : 100 }
+        cluster.planner.policy.removed = ["n2"]
+        try cluster.settle(shardBytes: size, limitBytes: { $0 == owner || $0 == "n2" ? 100_000 : 8000 })
+        #expect(cluster.map.exposures == [] && cluster.reasons.contains(.noTarget(shards: [1])))
+        try cluster.settle(shardBytes: size, limitBytes: { _ in 100_000 })
+        #expect(cluster.map.nodeNames == ["n1", "n3"])
+    }
+
     @Test func aRemovalNamesWhatKeepsItFromFinishing() throws {
         var cluster = try PlannerModel(nodes: 5)
         cluster.planner.policy.removed = ["n1"]

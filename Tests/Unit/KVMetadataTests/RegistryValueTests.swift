@@ -75,6 +75,22 @@ import Testing
         #expect(versions.map { view.hasAbandoned(Version(view: $0, count: $1)) } == [false, true, true, false, false])
     }
 
+    @Test func aViewKeepsItsOriginAndItsCoveredGapsWithTheirRepairs() throws {
+        var view = ShardView(number: 2, members: [member(joined: 2)])
+        #expect(view.lostRanges.map(\.view) == [2])
+        view = view.restarted(by: member(joined: 5), at: Version(view: 3, count: 9), leavesGap: true)
+        view.number = 6
+        view.noteRepair(of: [5])
+        #expect(!view.lacksRepair(of: [5]) && view.lacksRepair(of: [2]))
+        view = try ShardView(json: view.restarted(by: member(joined: 8), at: .none, leavesGap: true).json)
+        #expect(view.lostRanges.map { [$0.view, $0.repairedIn] } == [[2, 0], [5, 6], [8, 0]])
+        #expect(view.lacksRepair(of: [5]), "the second loss may have taken the repair")
+        for number: UInt64 in 10...16 {
+            view = view.restarted(by: member(joined: number), at: Version(view: number - 1, count: 1), leavesGap: true)
+        }
+        #expect(view.lostRanges.map(\.view) == [2, 8] + Array(10...16), "the covered gap is forgotten first")
+    }
+
     @Test func theKindsOfLossKeepTheirReleasedNames() {
         #expect(
             ShardView.Loss.Kind.allCases.map(\.rawValue) == [

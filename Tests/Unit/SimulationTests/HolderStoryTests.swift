@@ -9,7 +9,7 @@ import Simulation
 import TestTiers
 import Testing
 
-/// R7, R10, R18: any two of three disks recover a durable shard, and only an operator accepts a loss.
+/// R7, R10, R18: any two of its last members recover a durable shard, and only an operator accepts a loss.
 @Suite(.slow) struct HolderStoryTests {
     private static let all = ["n1", "n2", "n3"]
     private var all: [String] { Self.all }
@@ -48,7 +48,10 @@ import Testing
         #expect(story.cluster.view(of: 1)?.loss == nil && story.cluster.view(of: 1)?.gaps == [])
     }
 
-    @Test(arguments: all, [false, true]) func anyTwoResumeAfterStopsInTurn(absent: String, isClean: Bool) throws {
+    /// n3 stops first, so only n1 and n2 can confirm each other's disks.
+    @Test(arguments: all, [false, true]) func theLastTwoMembersResumeAfterStopsInTurn(absent: String, isClean: Bool)
+        throws
+    {
         let story = try story()
         let (cluster, present) = (story.cluster, all.filter { $0 != absent })
         for name in all.reversed() {
@@ -56,8 +59,22 @@ import Testing
             cluster.run(milliseconds: 3000)
             if name == "n3" { #expect(cluster.set("key", "newer", on: "n1") == "done", story.log) }
         }
+        let start = cluster.view(of: 1)?.logStart
         for name in present { cluster.start(name) }
-        #expect(outcome(on: present, within: 40_000, story) == "newer", story.log)
+        if absent != "n3" {
+            // n1 has gone on alone after n2 had stopped, so its disk shows that it is current.
+            let isAwaited = absent == "n1"
+            #expect(outcome(on: present, within: 40_000, story) == (isAwaited ? "waits" : "newer"), story.log)
+            if isAwaited { _ = cluster.recover(1, without: absent, on: present[0]) }
+        }
+        #expect(
+            cluster.run(atMost: 40_000) {
+                Set(story.members) == Set(present) && cluster.view(of: 1)?.logStart != start
+            },
+            story.log
+        )
+        cluster.run(milliseconds: 500)
+        #expect(cluster.get("key", on: present[0]) == "newer", story.log)
         #expect(cluster.set("key", "newest", on: present[0]) == "done" && cluster.view(of: 1)?.loss == nil, story.log)
     }
 
@@ -119,13 +136,20 @@ import Testing
         #expect(story.peek("key", on: "n3") == (rule == nil ? nil : "precious"), story.log)
     }
 
-    @Test(arguments: [1, 2]) func fewerReplicasRecoverFromOneDisk(count: Int) throws {
-        let names = Array(all.prefix(count))
+    /// Of five members, four have each write. With two replicas nobody confirms the disk that returns.
+    @Test(arguments: [(1, 1, true), (2, 1, false), (5, 3, true), (5, 2, false)])
+    func otherNumbersOfReplicas(count: Int, returning: Int, resumes: Bool) throws {
+        let names = (1...count).map { "n\($0)" }
+        let present = Array(names.prefix(returning))
         let story = try Story(names) { $0.hasDisks = true }
         #expect(story.cluster.set("key", "precious", on: "n1") == "done", story.log)
         story.cluster.cutPower(names)
-        story.cluster.start("n1")
-        #expect(outcome(on: ["n1"], within: 35_000, story) == "precious", story.log)
+        present.forEach(story.cluster.start)
+        #expect(outcome(on: present, within: 35_000, story) == (resumes ? "precious" : "waits"), story.log)
+        if !resumes {
+            names.dropFirst(returning).forEach(story.cluster.start)
+            #expect(outcome(on: names, story) == "precious", story.log)
+        }
         #expect(story.cluster.set("key", "new", on: "n1") == "done" && story.cluster.view(of: 1)?.loss == nil)
     }
 }

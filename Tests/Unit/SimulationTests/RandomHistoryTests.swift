@@ -34,6 +34,11 @@ import Testing
         #expect(report.faults[fault] == 1 && report.checks[.progress] != nil)
     }
 
+    @Test(arguments: 1...20 as ClosedRange<UInt64>) func aRepairChangesOnlyWhatWasLost(seed: UInt64) {
+        let report = SimulatedHistory(Scenario(seed: seed)).runRepairs()
+        #expect(report.findings.isEmpty && report.checks[.repairs] ?? 0 > 0, "\(report.findings)")
+    }
+
     /// A suspension makes the timers of all planned steps fire early.
     @Test func aSeedDecidesTheWholeHistoryAndItsTraceReplaysIt() throws {
         let scenarios = (1...3000).lazy.map { Scenario(seed: $0) }

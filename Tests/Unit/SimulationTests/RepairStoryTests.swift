@@ -343,15 +343,32 @@ import Testing
 
     // MARK: Returning disks (R16)
 
-    /// n3 is in maintenance when the power fails. n1's disk is replaced by its snapshot, and n2 boots late.
+    /// The power fails during a rolling restart. The disk of n1 returns without the last write, and n2 boots late.
+    @Test(arguments: [nil, Ablation.secondVoucher]) func oneOfTwoMembersWaitsForTheOther(without rule: Ablation?) throws
+    {
+        let story = try story(without: rule)
+        let cluster = story.cluster
+        cluster.exit("n3")
+        story.waitForMembers(["n1", "n2"])
+        cluster.run(milliseconds: 2000)
+        let rollBack = cluster.snapshotDisk(of: "n1")
+        #expect(cluster.set("key", "precious", on: "n1") == "done")
+        cutPower(thenStart: [], story)
+        rollBack()
+        for name in ["n1", "n3"] { cluster.start(name) }
+        #expect(outcome(on: ["n1", "n3"], within: 45_000, story) == (rule == nil ? "waits" : "nothing"), story.log)
+        cluster.start("n2")
+        #expect(outcome(on: all, story) == (rule == nil ? "precious" : "nothing"), story.log)
+    }
+
+    /// As before, but n3 is a member whose disk lags behind, so that two members agree.
     @Test(arguments: [(nil, 1), (nil, 6), (Ablation.savedWrites, 1)])
     func aDiskThatReturnsAfterARollbackSavesItsWritesAndReportsTheLoss(without rule: Ablation?, powerCuts: Int) throws {
         let story = try story(without: rule)
         let cluster = story.cluster
         #expect(cluster.set("untouched", "old", on: "n1") == "done")
-        cluster.exit("n3")
-        story.waitForMembers(["n1", "n2"])
         cluster.run(milliseconds: 2000)
+        cluster.hungDisks = ["n3"]
         let rollBack = cluster.snapshotDisk(of: "n1")
         #expect(cluster.set("key", "precious", on: "n1") == "done")
         cluster.run(milliseconds: 2000)

@@ -4,7 +4,7 @@ import KVMetadata
 import KVReplica
 import KVShardMap
 
-/// Chooses the copy of each shard among several directories, as a recovery does (rule B9 of
+/// Chooses the copy of each shard among several directories, as a recovery does (rule B6 of
 /// docs/internals/change-capture.md). A merge by key would bring back the keys that only an outdated copy has.
 struct CopyChoice {
     /// The copies in one directory.

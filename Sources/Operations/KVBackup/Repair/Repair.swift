@@ -8,7 +8,7 @@ import KVStatus
 import KVWire
 import ShardKV
 
-/// Applies the backed-up writes and deletes that a cluster has lost, and changes no other key (rules B6 to B8 of
+/// Applies the backed-up writes and deletes that a cluster has lost, and changes no other key (rules B7 to B9 of
 /// docs/internals/change-capture.md).
 package struct Repair: RestoreJob {
     package var listener = RestoreListener()
@@ -118,11 +118,19 @@ package struct Repair: RestoreJob {
             let request = ScanRequest(prefix: prefix, keysOnly: true, anyLayout: true, withDeleted: true)
             try await session.scan(request, transfer) { item in
                 guard selection.includes(record: item.key), case .key = RecordRole(ofRecord: item.key) else { return }
-                if !layout.isStranded(item.key) { join.add(item, at: time.milliseconds) }
+                if !layout.isStranded(item.key) {
+                    join.add(item, as: layout.archivedKey(of: item.key), at: time.milliseconds)
+                }
             }
         }
+        guard join.hasSelectedKeys || selection.isEverything else {
+            throw CommandFailure(
+                "no key matches in the shards with a loss: check --prefix, and for Redis keys --database",
+                exitCode: 1
+            )
+        }
         // Deletes come before the values, so that they free memory for them.
-        for bucket in 0..<join.bucketCount { try await tally.apply(join.decide(bucket, layout)) }
+        for bucket in 0..<join.bucketCount { try await tally.apply(join.decide(bucket)) }
         try await restoreValues(join.actions, layout, &tally, transfer)
         try await restoreCollections(join, layout, &tally, transfer)
         guard !isDryRun else { return tally.counts }
@@ -202,11 +210,7 @@ package struct Repair: RestoreJob {
         for var record in records {
             guard case .key(let key) = layout.place(record), !layout.isStranded(key) else { continue }
             if record.repairAction == .report {
-                await tally.note(
-                    record.isDeleted ? .undecided : .newer,
-                    key,
-                    value: record.isDeleted ? nil : record.value
-                )
+                await tally.note(.newer, key, value: record.value)
                 continue
             }
             // Versions can be compared only within one shard.

@@ -6,7 +6,7 @@ import KVRedisKeys
 import KVShardMap
 import KVWire
 
-/// Decides what a repair does with each key (rule B7 of docs/internals/change-capture.md). It joins the backed-up
+/// Decides what a repair does with each key (rule B8 of docs/internals/change-capture.md). It joins the backed-up
 /// records with the cluster's keys. Both are partitioned by hash, so it keeps only two bits for each record in memory.
 final class RepairJoin {
     /// What to do with a record of the backups.
@@ -40,12 +40,17 @@ final class RepairJoin {
         let time: UInt64
         let ordinal: Int
         let shard: Int32
-        /// The Redis database, or -1.
-        let database: Int8
         let isDeleted: Bool
         let isLost: Bool
         /// Bit N is set if the record is in the base of the shard's part N.
         let bases: UInt16
+    }
+
+    /// A value in the cluster, by its key and shard in the backups.
+    private struct ClusterKey: BitwiseCopyable {
+        let key: KeyDigest
+        let shard: Int
+        let version: Version
     }
 
     /// All that is known of one key.
@@ -68,13 +73,15 @@ final class RepairJoin {
     /// The Redis databases with a selected record, and those that were sharded when their layout's shard was lost.
     private(set) var databases: Set<Int> = []
     private(set) var shardedDatabases: Set<Int> = []
+    /// Whether the backups or the cluster have a selected key in the shards to repair.
+    private(set) var hasSelectedKeys = false
     /// The size of the roots and pages of all large collections.
     private(set) var pageBytes = 0
 
     private let plan: RepairPlan
     private let now: UInt64
     private let entries: SpillBuckets<Entry>
-    private let clusterKeys: SpillBuckets<Version>
+    private let clusterKeys: SpillBuckets<ClusterKey>
 
     /// Reads the backups.
     /// - Parameter keyCount: about how many keys and tombstones the cluster has in the shards to repair.
@@ -107,6 +114,7 @@ final class RepairJoin {
         case .message, .procedureState: return
         }
         guard selection.includes(record: record.key) else { return }
+        hasSelectedKeys = true
         if let database { databases.insert(database) }
         let isDeleted = record.kind != .live
         if let part {
@@ -124,7 +132,6 @@ final class RepairJoin {
             time: isDeleted ? source.time : record.deadline,
             ordinal: source.ordinal,
             shard: Int32(source.shard),
-            database: Int8(database ?? -1),
             isDeleted: isDeleted,
             isLost: part != nil,
             bases: bases
@@ -133,21 +140,25 @@ final class RepairJoin {
     }
 
     /// Adds a key or a tombstone of the cluster.
-    /// - Parameter time: the present time.
-    func add(_ item: ScanResponse.Item, at time: UInt64) {
-        let shard = item.key.withUnsafeBytes(plan.routing.shard(of:))
+    /// - Parameters:
+    ///   - archivedKey: its key in the backups. If that is another one, the cluster's record counts as the later one.
+    ///   - time: the present time.
+    func add(_ item: ScanResponse.Item, as archivedKey: [UInt8], at time: UInt64) {
+        let shard = archivedKey.withUnsafeBytes(plan.routing.shard(of:))
         guard plan.parts[shard] != nil else { return }
-        let digest = item.key.withUnsafeBytes(KeyDigest.init)
+        let digest = archivedKey.withUnsafeBytes(KeyDigest.init)
+        let version = archivedKey == item.key ? item.version : Version(rawValue: .max)
         guard item.deleted else {
-            return clusterKeys.append(item.version, item.key, to: digest.bucket(of: bucketCount))
+            hasSelectedKeys = true
+            let key = ClusterKey(key: digest, shard: shard, version: version)
+            return clusterKeys.append(key, item.key, to: digest.bucket(of: bucketCount))
         }
         let entry = Entry(
             key: digest,
-            version: item.version,
+            version: version,
             time: time,
             ordinal: 0,
             shard: Int32(shard),
-            database: -1,
             isDeleted: true,
             isLost: false,
             bases: 0
@@ -157,28 +168,21 @@ final class RepairJoin {
 
     /// Sets the `actions` for the keys of one bucket. Call it once for each bucket, after all keys were added.
     /// - Returns: the cluster's keys whose deletes were lost.
-    func decide(_ bucket: Int, _ layout: RestoreLayout) throws(CommandFailure) -> [DeleteFinding] {
+    func decide(_ bucket: Int) throws(CommandFailure) -> [DeleteFinding] {
         var histories: [KeyDigest: History] = [:]
         try entries.drain(bucket) { entry, _ in Self.note(entry, in: &histories[entry.key, default: History()]) }
         var findings: [DeleteFinding] = []
-        try clusterKeys.drain(bucket) { version, key in
-            let digest = KeyDigest(key)
-            var history = histories[digest] ?? History(shard: plan.routing.shard(of: key))
+        try clusterKeys.drain(bucket) { found, key in
+            var history = histories[found.key] ?? History(shard: found.shard)
             // A scan repeats keys after a failover.
             if exchange(&history.isInCluster, with: true) { return }
-            histories[digest] = history
-            // The records of another layout have other keys.
-            if let group = RecordGroup(ofRecord: key), layout.changesLayout(of: group.database) { return }
-            guard let verdict = decide(history, inCluster: version) else { return }
-            findings.append(DeleteFinding(key: Array(key), version: version, verdict: verdict))
+            histories[found.key] = history
+            guard let verdict = decide(history, inCluster: found.version) else { return }
+            findings.append(DeleteFinding(key: Array(key), version: found.version, verdict: verdict))
         }
-        for history in histories.values {
-            guard let lost = history.lost else { continue }
-            if lost.database >= 0, layout.changesLayout(of: Int(lost.database)) {
-                actions[lost.ordinal] = lost.isDeleted || isOverwritten(lost, history) ? .report : .recreate
-            } else if !history.isInCluster, isValue(lost), deleter(of: lost.version, history) == nil {
-                actions[lost.ordinal] = isOverwritten(lost, history) ? .report : .recreate
-            }
+        for history in histories.values where !history.isInCluster {
+            guard let lost = history.lost, isValue(lost), deleter(of: lost.version, history) == nil else { continue }
+            actions[lost.ordinal] = isOverwritten(lost, history) ? .report : .recreate
         }
         return findings
     }

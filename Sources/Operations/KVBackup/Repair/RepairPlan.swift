@@ -4,7 +4,7 @@ import KVMetadata
 import KVOperations
 import KVShardMap
 
-/// Finds the backups of each lost range, and what they lack (rule B6 of docs/internals/change-capture.md). Times are in
+/// Finds the backups of each lost range, and what they lack (rule B7 of docs/internals/change-capture.md). Times are in
 /// milliseconds since 1970.
 struct RepairPlan: Sendable {
     /// A full backup that has been read once.
@@ -68,6 +68,8 @@ struct RepairPlan: Sendable {
             try plan(shard, branches, among: known.ranges, positions)
         }
         guard followsBackups else { return nil }
+        // A backup without positions shows only where a shard's last write was, and not when it was taken.
+        if !estimated.isEmpty, !parts.isEmpty { unreachedShards = [] }
         let used = Set(parts.values.joined().compactMap(\.base))
         bases = bases.filter { used.contains($0.key) }
     }

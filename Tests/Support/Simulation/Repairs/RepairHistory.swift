@@ -195,7 +195,7 @@ final class RepairHistory {
         let (named, failures) = listing.state.withLock { ($0.named, $0.failures) }
         var outcomes: [(RepairModel.Outcome, hasFailed: Bool)] = []
         for (number, key) in keys.enumerated() {
-            let hasFailed = failures.contains { $0.contains(key.name) }
+            let hasFailed = failures.contains { $0.hasPrefix("key \(key.name):") }
             let outcome = RepairModel.Outcome(
                 before: before[number].value,
                 after: after[number].value,

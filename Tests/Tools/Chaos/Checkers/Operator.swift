@@ -100,21 +100,6 @@ final class Operator: Sendable {
         throw ChaosError("the registry cannot be rebuilt: \(try await look().lines)")
     }
 
-    /// Brings back the writes that a returning node has saved, by the commands that `status` names.
-    func restoreSavedWrites() async throws {
-        // Without this option, a long path would be left out.
-        let status = StatusText(try await cluster.run(["status", "--all"]).text)
-        let patterns = status.lines.flatMap { $0.matches(of: /restore --if-older (\S+) on its machine/) }.map(\.1)
-        for pattern in Set(patterns) {
-            let directories = try await RunningProcess(["-c", "ls -d \(pattern)"], executable: "sh").finish().text
-                .split(separator: "\n").map(String.init)
-            let restore = try await run(["restore", "--if-older", "--yes"] + directories)
-            if restore.exitCode != 0 { throw ChaosError("the saved writes cannot be restored: \(restore.text)") }
-            for directory in directories { try FileManager.default.removeItem(atPath: directory) }
-        }
-        try await followAdvice(mayChangeMap: false)
-    }
-
     /// - Parameter mayChangeMap: it may also remove a node, or replace it with the spare; it does that once.
     func followAdvice(mayChangeMap: Bool) async throws {
         for words in try await look().commands {

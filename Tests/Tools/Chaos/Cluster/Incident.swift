@@ -149,44 +149,32 @@ struct Incident {
         try await waitUntilReady()
     }
 
-    /// The shards resume without some acknowledged writes, which is a price of the promises. The better disk must save
-    /// those, and `status` must report the loss and the way back. The load pauses from before the power cut until that
-    /// repair is done, so the check of the history still allows no loss.
+    /// Only one of the last two members returns, with a snapshot of its disk. The shards must wait for the other.
     func returnWithBetterDisk(_ random: inout SeededRandom) async throws {
         let better = fault.other
         let third = cluster.nodes.filter { $0 != fault.node && $0 != better }
         try await cluster.stop(third, by: SIGTERM)
         try await eventually("\(third) has left", within: 120) { third.allSatisfy(cluster.views.hasDropped) }
         try await hold(seconds: 3)
-        let snapshotTime = recorder.now
         try await cluster.pause([fault.node], during: server.machine.takeSnapshot)
         let client = try cluster.makeClient(seconds: 20)
         let witness = "\(Observer.ignoredPrefix)witness\(fault.seed)"
         try await client.set(witness, "paid")
         try await hold(seconds: 2)
-        recorder.isLoaded = false
-        // Writes of the last second before a power cut are saved without a report of a loss.
-        try await hold(seconds: 4)
 
         try await cluster.switchOff([fault.node, better], &random)
         try server.machine.restoreSnapshot()
         try cluster.start([fault.node] + third)
-        let isLost = try await isMissing(witness, client)
-        recorder.note(isLost ? "the shards resume without the later writes" : "the shards wait for \(better)")
-        try await hold(seconds: 2)
+        if try await isMissing(witness, client) { recorder.report(.durability, "the shards resume without \(witness)") }
         try cluster.start([better])
         try await eventually("\(better) is a member again", within: 120) { server.isUp && cluster.views.isWhole }
-        if isLost { try await person.expect("lost acknowledged writes") }
-        try await person.restoreSavedWrites()
-        recorder.forgetVersions(since: snapshotTime)
         try await waitUntilReady()
         if try await client.get(witness) == nil { recorder.report(.durability, "\(witness) has not come back") }
         recorder.count(checked: .durability)
         await client.close()
     }
 
-    /// Whether the key's shard resumes without it. That takes up to 50 s. Nodes that can tell that a disk is too old
-    /// wait for the better one instead.
+    /// Whether the key's shard resumes without it. A recovery without a silent node takes up to 50 s.
     private func isMissing(_ key: String, _ client: ShardKVClient) async throws -> Bool {
         let deadline = ContinuousClock.now + .seconds(60)
         while ContinuousClock.now < deadline {

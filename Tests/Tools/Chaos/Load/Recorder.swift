@@ -70,16 +70,6 @@ final class Recorder: Sendable {
     func add(_ loss: Loss) { state.withLock { $0.record.history.losses.append(loss) } }
     func observe(_ change: (inout Observations) -> Void) { state.withLock { change(&$0.record.observations) } }
 
-    /// Removes the versions from the calls that have ended since this time, because a restore has given their values
-    /// new ones.
-    func forgetVersions(since time: UInt64) {
-        state.withLock { state in
-            for (index, operation) in state.record.history.operations.enumerated() where operation.span.end >= time {
-                state.record.history.operations[index].version = 0
-            }
-        }
-    }
-
     func remember(_ entry: Entry, of key: [UInt8]) {
         state.withLock { $0.values[key, default: [:]][entry.version] = Contents.summary(of: entry.value) }
     }

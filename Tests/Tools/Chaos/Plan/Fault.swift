@@ -97,7 +97,7 @@ struct Fault: CustomStringConvertible {
         case rolledBackDisk = "rolled-back-disk"
         /// etcd comes back empty; wide: all nodes restart meanwhile, with root at other addresses.
         case lostRegistry = "lost-registry"
-        /// A disk is rolled back, and the only one with the later writes returns after the shards have resumed.
+        /// A disk is rolled back, and the only one with the later writes returns a minute later.
         case betterDiskReturnsLate = "better-disk-returns-late"
         /// As `lostRegistry`, but etcd comes back from an older snapshot.
         case restoredRegistry = "restored-registry"
