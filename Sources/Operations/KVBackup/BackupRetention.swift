@@ -8,8 +8,8 @@ import Synchronization
 /// Decides which backups of one cluster are deleted from a series (rule A4 of docs/internals/change-capture.md).
 ///
 /// A *chain* is a full backup with the incremental backups up to the next full one. A good one is deleted only after a
-/// newer good one has been verified. A *loss chain* is one from which an unrepaired loss would be repaired. Sizes are in
-/// bytes, and times are in milliseconds since 1970.
+/// newer good one has been verified. A *loss chain* is one from which an unrepaired loss would be repaired. Sizes are
+/// in bytes, and times are in milliseconds since 1970.
 final class BackupRetention: Sendable {
     let series: BackupSeries
     let cluster: String
@@ -156,8 +156,8 @@ final class BackupRetention: Sendable {
         return volume.shortage(of: needed - obtainableBytes, for: "two full backups")
     }
 
-    /// Deletes chains until so many bytes are available: doubtful ones first unless a loss is reported, then the oldest,
-    /// and loss chains last.
+    /// Deletes chains until so many bytes are available: doubtful ones first unless a loss is reported, then the
+    /// oldest, and loss chains last.
     /// - Returns: false if that would take a chain that must stay.
     /// - Throws: if a backup cannot be deleted.
     func makeRoom(for bytes: Int) throws(CommandFailure) -> Bool {

@@ -7,8 +7,8 @@ import KVStatus
 import KVWire
 import ShardKV
 
-/// Finds the keys that a cluster has although they are deleted in an archive, for a restore that is no `Repair` (rule B4
-/// of docs/internals/change-capture.md).
+/// Finds the keys that a cluster has although they are deleted in an archive, for a restore that is no `Repair` (rule
+/// B4 of docs/internals/change-capture.md).
 ///
 /// It joins the cluster's keys with those of the archive. Both are partitioned by hash, so memory use is bounded.
 final class LostDeletes {

@@ -20,7 +20,8 @@ package struct Restore: RestoreJob {
     private let session: any TransferSession
     private let database: Int?
 
-    /// - Parameter database: the Redis database that gets all selected Redis keys, and keeps its layout and settings. If
+    /// - Parameter database: the Redis database that gets all selected Redis keys, and keeps its layout and settings.
+    ///   If
     ///   it is nil, each key goes into the database that it came from.
     package init(_ archive: SurveyedArchive, into session: any TransferSession, rule: RestoreRule, database: Int? = nil)
     {

@@ -81,7 +81,9 @@ import Testing
         let (view, reports) = (
             ShardView.make(6, ["n3"], former: ["n1": 5, "n2": 6]), ["n1": at(4, 9), "n2": at(5, 1)]
         )
-        #expect(outcome(plan(view, reports)) == "briefly waits n3" && plan(view, reports).leavesOutReader)
+        #expect(outcome(plan(view, reports)) == "waits n3", "n1 has missed the last writes, and confirms nothing")
+        let together = plan(.make(6, ["n3"], former: ["n1": 6, "n2": 6]), reports)
+        #expect(outcome(together) == "briefly waits n3" && together.leavesOutReader)
         #expect(outcome(plan(view, ["n2": at(5, 1)], without: ["n1"])) == "waits n3")
         let logged = ShardView.make(6, ["n3"], former: ["n1": 5, "n2": 6], durable: false)
         #expect(outcome(plan(logged, reports)) == "waits n3")

@@ -33,7 +33,8 @@ struct CopyChoice {
         /// The version up to which it has all changes, or nil if it is damaged or has no position.
         var position: Version?
         let newest: Version
-        /// Whether it is a backup that may lack writes from before its position, or has records that the shard has lost.
+        /// Whether it is a backup that may lack writes from before its position, or has records that the shard has
+        /// lost.
         var isOffBranch = false
         /// The lost ranges that its node knew.
         var lostRanges: [ShardView.Gap] = []

@@ -140,7 +140,8 @@ final class ShardChecker {
         if heard.count < 2 { fail(.unaskedLoss, "resumes without \(silent), on the word of \(heard)") }
     }
 
-    /// Whether the shard must resume by itself although this node stays silent: two of its last members have intact disks.
+    /// Whether the shard must resume by itself although this node stays silent: two of its last members have intact
+    /// disks.
     func mustRecover(without node: String) -> Bool {
         let others = lastMembers.filter { $0.node != node && !ledger.harmedDisks.contains($0.node) }
         return mustRecover && (others.count >= 2 || !lastMembers.contains { $0.node == node })
