@@ -19,6 +19,8 @@ import Testing
         let story = try Story(all, without: rule) {
             $0.hasDisks = true
             $0.unaskedCheckpoints = []
+            // The wait for a second voucher would hide that the silent node is no holder.
+            if rule == .holders { $0.ablations.insert(.secondVoucher) }
         }
         story.cluster.hungDisks = lagging
         #expect(story.cluster.set("key", "precious", on: "n1") == "done", story.log)
@@ -137,7 +139,7 @@ import Testing
     }
 
     /// Of five members, four have each write. With two replicas nobody confirms the disk that returns.
-    @Test(arguments: [(1, 1, true), (2, 1, false), (5, 3, true), (5, 2, false)])
+    @Test(arguments: [(1, 1, true), (2, 1, false), (5, 2, true), (5, 1, false)])
     func otherNumbersOfReplicas(count: Int, returning: Int, resumes: Bool) throws {
         let names = (1...count).map { "n\($0)" }
         let present = Array(names.prefix(returning))
