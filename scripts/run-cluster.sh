@@ -44,7 +44,8 @@ while [ $# -gt 0 ] && [ "$1" != -- ]; do
 done
 [ $# -eq 0 ] || shift
 [[ " $* " != *" --data-dir"[\ =]* ]] || fail "give --data-dir before --, so that each node gets a directory of its own"
-unset SHARDKV_SERVER_DATA_DIR
+# A shell that is set up for another cluster must not make these servers join it, or use its files.
+unset SHARDKV_SERVER_{DATA_DIR,REGISTRY,ETCD_CA,ETCD_CERTIFICATE,ETCD_KEY,CLUSTER_SECRET_FILE}
 
 has_current_release() {
     local program=$repository/.build/release/shardkv

@@ -3,10 +3,10 @@ package shardkv
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 )
@@ -18,6 +18,8 @@ type delivery struct {
 }
 
 type deliveryKey struct{}
+
+const proofMargin = 50 * time.Millisecond
 
 // recordDelivery is the innermost interceptor. It sees each real request and response, even if an interceptor from
 // Config.DialOptions repeats the request or replaces the error.
@@ -34,26 +36,31 @@ func recordDelivery(
 		return invoker(ctx, method, request, response, channel, options...)
 	}
 	var node peer.Peer
-	var header, trailer metadata.MD
-	options = append([]grpc.CallOption{grpc.Peer(&node), grpc.Header(&header), grpc.Trailer(&trailer)}, options...)
+	options = append([]grpc.CallOption{grpc.Peer(&node)}, options...)
 	record.unrefused.Add(1)
 	err := invoker(ctx, method, request, response, channel, options...)
 	wasSent := node.Addr != nil // gRPC names the peer as soon as it has opened a stream.
 	if wasSent {
 		record.wasSent.Store(true)
 	}
-	if err != nil && (!wasSent || provesRefusal(errorOfStatus(err), metadata.Join(header, trailer))) {
+	if err != nil && (!wasSent || provesRefusal(errorOfStatus(err))) {
 		record.unrefused.Add(-1)
 	}
 	return err
 }
 
-// provesRefusal reports whether an error with these response headers rules out that the request was executed.
+// provesRefusal reports whether an error rules out that the request was executed.
 //
-// An HTTP proxy may have sent the request several times, and relays only the last response. A temporary refusal then
-// says nothing about the earlier copies. Proxies reveal themselves by headers that no node sends.
-func provesRefusal(failure *Error, headers metadata.MD) bool {
-	isProxied := len(headers["server"])+len(headers["via"])+len(headers["date"]) > 0
+// An HTTP/2 proxy may have sent the request several times, and relays only the last response. No client can tell
+// whether there is such a proxy, so a temporary refusal never says anything about the earlier copies.
+func provesRefusal(failure *Error) bool {
 	isTemporary := failure.Is(ErrUnavailable) || failure.Is(ErrOverloaded) || failure.Is(ErrMemoryFull)
-	return !failure.mayHaveExecuted() && !(isProxied && isTemporary)
+	return !failure.mayHaveExecuted() && !isTemporary
+}
+
+// provesUnused reports whether a refusal of a call id covers every copy of the requests that were sent with it: the
+// shard has not executed that id for longer than it has been in use. The margin allows for the shard's coarse clock.
+func provesUnused(failure *Error, inUseFor time.Duration) bool {
+	refusedFor := time.Duration(failure.times.GetRefusedForMs()) * time.Millisecond
+	return failure.isTooOld() && refusedFor > inUseFor+inUseFor/10+proofMargin
 }

@@ -29,6 +29,9 @@ var urlPattern = regexp.MustCompile(`^(?i:shardkv)://([^/?@#\s]+)/?(\?routed=(tr
 // applyEnvironment fills in the endpoints and the token, unless the caller has set them.
 func (c *Config) applyEnvironment() (err error) {
 	if url := os.Getenv("SHARDKV_URL"); url != "" && len(c.Endpoints) == 0 {
+		if os.Getenv("SHARDKV_SHARDMAP") != "" {
+			return invalid("SHARDKV_URL and SHARDKV_SHARDMAP are both set, and may name different clusters: unset one of them")
+		}
 		if c.Endpoints, err = endpointsOfURL(url); err != nil {
 			return err
 		}

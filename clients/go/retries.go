@@ -136,7 +136,8 @@ type call struct {
 	timeouts       int
 	hasMoved       bool
 	hasRenewedID   bool
-	inDoubt        bool // An attempt may have written, so the call id must stay.
+	inDoubt        bool      // An attempt may have written, so the call id must stay.
+	firstSentAt    time.Time // When the first attempt that sent the present call id began, or zero.
 }
 
 func (c *Client) newCall() call {
@@ -213,6 +214,7 @@ func (c *call) attempt(ctx context.Context) (used *connection, wasSent bool, fai
 		headers.Set("authorization", "Bearer "+token)
 	}
 	var record delivery
+	beganAt := time.Now()
 	ctx = context.WithValue(metadata.NewOutgoingContext(ctx, headers), deliveryKey{}, &record)
 	if err = c.send(ctx, kvpb.NewKvClient(used.channel)); err == nil {
 		return used, true, nil
@@ -220,10 +222,14 @@ func (c *call) attempt(ctx context.Context) (used *connection, wasSent bool, fai
 	if wasSent = record.wasSent.Load(); !wasSent {
 		err = c.client.connector.explain(err)
 	}
-	if c.write != nil && record.unrefused.Load() > 0 && ctx.Value(idempotentKey{}) == nil {
-		c.inDoubt = true
+	if wasSent && c.firstSentAt.IsZero() {
+		c.firstSentAt = beganAt
 	}
-	return used, wasSent, errorOfStatus(err)
+	failure = errorOfStatus(err)
+	if c.write != nil && record.unrefused.Load() > 0 && ctx.Value(idempotentKey{}) == nil {
+		c.inDoubt = !provesUnused(failure, time.Since(c.firstSentAt))
+	}
+	return used, wasSent, failure
 }
 
 // assignID gives the write a new call id. If times is not nil, the shard that has reported them accepts the id.
@@ -241,6 +247,7 @@ func (c *call) assignID(times *kvpb.Error) {
 	if id.BeganMs <= times.GetCallFloorMs() {
 		id.BeganMs = times.GetCallFloorMs() + 1
 	}
+	c.firstSentAt = time.Time{}
 	message := c.write.ProtoReflect()
 	message.Set(message.Descriptor().Fields().ByName("call"), protoreflect.ValueOfMessage(id.ProtoReflect()))
 }

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -125,7 +124,7 @@ func TestRetriesKeepTheIDAndTheDoubt(t *testing.T) {
 		{lost, refusal(codes.FailedPrecondition, "UNSHARDED_DATABASE"), ErrOutcomeUnknown, true},
 		{lost, refusal(codes.Unknown, "TOO_OLD"), ErrOutcomeUnknown, true},
 		{lost, refusal(codes.FailedPrecondition, "TOO_OLD"), ErrOutcomeUnknown, true},
-		{refusal(codes.ResourceExhausted, "OVERLOADED"), full, ErrMemoryFull, false},
+		{refusal(codes.ResourceExhausted, "OVERLOADED"), full, ErrMemoryFull, true},
 	} {
 		answers, ids := []error{row.first, row.second}, make(chan string, 3)
 		client := fakeClient(t, func(_ context.Context, id string) error {
@@ -190,37 +189,42 @@ func TestAnInterceptorCannotDetachAWrite(t *testing.T) {
 	}
 }
 
-func TestARefusalThroughAProxyKeepsTheID(t *testing.T) {
-	tooOld := refusal(codes.FailedPrecondition, "TOO_OLD")
-	for header, first := range map[string]error{
-		"server": tooOld,
-		"via":    refusal(codes.Unavailable, "NOT_READY"),
-		"date":   refusal(codes.ResourceExhausted, "OVERLOADED"),
+// tooOldFor is the refusal of a shard that has not executed the call id for that long.
+func tooOldFor(milliseconds uint64) error {
+	tooOld := status.Convert(refusal(codes.FailedPrecondition, "TOO_OLD"))
+	return must(tooOld.WithDetails(&kvpb.Error{RefusedForMs: milliseconds})).Err()
+}
+
+// A proxy that no header reveals has had the write executed, and then relays the refusal of a second copy.
+func TestARefusalThatMayFollowAnExecutionKeepsTheID(t *testing.T) {
+	for _, first := range []error{
+		tooOldFor(0),
+		tooOldFor(100),
+		refusal(codes.Unavailable, "NOT_READY"),
+		refusal(codes.ResourceExhausted, "OVERLOADED"),
+		refusal(codes.ResourceExhausted, "MEMORY_FULL"),
 	} {
-		for _, set := range []func(context.Context, metadata.MD) error{grpc.SetHeader, grpc.SetTrailer} {
-			header, first, set := header, first, set
-			var firstID atomic.Value
-			client := fakeClient(t, func(ctx context.Context, id string) error {
-				if firstID.CompareAndSwap(nil, id) {
-					set(ctx, metadata.Pairs(header, "proxy"))
-					return first
-				}
-				if firstID.Load() == id {
-					return tooOld
-				}
-				return nil
-			})
-			expectError(t, failure(client.Increment(background, "k", 1)), ErrOutcomeUnknown)
-		}
+		first := first
+		var firstID atomic.Value
+		client := fakeClient(t, func(_ context.Context, id string) error {
+			if firstID.CompareAndSwap(nil, id) {
+				time.Sleep(100 * time.Millisecond)
+				return first
+			}
+			if firstID.Load() == id {
+				return tooOldFor(100)
+			}
+			return nil
+		})
+		expectError(t, failure(client.Increment(background, "k", 1)), ErrOutcomeUnknown)
 	}
 }
 
-func TestARenewalTakesANewIDThroughAProxy(t *testing.T) {
+func TestARenewalTakesANewIDWithoutProof(t *testing.T) {
 	ids := make(chan string, 2)
 	tooOld := status.Convert(refusal(codes.FailedPrecondition, "TOO_OLD"))
-	client := fakeClient(t, func(ctx context.Context, id string) error {
+	client := fakeClient(t, func(_ context.Context, id string) error {
 		ids <- id
-		grpc.SetTrailer(ctx, metadata.Pairs("server", "proxy"))
 		return must(tooOld.WithDetails(&kvpb.Error{CallFloorMs: 7777777777776})).Err()
 	})
 	lock, due := &Lock{client: client, key: "renewed", owner: "me", ttl: 4 * time.Hour}, time.Now().Add(-time.Hour)
@@ -232,7 +236,7 @@ func TestARenewalTakesANewIDThroughAProxy(t *testing.T) {
 }
 
 func TestRefusalsAreRetriedWithoutBudget(t *testing.T) {
-	notReady, tooOld := refusal(codes.Unavailable, "NOT_READY"), refusal(codes.FailedPrecondition, "TOO_OLD")
+	notReady, tooOld := refusal(codes.Unavailable, "NOT_READY"), tooOldFor(3_600_000)
 	answers := []error{notReady, notReady, tooOld, tooOld, nil}
 	var attempts atomic.Int32
 	client := fakeClient(t, func(context.Context, string) error { return answers[attempts.Add(1)-1] })

@@ -19,6 +19,7 @@ x-node: &node
   stop_grace_period: 30s
   restart: unless-stopped
   depends_on: [etcd]
+  networks: [default, registry]
 
 services:
   etcd:
@@ -32,11 +33,13 @@ services:
       - --election-timeout=500
       - --auto-compaction-retention=1h
     volumes: ["etcd:/data"]
+    networks: [registry]
     restart: unless-stopped
   init:
     image: shardkv:0.5.0
     command: [init, "--registry=etcd://etcd:2379", --nodes=3]
     restart: on-failure
+    networks: [registry]
     depends_on: [etcd]
   n1:
     <<: *node
@@ -53,6 +56,10 @@ services:
     hostname: n3
     volumes: ["n3:/data"]
     ports: ["127.0.0.1:9103:9101", "127.0.0.1:9303:6379"]
+
+# Whoever reaches etcd controls the cluster. Applications join the default network, which does not lead there.
+networks:
+  registry: {internal: true}
 
 volumes:
   etcd:

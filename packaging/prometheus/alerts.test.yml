@@ -232,13 +232,17 @@ tests:
           - exp_labels: { severity: critical, job: kv, instance: a }
             exp_annotations:
               summary: "Node a is not responding"
-  # One node crashes every two minutes, and answers every scrape. Another is restarted once.
+  # One node crashes every two minutes, and answers every scrape. Another is restarted as often, and crashes once.
   - interval: 1m
     input_series:
       - series: 'shardkv_uptime_seconds{job="kv", instance="a"}'
         values: "900 960 30 90 30 90 30 90"
+      - series: 'shardkv_since_crash_seconds{job="kv", instance="a"}'
+        values: "Inf Inf 30 90 30 90 30 90"
       - series: 'shardkv_uptime_seconds{job="kv", instance="b"}'
-        values: "900 20+60x6"
+        values: "900 20 80 20 80 20 80 20"
+      - series: 'shardkv_since_crash_seconds{job="kv", instance="b"}'
+        values: "Inf Inf Inf Inf Inf Inf Inf 20"
       - series: 'shardkv_events_total{job="kv", instance="b", kind="failover"}'
         values: "0 0 1 1 2 2 3x30"
       - series: 'shardkv_events_total{job="kv", instance="a", kind="shutdown"}'
@@ -261,7 +265,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: kv, instance: a }
             exp_annotations:
-              summary: "Node a restarted 3 times in 20 minutes"
+              summary: "Node a crashed 3 times in 20 minutes"
   # The connections are used up for a while. Later a burst between two scrapes is turned away.
   - interval: 1m
     input_series:

@@ -37,14 +37,14 @@ groups:
         annotations:
           summary: "No node in cluster {{ $labels.job }} is responding"
 
-      # A node has restarted at least three times in 20 minutes.
+      # A node has crashed or was killed at least three times in 20 minutes. Clean restarts do not count.
       # Action: Read the [node's log](docs/reference/status.md#logs) with `journalctl -u shardkv@NODE`. Check
       # `journalctl -k` for the kernel's OOM killer.
       - alert: ShardKVCrashLoop
-        expr: resets(shardkv_uptime_seconds[20m]) >= 3
+        expr: resets(shardkv_since_crash_seconds[20m]) >= 3
         labels: { severity: critical }
         annotations:
-          summary: "Node {{ $labels.instance }} restarted {{ $value }} times in 20 minutes"
+          summary: "Node {{ $labels.instance }} crashed {{ $value }} times in 20 minutes"
 
       # Shards have failed over in the last 15 minutes. The handover during a graceful shutdown does not count as a
       # failover.

@@ -277,6 +277,51 @@ void   kv__tokens_in_force__free_unpacked
   assert(message->base.descriptor == &kv__tokens_in_force__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__token_use__init
+                     (Kv__TokenUse         *message)
+{
+  static const Kv__TokenUse init_value = KV__TOKEN_USE__INIT;
+  *message = init_value;
+}
+size_t kv__token_use__get_packed_size
+                     (const Kv__TokenUse *message)
+{
+  assert(message->base.descriptor == &kv__token_use__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__token_use__pack
+                     (const Kv__TokenUse *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__token_use__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__token_use__pack_to_buffer
+                     (const Kv__TokenUse *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__token_use__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__TokenUse *
+       kv__token_use__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__TokenUse *)
+     protobuf_c_message_unpack (&kv__token_use__descriptor,
+                                allocator, len, data);
+}
+void   kv__token_use__free_unpacked
+                     (Kv__TokenUse *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__token_use__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__cross_slot_use__init
                      (Kv__CrossSlotUse         *message)
 {
@@ -1632,7 +1677,7 @@ const ProtobufCMessageDescriptor kv__get_status_request__descriptor =
   (ProtobufCMessageInit) kv__get_status_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[31] =
+static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[33] =
 {
   {
     "node",
@@ -2006,8 +2051,33 @@ static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "authority_fingerprint",
+    60,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__GetStatusResponse, authority_fingerprint),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "token_uses",
+    61,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetStatusResponse, n_token_uses),
+    offsetof(Kv__GetStatusResponse, token_uses),
+    &kv__token_use__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__get_status_response__field_indices_by_name[] = {
+  31,   /* field[31] = authority_fingerprint */
   10,   /* field[10] = cluster */
   12,   /* field[12] = connections */
   24,   /* field[24] = cross_slot_uses */
@@ -2036,11 +2106,12 @@ static const unsigned kv__get_status_response__field_indices_by_name[] = {
   23,   /* field[23] = serves_changes */
   16,   /* field[16] = settings */
   7,   /* field[7] = shards */
+  32,   /* field[32] = token_uses */
   25,   /* field[25] = tokens */
   4,   /* field[4] = uptime_ms */
   27,   /* field[27] = wall_ms */
 };
-static const ProtobufCIntRange kv__get_status_response__number_ranges[6 + 1] =
+static const ProtobufCIntRange kv__get_status_response__number_ranges[7 + 1] =
 {
   { 1, 0 },
   { 12, 10 },
@@ -2048,7 +2119,8 @@ static const ProtobufCIntRange kv__get_status_response__number_ranges[6 + 1] =
   { 17, 13 },
   { 40, 25 },
   { 50, 26 },
-  { 0, 31 }
+  { 60, 31 },
+  { 0, 33 }
 };
 const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
 {
@@ -2058,10 +2130,10 @@ const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
   "Kv__GetStatusResponse",
   "kv",
   sizeof(Kv__GetStatusResponse),
-  31,
+  33,
   kv__get_status_response__field_descriptors,
   kv__get_status_response__field_indices_by_name,
-  6,  kv__get_status_response__number_ranges,
+  7,  kv__get_status_response__number_ranges,
   (ProtobufCMessageInit) kv__get_status_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2423,6 +2495,83 @@ const ProtobufCMessageDescriptor kv__tokens_in_force__descriptor =
   kv__tokens_in_force__field_indices_by_name,
   1,  kv__tokens_in_force__number_ranges,
   (ProtobufCMessageInit) kv__tokens_in_force__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__token_use__field_descriptors[4] =
+{
+  {
+    "credential",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TokenUse, credential),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "age_ms",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TokenUse, age_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "connections",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TokenUse, connections),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_revoked",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__TokenUse, is_revoked),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__token_use__field_indices_by_name[] = {
+  1,   /* field[1] = age_ms */
+  2,   /* field[2] = connections */
+  0,   /* field[0] = credential */
+  3,   /* field[3] = is_revoked */
+};
+static const ProtobufCIntRange kv__token_use__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor kv__token_use__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.TokenUse",
+  "TokenUse",
+  "Kv__TokenUse",
+  "kv",
+  sizeof(Kv__TokenUse),
+  4,
+  kv__token_use__field_descriptors,
+  kv__token_use__field_indices_by_name,
+  1,  kv__token_use__number_ranges,
+  (ProtobufCMessageInit) kv__token_use__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__cross_slot_use__field_descriptors[4] =

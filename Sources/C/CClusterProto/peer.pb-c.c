@@ -1103,7 +1103,7 @@ const ProtobufCMessageDescriptor kv__introduce_response__descriptor =
   (ProtobufCMessageInit) kv__introduce_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__caller_grant__field_descriptors[3] =
+static const ProtobufCFieldDescriptor kv__caller_grant__field_descriptors[4] =
 {
   {
     "name",
@@ -1141,16 +1141,30 @@ static const ProtobufCFieldDescriptor kv__caller_grant__field_descriptors[3] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "credential",
+    60,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__CallerGrant, credential),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__caller_grant__field_indices_by_name[] = {
+  3,   /* field[3] = credential */
   0,   /* field[0] = name */
   1,   /* field[1] = read_prefixes */
   2,   /* field[2] = write_prefixes */
 };
-static const ProtobufCIntRange kv__caller_grant__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__caller_grant__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 60, 3 },
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor kv__caller_grant__descriptor =
 {
@@ -1160,10 +1174,10 @@ const ProtobufCMessageDescriptor kv__caller_grant__descriptor =
   "Kv__CallerGrant",
   "kv",
   sizeof(Kv__CallerGrant),
-  3,
+  4,
   kv__caller_grant__field_descriptors,
   kv__caller_grant__field_indices_by_name,
-  1,  kv__caller_grant__number_ranges,
+  2,  kv__caller_grant__number_ranges,
   (ProtobufCMessageInit) kv__caller_grant__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -1231,7 +1245,7 @@ const ProtobufCMessageDescriptor kv__registry_entry__descriptor =
   (ProtobufCMessageInit) kv__registry_entry__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__heartbeat_request__field_descriptors[9] =
+static const ProtobufCFieldDescriptor kv__heartbeat_request__field_descriptors[10] =
 {
   {
     "node",
@@ -1341,6 +1355,18 @@ static const ProtobufCFieldDescriptor kv__heartbeat_request__field_descriptors[9
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "revocations_hash",
+    60,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatRequest, revocations_hash),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__heartbeat_request__field_indices_by_name[] = {
   8,   /* field[8] = accused */
@@ -1351,12 +1377,14 @@ static const unsigned kv__heartbeat_request__field_indices_by_name[] = {
   0,   /* field[0] = node */
   6,   /* field[6] = padding */
   1,   /* field[1] = process */
+  9,   /* field[9] = revocations_hash */
   5,   /* field[5] = wall_ms */
 };
-static const ProtobufCIntRange kv__heartbeat_request__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__heartbeat_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 9 }
+  { 60, 9 },
+  { 0, 10 }
 };
 const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor =
 {
@@ -1366,14 +1394,14 @@ const ProtobufCMessageDescriptor kv__heartbeat_request__descriptor =
   "Kv__HeartbeatRequest",
   "kv",
   sizeof(Kv__HeartbeatRequest),
-  9,
+  10,
   kv__heartbeat_request__field_descriptors,
   kv__heartbeat_request__field_indices_by_name,
-  1,  kv__heartbeat_request__number_ranges,
+  2,  kv__heartbeat_request__number_ranges,
   (ProtobufCMessageInit) kv__heartbeat_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[24] =
+static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[26] =
 {
   {
     "process",
@@ -1663,6 +1691,30 @@ static const ProtobufCFieldDescriptor kv__heartbeat_response__field_descriptors[
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "revocations",
+    60,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_BYTES,
+    offsetof(Kv__HeartbeatResponse, n_revocations),
+    offsetof(Kv__HeartbeatResponse, revocations),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "is_waking",
+    61,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__HeartbeatResponse, is_waking),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
   20,   /* field[20] = accused */
@@ -1678,23 +1730,26 @@ static const unsigned kv__heartbeat_response__field_indices_by_name[] = {
   2,   /* field[2] = granted */
   6,   /* field[6] = has_room */
   1,   /* field[1] = incarnation */
+  25,   /* field[25] = is_waking */
   9,   /* field[9] = late */
   7,   /* field[7] = leaving */
   23,   /* field[23] = masters_hash */
   15,   /* field[15] = memory_percent */
   11,   /* field[11] = padding */
   0,   /* field[0] = process */
+  24,   /* field[24] = revocations */
   10,   /* field[10] = slow */
   21,   /* field[21] = unreached */
   19,   /* field[19] = valid_ms */
   3,   /* field[3] = views */
   5,   /* field[5] = wall_ms */
 };
-static const ProtobufCIntRange kv__heartbeat_response__number_ranges[2 + 1] =
+static const ProtobufCIntRange kv__heartbeat_response__number_ranges[3 + 1] =
 {
   { 1, 0 },
   { 9, 7 },
-  { 0, 24 }
+  { 60, 24 },
+  { 0, 26 }
 };
 const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
 {
@@ -1704,10 +1759,10 @@ const ProtobufCMessageDescriptor kv__heartbeat_response__descriptor =
   "Kv__HeartbeatResponse",
   "kv",
   sizeof(Kv__HeartbeatResponse),
-  24,
+  26,
   kv__heartbeat_response__field_descriptors,
   kv__heartbeat_response__field_indices_by_name,
-  2,  kv__heartbeat_response__number_ranges,
+  3,  kv__heartbeat_response__number_ranges,
   (ProtobufCMessageInit) kv__heartbeat_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

@@ -4815,7 +4815,7 @@ const ProtobufCMessageDescriptor kv__hello__descriptor =
   (ProtobufCMessageInit) kv__hello__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__error__field_descriptors[5] =
+static const ProtobufCFieldDescriptor kv__error__field_descriptors[6] =
 {
   {
     "message",
@@ -4877,18 +4877,32 @@ static const ProtobufCFieldDescriptor kv__error__field_descriptors[5] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "refused_for_ms",
+    60,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__Error, refused_for_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__error__field_indices_by_name[] = {
   3,   /* field[3] = call_floor_ms */
   0,   /* field[0] = message */
+  5,   /* field[5] = refused_for_ms */
   4,   /* field[4] = refused_step */
   1,   /* field[1] = server_time_ms */
   2,   /* field[2] = view */
 };
-static const ProtobufCIntRange kv__error__number_ranges[1 + 1] =
+static const ProtobufCIntRange kv__error__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 0, 5 }
+  { 60, 5 },
+  { 0, 6 }
 };
 const ProtobufCMessageDescriptor kv__error__descriptor =
 {
@@ -4898,10 +4912,10 @@ const ProtobufCMessageDescriptor kv__error__descriptor =
   "Kv__Error",
   "kv",
   sizeof(Kv__Error),
-  5,
+  6,
   kv__error__field_descriptors,
   kv__error__field_indices_by_name,
-  1,  kv__error__number_ranges,
+  2,  kv__error__number_ranges,
   (ProtobufCMessageInit) kv__error__init,
   NULL,NULL,NULL    /* reserved[123] */
 };

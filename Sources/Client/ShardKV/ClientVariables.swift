@@ -18,6 +18,12 @@ package struct ClientVariables: Sendable {
     private subscript(name: String) -> String? { read(name).flatMap { $0.isEmpty ? nil : $0 } }
 
     package func source() throws(ShardKVError) -> ShardMapSource? {
+        if self["SHARDKV_URL"] != nil, self["SHARDKV_SHARDMAP"] != nil {
+            throw ShardKVError(
+                .invalidArgument,
+                "SHARDKV_URL and SHARDKV_SHARDMAP are both set, and may name different clusters: unset one of them"
+            )
+        }
         if let url = self["SHARDKV_URL"] { return try ShardMapSource(url: url, named: "SHARDKV_URL") }
         return self["SHARDKV_SHARDMAP"].map { .file(path: $0) }
     }
@@ -50,8 +56,8 @@ extension ShardKVClient.Configuration {
     /// `SHARDKV_TLS_CERTIFICATE` and `SHARDKV_TLS_KEY` name the files of a client certificate.
     /// `SHARDKV_TLS_SERVER_NAME` sets ``ShardKVClient/TLS/serverName``.
     /// - Parameters:
-    ///   - url: such as `shardkv://a:9000,b:9000`. The default is `SHARDKV_URL`, or else the map file in
-    ///     `SHARDKV_SHARDMAP`, or else `shardkv://127.0.0.1:9000`.
+    ///   - url: such as `shardkv://a:9000,b:9000`. The default is `SHARDKV_URL` or the map file in
+    ///     `SHARDKV_SHARDMAP`, which must not both be set, or else `shardkv://127.0.0.1:9000`.
     ///   - ca: the path of the CA's PEM file, which turns TLS on. The default is `SHARDKV_TLS_CA`.
     ///   - token: a token that `shardkv token` printed. The default is `SHARDKV_TOKEN`, or else the file in
     ///     `SHARDKV_TOKEN_FILE`, whose changes the client follows.

@@ -47,8 +47,9 @@ struct ClientOptions: ParsableArguments {
     var timeouts: CallTimeouts { CallTimeouts(chosen: timeout) }
 
     /// Combines the options with the environment, and reads the token.
-    func connector() throws(CommandFailure) -> ClusterConnector {
-        let source = try namedSource
+    /// - Parameter hasRegistry: whether `--registry` names the cluster, so that the environment need not.
+    func connector(hasRegistry: Bool = false) throws(CommandFailure) -> ClusterConnector {
+        let source = hasRegistry && url == nil ? try? namedSource : try namedSource
         let token = try security.token()
         return ClusterConnector(source: source, tls: security.tlsOptions, token: token, timeouts: timeouts, node: node)
     }

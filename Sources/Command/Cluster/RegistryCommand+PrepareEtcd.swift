@@ -1,8 +1,11 @@
 import ArgumentParser
 import Glibc
 import KVOperations
+import KVRegistry
 import KVRegistryBackends
 import KVShardMap
+import KVTLS
+import NIOCore
 
 extension RegistryCommand {
     struct PrepareEtcd: AsyncParsableCommand {
@@ -10,8 +13,9 @@ extension RegistryCommand {
             abstract: "Wait until an etcd member can start, and write its configuration. Used by the Helm chart.",
             discussion: """
                 The member's settings come from etcd's environment variables, such as ETCD_DATA_DIR. A member that has \
-                data starts immediately. A member without data joins as a new member once the other members have a \
-                quorum. It bootstraps a new etcd cluster only if every ShardKV node reports being new.
+                data starts immediately, unless its peer URL has changed and it must tell the other members first. A \
+                member without data joins as a new member once the other members have a quorum. It bootstraps a new \
+                etcd cluster only if every ShardKV node reports being new.
 
                 If etcd has permanently lost its quorum, erase the data of all members. While the members are waiting, \
                 run this command for two of them, with --found and the same new name. Then run shardkv registry \
@@ -24,6 +28,9 @@ extension RegistryCommand {
         )
 
         private static let pause = Duration.seconds(2)
+        private static let peerURLVariable = "ETCD_INITIAL_ADVERTISE_PEER_URLS"
+        /// The settings that etcd's file has in a section for clients, and with the prefix `peer-` in one for peers.
+        private static let tlsKeys = ["cert-file", "key-file", "trusted-ca-file", "client-cert-auth"]
 
         @Argument(help: "The file to write, for etcd --config-file.", completion: .file())
         var file: String
@@ -66,13 +73,49 @@ extension RegistryCommand {
                     "this member is bootstrapping the new etcd cluster \(found)"
                 )
             }
-            if hasData { return try write(state: "existing", "this member is starting from its existing data") }
             guard let registry, let nodesFile else { return }
-            try await awaitAdmission(to: EtcdAddress(registry), nodesFile: nodesFile)
+            let etcd = try Self.openEtcd(at: EtcdAddress(registry))
+            guard hasData else { return try await awaitAdmission(to: etcd, nodesFile: nodesFile) }
+            try await announcePeerURL(to: etcd)
+            try write(state: "existing", "this member is starting from its existing data")
         }
 
-        private func awaitAdmission(to address: EtcdAddress, nodesFile: String) async throws {
-            var admission = EtcdAdmission(address, peerURL: try Self.variable("ETCD_INITIAL_ADVERTISE_PEER_URLS"))
+        /// The member's own certificate also admits it as a client of the others.
+        private static func openEtcd(at address: EtcdAddress) throws -> EtcdRegistry {
+            guard getenv("ETCD_CERT_FILE") != nil else { return EtcdRegistry(address) }
+            let files = TLSFiles(
+                certificate: try variable("ETCD_CERT_FILE"),
+                key: try variable("ETCD_KEY_FILE"),
+                authorities: try variable("ETCD_TRUSTED_CA_FILE")
+            )
+            let security = try EtcdSecurity(files)
+            return EtcdRegistry(address) { security.makeHandler(host: $0) }
+        }
+
+        /// Tells the other members if the peer URL differs from that of the last start, as when TLS is turned on. etcd
+        /// takes the URL from its settings only at a member's first start.
+        private func announcePeerURL(to etcd: EtcdRegistry) async throws {
+            let label = "initial-advertise-peer-urls: "
+            let lines = Self.exists(file) ? try TokenFile.read(file).split(whereSeparator: \.isNewline) : []
+            guard let line = lines.first(where: { $0.hasPrefix(label) }) else { return }
+            let old = String(line.dropFirst(label.count))
+            let new = try Self.variable(Self.peerURLVariable)
+            var lastReason = ""
+            while old != new {
+                do throws(RegistryError) {
+                    guard let member = try await etcd.listMembers().first(where: { [old, new].contains($0.peerURL) })
+                    else { throw RegistryError(.unusable, "they do not list \(old)") }
+                    return try await etcd.move(member, to: new)
+                } catch {
+                    let reason = "the other members have not accepted the peer URL \(new): \(error.message)"
+                    if exchange(&lastReason, with: reason) != reason { StandardStream.note("waiting: \(reason)") }
+                }
+                try await Task.sleep(for: Self.pause)
+            }
+        }
+
+        private func awaitAdmission(to etcd: EtcdRegistry, nodesFile: String) async throws {
+            var admission = EtcdAdmission(etcd, peerURL: try Self.variable(Self.peerURLVariable))
             var lastReason = ""
             // An earlier verdict does not hold for this start. From now on only --found can write the file.
             unlink(file)
@@ -97,11 +140,20 @@ extension RegistryCommand {
 
         /// Writes the file, in which `ETCD_DATA_DIR=/data` becomes `data-dir: /data`, and prints the outcome.
         private func write(state: String, token: String? = nil, _ outcome: String) throws {
-            var lines = ServerVariables.environment.filter { $0.hasPrefix("ETCD_") }.map { entry in
+            var settings: [String: Substring] = [:]
+            for entry in ServerVariables.environment where entry.hasPrefix("ETCD_") {
                 let name = entry.prefix { $0 != "=" }
                 let key = name.split(separator: "_").dropFirst().joined(separator: "-").lowercased()
-                return "\(key): \(entry.dropFirst(name.count + 1))\n"
+                settings[key] = entry.dropFirst(name.count + 1)
             }
+            var lines: [String] = []
+            for (section, prefix) in [("client", ""), ("peer", "peer-")] {
+                let tls = Self.tlsKeys.compactMap { key in
+                    settings.removeValue(forKey: prefix + key).map { "  \(key): \($0)\n" }
+                }
+                if !tls.isEmpty { lines += ["\(section)-transport-security:\n"] + tls }
+            }
+            lines += settings.map { "\($0): \($1)\n" }.sorted()
             lines.append("initial-cluster-state: \(state)\n")
             if let token { lines.append("initial-cluster-token: \"\(token)\"\n") }
             try FollowedFile.replace(file, with: lines.joined(), mode: 0o600)

@@ -1,5 +1,4 @@
 import ArgumentParser
-import Glibc
 import KVBackup
 import KVRedisImport
 
@@ -39,8 +38,7 @@ struct ExportCommand: AsyncParsableCommand {
         help: ArgumentHelp(
             """
             Write to this Redis server, or to the Redis Cluster that it belongs to. Use \
-            redis://[USER:PASSWORD@]HOST[:PORT], or rediss://… for TLS. You can also set the password in \
-            REDISCLI_AUTH.
+            redis://[USER:@]HOST[:PORT], or rediss://… for TLS. Set the password in REDISCLI_AUTH.
             """,
             valueName: "url"
         )
@@ -86,14 +84,12 @@ struct ExportCommand: AsyncParsableCommand {
     private func target() throws -> SourceAddress? {
         guard let to else { return nil }
         guard var address = SourceAddress(url: to) else {
-            throw ValidationError("--to must be redis://[USER:PASSWORD@]HOST[:PORT], or rediss://…")
+            throw ValidationError("--to must be redis://[USER:@]HOST[:PORT], or rediss://…")
         }
         address.tls?.authority = targetCa
         address.tls?.certificate = targetCertificate
         address.tls?.key = targetKey
-        if let password = getenv("REDISCLI_AUTH"), password.pointee != 0 {
-            address.passwords.append(Array(UnsafeRawBufferPointer(start: password, count: strlen(password))))
-        }
+        address.takePasswordsFromEnvironment()
         return address
     }
 
@@ -106,6 +102,7 @@ struct ExportCommand: AsyncParsableCommand {
             let upload = RedisUpload(to: address, databases: source.databases, prefixes: prefixes, into: into)
             counts = try await upload.run(export)
         } else {
+            try StandardStream.output.makePrivate()
             counts = try await export.run { try StandardStream.output.write($0) }
         }
         let leftOut = counts.expired > 0 ? ", \(counts.expired) left out: they have expired" : ""

@@ -40,8 +40,8 @@ struct RedisImportCommand: AsyncParsableCommand {
 
     @Argument(
         help: """
-            The source: redis://[USER:PASSWORD@]HOST[:PORT], rediss://… for TLS, or the paths of RDB files. You can \
-            also set the password in REDISCLI_AUTH.
+            The source: redis://[USER:@]HOST[:PORT], rediss://… for TLS, or the paths of RDB files. Set the password \
+            in REDISCLI_AUTH.
             """,
         completion: .file()
     )
@@ -188,7 +188,7 @@ struct RedisImportCommand: AsyncParsableCommand {
         var address = source.first.flatMap(SourceAddress.init(url:))
         if address == nil, hasURL {
             throw ValidationError(
-                "The source must be redis://[USER:PASSWORD@]HOST[:PORT], or rediss://…; choose databases with "
+                "The source must be redis://[USER:@]HOST[:PORT], or rediss://…; choose databases with "
                     + "--database"
             )
         }
@@ -198,9 +198,7 @@ struct RedisImportCommand: AsyncParsableCommand {
         address?.tls?.authority = sourceCa
         address?.tls?.certificate = sourceCertificate
         address?.tls?.key = sourceKey
-        if let password = getenv("REDISCLI_AUTH"), password.pointee != 0 {
-            address?.passwords.append(Array(UnsafeRawBufferPointer(start: password, count: strlen(password))))
-        }
+        address?.takePasswordsFromEnvironment()
         return address.map { .server($0, sentinelMaster: sentinelMaster) }
             ?? .dumps(paths: source, serverProgram: serverProgram)
     }

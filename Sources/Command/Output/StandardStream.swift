@@ -15,6 +15,18 @@ enum StandardStream: Int32 {
         return fstat(rawValue, &file) == 0 && file.st_mode & S_IFMT == S_IFREG && file.st_size == 0
     }
 
+    /// Keeps other users from reading the stream's file, if it is one. Call it before a secret is written.
+    func makePrivate() throws(CommandFailure) {
+        var file = stat()
+        guard fstat(rawValue, &file) == 0, file.st_mode & S_IFMT == S_IFREG, file.st_mode & 0o077 != 0 else { return }
+        guard fchmod(rawValue, file.st_mode & 0o700) == 0 else {
+            throw CommandFailure(
+                "other users can read the output file, and its mode cannot be changed: "
+                    + "\(String(cString: strerror(errno))); write to a file of your own"
+            )
+        }
+    }
+
     /// Opens placeholders for the standard descriptors that are closed at the start. Otherwise the next file or
     /// connection would get one of them, and receive output. Reads and writes of a placeholder fail.
     static func fillClosed() {

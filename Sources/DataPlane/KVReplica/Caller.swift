@@ -12,9 +12,10 @@ package struct Caller: BitwiseCopyable, @unchecked Sendable {
     fileprivate struct Details {
         let id: CallerID
         let grant: CallerGrant
+        let credential: UInt64
         let encodedGrant: [UInt8]
         let isUnlimited: Bool
-        let usage = Usage()
+        let usage: Usage
     }
 
     /// The bytes that a caller holds of the pools that all callers of a node share.
@@ -32,7 +33,10 @@ package struct Caller: BitwiseCopyable, @unchecked Sendable {
     /// Depends only on the name, so it is the same at every node, and before and after the rotation of a token.
     package var id: CallerID { details.pointee.id }
     package var name: String { details.pointee.grant.name }
+    /// It leaves out the credential, so it is the same for both tokens of a name.
     package var grant: CallerGrant { details.pointee.grant }
+    /// The `TokenDigest.id` of the token or certificate, or 0 if it is unknown.
+    package var credential: UInt64 { details.pointee.credential }
     package var usage: Usage { details.pointee.usage }
     package var encodedGrant: [UInt8] { details.pointee.encodedGrant }
     /// Whether the caller may read and write every key.
@@ -87,10 +91,11 @@ package final class Callers: Sendable {
     /// Hashes names to ids. Its key is the cluster's name, because the ids must outlast a rotation of the secret.
     private let hasher: ClusterSecret
     private let known = Mutex<[[UInt8]: Caller]>([:])
+    private let usages = Mutex<[CallerID: Caller.Usage]>([:])
 
     package init(cluster: String) {
         hasher = ClusterSecret(cluster)
-        unrestricted = Self.allocate(.unrestricted, CallerGrant(readPrefixes: [[]], writePrefixes: [[]]))
+        unrestricted = Self.allocate(.unrestricted, CallerGrant(readPrefixes: [[]], writePrefixes: [[]]), .init())
     }
 
     deinit {
@@ -102,7 +107,9 @@ package final class Callers: Sendable {
     package func caller(with grant: Grant) -> Caller {
         let read = grant.permissions.contains(.read) ? grant.readPrefixes?.map(\.bytes) ?? [[]] : []
         let write = grant.permissions.contains(.write) ? grant.writePrefixes?.map(\.bytes) ?? [[]] : []
-        return caller(with: CallerGrant(name: grant.name, readPrefixes: read, writePrefixes: write))
+        return caller(
+            with: CallerGrant(name: grant.name, readPrefixes: read, writePrefixes: write, credential: grant.credential)
+        )
     }
 
     /// Returns nil if the bytes are not a `CallerGrant`.
@@ -114,16 +121,33 @@ package final class Callers: Sendable {
         let encoded = grant.encoded()
         return known.withLock { known in
             if let caller = known[encoded] { return caller }
-            let caller = Self.allocate(CallerID(nameHash: hasher.number(for: "caller", Array(grant.name.utf8))), grant)
+            let id = CallerID(nameHash: hasher.number(for: "caller", Array(grant.name.utf8)))
+            // A second token does not double a name's share of the pools.
+            let usage = usages.withLock { usages in
+                let usage = usages[id] ?? Caller.Usage()
+                usages[id] = usage
+                return usage
+            }
+            let caller = Self.allocate(id, grant, usage)
             known[encoded] = caller
             return caller
         }
     }
 
-    private static func allocate(_ id: CallerID, _ grant: CallerGrant) -> Caller {
-        let isUnlimited = grant.readPrefixes == [[]] && grant.writePrefixes == [[]]
+    private static func allocate(_ id: CallerID, _ grant: CallerGrant, _ usage: Caller.Usage) -> Caller {
+        var rights = grant
+        rights.credential = 0
         let details = UnsafeMutablePointer<Caller.Details>.allocate(capacity: 1)
-        details.initialize(to: .init(id: id, grant: grant, encodedGrant: grant.encoded(), isUnlimited: isUnlimited))
+        details.initialize(
+            to: .init(
+                id: id,
+                grant: rights,
+                credential: grant.credential,
+                encodedGrant: grant.encoded(),
+                isUnlimited: grant.readPrefixes == [[]] && grant.writePrefixes == [[]],
+                usage: usage
+            )
+        )
         return Caller(details: details)
     }
 }

@@ -153,6 +153,8 @@ package protocol RequestHandler: AnyObject, SendableMetatype {
     var accountRevision: UInt64? { get }
     /// A number that changes whenever credentials may have been revoked, so that connections must be checked again.
     var accessRevision: UInt64 { get }
+    /// Whether the clients' turns must wait, because their credentials may have been revoked during a stall.
+    func holdsClientsBack() -> Bool
     /// The authenticator for ports whose calls each carry a token, or nil if the server requires no authentication.
     var authenticator: (any Authenticator)? { get }
 
@@ -196,6 +198,7 @@ extension RequestHandler {
     package func account(of connection: UInt64) -> SchedulingAccount? { .caller(.unrestricted) }
     package var accountRevision: UInt64? { nil }
     package var accessRevision: UInt64 { 0 }
+    package func holdsClientsBack() -> Bool { false }
     package var authenticator: (any Authenticator)? { nil }
     package func cancel(_ requestID: UInt32, of connection: UInt64) {}
     package func stoppedSending(connection: UInt64) {}

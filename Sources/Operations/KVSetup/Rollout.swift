@@ -90,6 +90,7 @@ package struct Rollout {
             guard verdict.mayStop else { return .restartIsUnsafe }
             try await restartNode(on: host)
         }
+        try await waitForFiles()
         let status = try await waitUntilReady()
         guard status.obstacles.isEmpty, let rotation = inventory.rotation else {
             return .installed(status, nextStep: nil)
@@ -97,8 +98,8 @@ package struct Rollout {
         try folder.completeRotationStage()
         let condition =
             installer == nil
-            ? "the hosts were not checked. First run shardkv-install on every host, with the restarts that it asks "
-                + "for. Only then: " : ""
+            ? "the members of etcd were not checked. First make the restarts that shardkv-install has asked for. Only "
+                + "then: " : ""
         return .installed(status, nextStep: condition + rotation.advice)
     }
 
@@ -263,11 +264,31 @@ package struct Rollout {
             )
         }
         try await wait(for: "\(host.node) to serve again", "read journalctl -u 'shardkv@*' on \(host.label)") {
-            let status = try await connector().withSession { session throws(CommandFailure) in
-                var reader = try await StatusReader(session, waitingUntil: nil, note: note)
-                return await reader.ask()
+            if let obstacle = try await currentStatus().obstacle(of: host.node) { throw CommandFailure(obstacle) }
+            return true
+        }
+    }
+
+    private func currentStatus() async throws -> ClusterStatus {
+        try await connector().withSession { session throws(CommandFailure) in
+            var reader = try await StatusReader(session, waitingUntil: nil, note: note)
+            return await reader.ask()
+        }
+    }
+
+    /// Waits until every node reports the folder's tokens, and has started with its CAs.
+    private func waitForFiles() async throws {
+        let tokens = try TokenFile(existing: folder.own["tokens"]).accessList().fingerprint
+        let authority = AuthorityFingerprint.of(try folder.own.read("ca.pem"))
+        let advice = "run shardkv-install on those hosts, with the restarts that it asks for"
+        try await wait(for: "the nodes to have the tokens and the CA", advice) {
+            let faults = try await currentStatus().nodes.compactMap { node -> String? in
+                guard let status = node.status else { return "\(node.name) does not answer" }
+                if status.tokens?.fingerprint != tokens { return "\(node.name) has other tokens" }
+                // Release 0.5.0 does not report its CA.
+                return ["", authority].contains(status.authorityFingerprint) ? nil : "\(node.name) has another CA"
             }
-            if let obstacle = status.obstacle(of: host.node) { throw CommandFailure(obstacle) }
+            guard faults.isEmpty else { throw CommandFailure(faults.joined(separator: ", ")) }
             return true
         }
     }

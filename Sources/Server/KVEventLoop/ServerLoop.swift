@@ -94,7 +94,12 @@ struct ServerLoop: ~Copyable {
             let hasServedNodes = handleEvents(handler)
             var now = clock.polledAt
             if hasTurns {
-                now = dispatcher.runRound(until: roundEnd, followsOtherWork: hasServedNodes, handler: handler)
+                if handler.holdsClientsBack() {
+                    // The poll does not wait while turns are due.
+                    usleep(500)
+                } else {
+                    now = dispatcher.runRound(until: roundEnd, followsOtherWork: hasServedNodes, handler: handler)
+                }
             }
             while let index = readyListeners.popLast() { acceptor?.accept(at: index, &dispatcher.sockets) }
             if eventCount > 1, extraPolls < Self.extraPollsMax, now < roundEnd, !hasTurns {

@@ -65,7 +65,8 @@ extension RPCError {
         if reason == .tooOld, code == .failedPrecondition {
             let times = ErrorDetails(
                 serverTimeMilliseconds: serverTimeMilliseconds,
-                callCutoffMilliseconds: callCutoffMilliseconds
+                callCutoffMilliseconds: callCutoffMilliseconds,
+                refusedForMilliseconds: refusedForMilliseconds
             )
             details.append(("kv.Error", times.encoded()))
         }

@@ -24,7 +24,7 @@ struct FollowedRules {
         self.path = path
         seen = FileSnapshot.Identity(path: path)
         rules = AccessRules(try Self.load(path))
-        fingerprint = rules.current.fingerprint
+        fingerprint = rules.listed.fingerprint
     }
 
     var inForce: TokensInForce { TokensInForce(fingerprint: fingerprint, isNew: .now < settlesAt) }
@@ -36,8 +36,8 @@ struct FollowedRules {
         seen = identity
         do throws(StartFailure) {
             let list = try Self.load(path)
-            let old = rules.current
-            if list == AccessList(), list != old { return .refused("\(path) lists no token") }
+            let old = rules.listed
+            if list.isEmpty, !old.isEmpty { return .refused("\(path) lists no token") }
             // A revocation does not wait for the comparison of two long lists.
             rules.replace(with: list)
             let changes = list.changes(since: old)

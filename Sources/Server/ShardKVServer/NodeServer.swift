@@ -89,6 +89,7 @@ package final class NodeServer: Sendable {
     private let mapReloader: MapReloader
     private let recorder: EventRecorder
     private let host: HostMeter
+    private let followsCrash: Bool
     private let overload = Mutex(OverloadMonitor())
     /// The revision up to which the registry was read at the start.
     private let revision: UInt64
@@ -115,6 +116,7 @@ package final class NodeServer: Sendable {
         watchdog: Watchdog,
         data: DataDirectory?,
         scripts: ScriptSupervisor,
+        followsCrash: Bool,
         snapshot: RegistrySnapshot
     ) {
         self.configuration = configuration
@@ -128,6 +130,7 @@ package final class NodeServer: Sendable {
         self.watchdog = watchdog
         self.data = data
         self.scripts = scripts
+        self.followsCrash = followsCrash
         recorder = EventRecorder(node, found: data?.found, now: environment.now)
         host = HostMeter(dataDirectory: configuration.dataDirectory)
         publisher = MapPublisher(membership.registry) { node.audit.note(.ofMapFile($0)) }
@@ -155,6 +158,7 @@ package final class NodeServer: Sendable {
             callsByToken: node.callsByToken,
             internalRequests: node.internalRequests,
             busySeconds: server.busySeconds,
+            followsCrash: followsCrash,
             shedRequests: Overload.count.load(ordering: .relaxed),
             connectionCount: server.connectionCount,
             slowConnectionCount: server.slowConnectionCount,
@@ -255,6 +259,7 @@ package final class NodeServer: Sendable {
         )
         node.setProblems(security.refresh(neighbours), from: "security")
         node.setTokens(security.tokens)
+        node.followTokens()
     }
 
     private func checkOverload() {
@@ -336,7 +341,17 @@ package final class NodeServer: Sendable {
         // A very recent edit of the map file may assign this node's shards to other nodes.
         await followFile()
         let drain = Drain(node, server, timeout: configuration.drainTimeout, logger)
-        return await drain.run(membership.registry, hasDisk: data != nil, take: take)
+        async let mark: Void = markStop()
+        let lastCopies = await drain.run(membership.registry, hasDisk: data != nil, take: take)
+        await mark
+        return lastCopies
+    }
+
+    /// A node with a disk notes its clean stop there instead.
+    private func markStop() async {
+        guard data == nil, !node.problems.contains(where: { $0.kind == .registryFails }) else { return }
+        let mark = StopMark(node: node.name)
+        await mark.write(process: node.process, to: membership.registry, replacing: node.registryCopy.entries)
     }
 
     private func followFile() async { await mapReloader.poll(for: node, with: publisher) }

@@ -30,6 +30,8 @@ package struct ServerSecurity: Sendable {
     var knowsCallers = false
     /// Whether a CA was configured. Otherwise the system's CAs are trusted.
     var hasAuthority = false
+    /// The `AuthorityFingerprint` at the start. Connections that are open outlast a later change of the file.
+    var authorityFingerprint = ""
     var isInsecure = false
     var mode = TLSMode.require
 
@@ -56,6 +58,11 @@ package struct ServerSecurity: Sendable {
             credentials = try TLSCredentials(files, role: .server(needsCertificate: tokensPath == nil), node: node)
             peerCredentials = try TLSCredentials(files, role: .client, node: node)
         } catch { throw StartFailure(error.description) }
+        guard let path = files.authorities else { return }
+        do throws(ShardMapError) {
+            let pem = String(decoding: try FileSnapshot(path: path).content, as: UTF8.self)
+            authorityFingerprint = AuthorityFingerprint.of(pem)
+        } catch { throw StartFailure(error.summary) }
     }
 
     /// Returns the listeners of a node whose address in the shard map is `address`.

@@ -73,6 +73,9 @@ struct Startup {
         let environment = makeEnvironment(identity)
         let (node, data) = try makeNode(identity, settings.atStart, environment)
         node.setMapError(admission.mapError)
+        node.setAuthority(fingerprint: configuration.security.authorityFingerprint)
+        let revocations = enforceRevocations(in: node, admission, remembered, environment)
+        await revocations.ask()
         let scripts = configureRedis(of: node)
         let server = makeServer(at: addresses.listen, node, environment.dialer)
         server.setServing(false)
@@ -84,7 +87,7 @@ struct Startup {
         try await retryingAfterRollback(remembered) { rollback in
             var ticket = admission.ticket
             if let data, let objection = rollback ?? ticket.objection(withDiskOf: data.found.incarnation) {
-                ticket = try await awaitRebuild(because: objection, node, data, environment)
+                ticket = try await awaitRebuild(because: objection, node, data, environment, revocations)
                 node.setMapError(try await publishMap(identity, admission.record))
             }
             if let problem = node.checkDiskAge(against: ticket.entries) {
@@ -106,6 +109,7 @@ struct Startup {
             watchdog: watchdog,
             data: data,
             scripts: scripts,
+            followsCrash: followsCrash(admission, data),
             snapshot: try await registry.read()
         )
     }
@@ -150,7 +154,7 @@ struct Startup {
         let record = try await awaitCluster(remembered)
         try await membership.requireSupportedPeers(in: record, tls: peerTLS)
         try mapReloader.requireMap(in: record)
-        let settings = try SettingsReloader(configuration, in: record, of: registry, logger)
+        let settings = try SettingsReloader(configuration, in: record, of: membership.registry, logger)
         let ticket = try await enrollment.seekAdmission(remembered)
         let identity = try await identity(of: record)
         if let objection = configuration.redis?.objection(to: identity.routing) { throw StartFailure(objection) }
@@ -179,11 +183,13 @@ struct Startup {
         because objection: RegistrationCheck.Objection,
         _ node: Node,
         _ data: DataDirectory,
-        _ environment: ServerEnvironment
+        _ environment: ServerEnvironment,
+        _ revocations: PeerRevocations
     ) async throws -> Enrollment.Ticket {
         try await withThrowingTaskGroup(of: Void.self) { group in
             // A rebuild needs the node to flush its promise.
             group.addTask { await data.run(node) }
+            group.addTask { await revocations.askUntilCancelled() }
             defer { group.cancelAll() }
             return try await enrollment.awaitRebuild(because: objection, node, withDiskOf: data.found.incarnation) {
                 logger.error("the start waits: \(objection.message)")
@@ -271,7 +277,30 @@ struct Startup {
         }
     }
 
+    /// Whether the node's previous process has ended without a shutdown.
+    private func followsCrash(_ admission: Admission, _ data: DataDirectory?) -> Bool {
+        if let found = data?.found { return found.incarnation > 0 && !found.wasClosed }
+        guard let previous = admission.record.registrations[configuration.node]?.node.process else { return false }
+        return !StopMark(node: configuration.node).isFound(ofProcess: previous, in: admission.ticket.entries)
+    }
+
     // MARK: Assembling the node
+
+    /// Gives the node the revocations of the registry and of its disk, before it opens a port.
+    private func enforceRevocations(
+        in node: Node,
+        _ admission: Admission,
+        _ remembered: RegistryCopy,
+        _ environment: ServerEnvironment
+    ) -> PeerRevocations {
+        guard let rules = configuration.security.rules?.rules else {
+            return PeerRevocations(node: node, peers: [:], environment: environment)
+        }
+        node.enforceRevocations(in: rules, beginningWith: remembered.entries + admission.ticket.entries)
+        let names = admission.record.nodesInUse.subtracting([configuration.node])
+        let peers = admission.record.registrations.filter { names.contains($0.key) }.mapValues { $0.node.address }
+        return PeerRevocations(node: node, peers: peers, environment: environment)
+    }
 
     private func makeEnvironment(_ identity: ClusterIdentity) -> ServerEnvironment {
         ServerEnvironment(

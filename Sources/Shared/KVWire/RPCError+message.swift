@@ -15,6 +15,7 @@ extension RPCError {
             callCutoffMilliseconds: details?.callCutoffMilliseconds ?? 0
         )
         refusedStep = details?.refusedStep
+        refusedForMilliseconds = details?.refusedForMilliseconds ?? 0
     }
 
     package var maxEncodedBytes: Int { details.maxEncodedBytes }
@@ -27,7 +28,8 @@ extension RPCError {
             serverTimeMilliseconds: serverTimeMilliseconds,
             view: view,
             callCutoffMilliseconds: callCutoffMilliseconds,
-            refusedStep: refusedStep
+            refusedStep: refusedStep,
+            refusedForMilliseconds: refusedForMilliseconds
         )
     }
 }

@@ -13,6 +13,8 @@ package struct RPCError: Error, Sendable, Hashable, CustomStringConvertible {
     /// Set if the reason is `tooOld`: the shard accepts only calls that began after this time, in milliseconds since
     /// 1970.
     package var callCutoffMilliseconds: UInt64
+    /// Set if the reason is `tooOld`: for how long the shard has executed no request with the call's id.
+    package var refusedForMilliseconds: UInt64 = 0
     /// Set if the reason is `stepRefused`.
     package var refusedStep: RefusedStep?
 

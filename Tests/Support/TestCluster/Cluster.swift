@@ -277,6 +277,9 @@ package final class Cluster: Sendable {
         }
         if proxies[node] != nil { words += ["--listen", "127.0.0.1:\(port(node))"] }
         if options.hasDisks { words += ["--data-dir", dataPath(node)] }
+        if !options.hasDisks, !more.contains("--data-dir"), !options.serverOptions.contains("--data-dir") {
+            words += ["--durability", "memory"]
+        }
         if let certificates {
             words += ["--tls-certificate", certificates.certificate(node), "--tls-key", certificates.key(node)]
             words += ["--tls-ca", certificates.authority, "--tokens", directory.appending(path: "tokens").path]

@@ -61,6 +61,11 @@ channel *channel_create(shardkv_options options, char *error, size_t error_size)
     const char *certificate = option_or_variable(options.tls_certificate, "SHARDKV_TLS_CERTIFICATE");
     const char *key = option_or_variable(options.tls_key, "SHARDKV_TLS_KEY");
     const char *server_name = option_or_variable(options.tls_server_name, "SHARDKV_TLS_SERVER_NAME");
+    if (options.url == NULL && url != NULL && option_or_variable(NULL, "SHARDKV_SHARDMAP") != NULL) {
+        snprintf(error, error_size,
+                 "SHARDKV_URL and SHARDKV_SHARDMAP are both set, and may name different clusters: unset one of them");
+        return NULL;
+    }
     if (url == NULL) url = "shardkv://127.0.0.1:9000";
     size_t count = url_parse(url, NULL);
     channel *self = calloc(1, sizeof(channel) + count * sizeof(address));

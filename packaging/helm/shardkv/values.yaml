@@ -10,7 +10,7 @@ replicas: 3
 shards: 256
 
 # The chart generates the next two Secrets unless you name your own. Tools that only run helm template, such as Argo CD,
-# must name both: they would generate new ones each time.
+# must name both, and etcd.tlsSecret: they would generate new ones each time.
 # A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. docs/guides/kubernetes.md lists the names that
 # it needs.
 tlsSecret: ""
@@ -65,6 +65,11 @@ backups:
 registry: ""
 etcd:
   image: quay.io/coreos/etcd:v3.5.21
+  # A Secret with tls.crt, tls.key and ca.crt, from a CA that issues nothing else. The chart generates one for its own
+  # etcd. With your own etcd, this is the nodes' client certificate, and turns TLS on.
+  tlsSecret: ""
+  # Also keeps the ports without TLS open, for a step of an upgrade or a rollback. See docs/guides/kubernetes.md.
+  allowPlaintext: false
   storage: 4Gi
   resources:
     requests: {cpu: 100m, memory: 256Mi}

@@ -22,6 +22,7 @@ typedef struct Kv__LayoutReport Kv__LayoutReport;
 typedef struct Kv__EventReport Kv__EventReport;
 typedef struct Kv__HostUsage Kv__HostUsage;
 typedef struct Kv__TokensInForce Kv__TokensInForce;
+typedef struct Kv__TokenUse Kv__TokenUse;
 typedef struct Kv__CrossSlotUse Kv__CrossSlotUse;
 typedef struct Kv__EtcdMember Kv__EtcdMember;
 typedef struct Kv__ProblemReport Kv__ProblemReport;
@@ -153,7 +154,7 @@ struct  Kv__GetStatusRequest
    */
   char *node;
   /*
-   * Ask for the `details` of events too. It is ignored without the permission administer.
+   * Ask for the `details` of events, and for `token_uses`. It is ignored without the permission administer.
    */
   protobuf_c_boolean with_details;
 };
@@ -271,10 +272,19 @@ struct  Kv__GetStatusResponse
    */
   size_t n_layouts;
   Kv__LayoutReport **layouts;
+  /*
+   * A hash of the --tls-ca file with which the process has started. It is empty if there is none.
+   */
+  char *authority_fingerprint;
+  /*
+   * The entries of the access list. They are reported only for `with_details`.
+   */
+  size_t n_token_uses;
+  Kv__TokenUse **token_uses;
 };
 #define KV__GET_STATUS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_response__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, NULL, 0,NULL, 0, NULL, 0, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, NULL, 0,NULL, 0, NULL, 0, 0,NULL, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 /*
@@ -379,6 +389,34 @@ struct  Kv__TokensInForce
 #define KV__TOKENS_IN_FORCE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__tokens_in_force__descriptor) \
     , (char *)protobuf_c_empty_string, 0 }
+
+
+/*
+ * How clients have used a token or a certificate at one node, since the node's start.
+ */
+struct  Kv__TokenUse
+{
+  ProtobufCMessage base;
+  /*
+   * The first 8 bytes of the hash by which the credential would be revoked.
+   */
+  uint64_t credential;
+  /*
+   * How long ago it was last presented or made a call, in steps of a second. It is 0 if that has not happened.
+   */
+  uint64_t age_ms;
+  /*
+   * The open connections that have presented it.
+   */
+  uint32_t connections;
+  /*
+   * The cluster has revoked it, although the node's file lists it.
+   */
+  protobuf_c_boolean is_revoked;
+};
+#define KV__TOKEN_USE__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__token_use__descriptor) \
+    , 0, 0, 0, 0 }
 
 
 /*
@@ -1463,6 +1501,25 @@ Kv__TokensInForce *
 void   kv__tokens_in_force__free_unpacked
                      (Kv__TokensInForce *message,
                       ProtobufCAllocator *allocator);
+/* Kv__TokenUse methods */
+void   kv__token_use__init
+                     (Kv__TokenUse         *message);
+size_t kv__token_use__get_packed_size
+                     (const Kv__TokenUse   *message);
+size_t kv__token_use__pack
+                     (const Kv__TokenUse   *message,
+                      uint8_t             *out);
+size_t kv__token_use__pack_to_buffer
+                     (const Kv__TokenUse   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__TokenUse *
+       kv__token_use__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__token_use__free_unpacked
+                     (Kv__TokenUse *message,
+                      ProtobufCAllocator *allocator);
 /* Kv__CrossSlotUse methods */
 void   kv__cross_slot_use__init
                      (Kv__CrossSlotUse         *message);
@@ -2030,6 +2087,9 @@ typedef void (*Kv__HostUsage_Closure)
 typedef void (*Kv__TokensInForce_Closure)
                  (const Kv__TokensInForce *message,
                   void *closure_data);
+typedef void (*Kv__TokenUse_Closure)
+                 (const Kv__TokenUse *message,
+                  void *closure_data);
 typedef void (*Kv__CrossSlotUse_Closure)
                  (const Kv__CrossSlotUse *message,
                   void *closure_data);
@@ -2238,6 +2298,7 @@ extern const ProtobufCMessageDescriptor kv__layout_report__descriptor;
 extern const ProtobufCMessageDescriptor kv__event_report__descriptor;
 extern const ProtobufCMessageDescriptor kv__host_usage__descriptor;
 extern const ProtobufCMessageDescriptor kv__tokens_in_force__descriptor;
+extern const ProtobufCMessageDescriptor kv__token_use__descriptor;
 extern const ProtobufCMessageDescriptor kv__cross_slot_use__descriptor;
 extern const ProtobufCMessageDescriptor kv__etcd_member__descriptor;
 extern const ProtobufCMessageDescriptor kv__problem_report__descriptor;

@@ -102,10 +102,14 @@ struct  Kv__CallerGrant
   ProtobufCBinaryData *read_prefixes;
   size_t n_write_prefixes;
   ProtobufCBinaryData *write_prefixes;
+  /*
+   * As in TokenUse. The recipient refuses the request if it knows that the credential is revoked.
+   */
+  uint64_t credential;
 };
 #define KV__CALLER_GRANT__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__caller_grant__descriptor) \
-    , (char *)protobuf_c_empty_string, 0,NULL, 0,NULL }
+    , (char *)protobuf_c_empty_string, 0,NULL, 0,NULL, 0 }
 
 
 /*
@@ -129,6 +133,9 @@ struct  Kv__RegistryEntry
 struct  Kv__HeartbeatRequest
 {
   ProtobufCMessage base;
+  /*
+   * It is empty if the sender has not registered, and asks only for the revocations.
+   */
   char *node;
   uint64_t process;
   uint64_t incarnation;
@@ -154,10 +161,14 @@ struct  Kv__HeartbeatRequest
    */
   size_t n_accused;
   char **accused;
+  /*
+   * A hash of the revocations that the sender knows, or 0 if it has no access list.
+   */
+  uint64_t revocations_hash;
 };
 #define KV__HEARTBEAT_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_request__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, {0,NULL}, 0, 0,NULL }
+    , (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, {0,NULL}, 0, 0,NULL, 0 }
 
 
 struct  Kv__HeartbeatResponse
@@ -241,10 +252,19 @@ struct  Kv__HeartbeatResponse
    * A hash of the masters that the node names to Redis Cluster clients, or 0 if it names none.
    */
   uint64_t masters_hash;
+  /*
+   * The hashes of all revoked credentials, if they differ from those of the request.
+   */
+  size_t n_revocations;
+  ProtobufCBinaryData *revocations;
+  /*
+   * The node has just woken from a pause, and may lack revocations itself.
+   */
+  protobuf_c_boolean is_waking;
 };
 #define KV__HEARTBEAT_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__heartbeat_response__descriptor) \
-    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0 }
+    , 0, 0, 0, 0,NULL, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, {0,NULL}, 0, 0, 0, 0, 0, 0, 0, 0, 0,NULL, 0, 0, 0, 0,NULL, 0 }
 
 
 /*

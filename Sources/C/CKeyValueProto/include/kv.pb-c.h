@@ -1209,10 +1209,14 @@ struct  Kv__Error
    * With the reason stepRefused: the operation that has stopped the transaction.
    */
   Kv__RefusedStep *refused_step;
+  /*
+   * With the reason tooOld: the shard has executed no request with this call id in the last so many milliseconds.
+   */
+  uint64_t refused_for_ms;
 };
 #define KV__ERROR__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__error__descriptor) \
-    , (char *)protobuf_c_empty_string, 0, NULL, 0, NULL }
+    , (char *)protobuf_c_empty_string, 0, NULL, 0, NULL, 0 }
 
 
 struct  Kv__GetShardMapRequest

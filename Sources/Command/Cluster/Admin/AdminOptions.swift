@@ -72,7 +72,7 @@ extension ClientOptions {
     func withAdmin<Result>(_ service: AdminService? = nil, _ body: (Admin) async throws -> Result)
         async throws(CommandFailure) -> Result
     {
-        try await connector().withAdmin(service, note: StandardStream.note, body)
+        try await connector(hasRegistry: service != nil).withAdmin(service, note: StandardStream.note, body)
     }
 }
 

@@ -53,7 +53,7 @@ struct InitCommand: AsyncParsableCommand {
 
             EXAMPLES
               shardkv init --registry etcd://10.0.0.1:2379 --nodes 3
-              shardkv server --registry etcd://10.0.0.1:2379 --insecure      # on each host
+              shardkv server --registry etcd://10.0.0.1:2379 --data-dir /var/lib/shardkv --insecure     # on each host
             """
     )
 

@@ -37,7 +37,7 @@ struct ServerCommand: AsyncParsableCommand {
 
             EXAMPLES
               shardkv server
-              shardkv server --registry etcd://10.0.0.1:2379 --zone a --insecure     # see shardkv init
+              shardkv server --registry etcd://10.0.0.1:2379 --data-dir data --zone a --insecure     # see shardkv init
               shardkv server --shardmap shardmaps/test-3-node.json --node n1
               shardkv server --shardmap map.json --node n1 --max-memory 4GiB --threads 4
             """

@@ -12,8 +12,8 @@ struct SettingsOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            Fail unless the cluster has this durability level. The level is durable if the servers use --data-dir, and \
-            memory otherwise.
+            Fail unless the cluster has this level: durable with --data-dir, and memory without. A new cluster with \
+            etcd starts without --data-dir only if you choose memory.
             """,
             valueName: "level"
         )

@@ -127,7 +127,8 @@ struct SetupCommand: ParsableCommand {
             discussion: """
                 Each host needs the shardkv and etcd-server packages, and a login as root or with passwordless sudo. \
                 The command starts the services, bootstraps a new cluster, and swaps the etcd members and nodes of \
-                replaced hosts. It restarts the nodes whose program, options or keys have changed, one node at a time.
+                replaced hosts. It restarts the nodes whose program, options or keys have changed, one node at a time. It \
+                succeeds only when all nodes report the folder's tokens and CA.
 
                 Run the command after each change to the folder or the package. If it fails, run it again. It rejects \
                 an outdated folder that is missing a change already installed on the hosts.

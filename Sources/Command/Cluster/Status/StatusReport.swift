@@ -67,7 +67,7 @@ struct StatusReport {
     // MARK: Problems
 
     private var headline: [String] {
-        let survival = status.faultTolerance.map { [$0.summary] } ?? []
+        let survival = (status.faultTolerance.map { [$0.summary] } ?? []) + missingBackups
         // Omit the obstacles to readiness if there are problems, which already explain them. The exception is shards
         // that do not accept request ids yet.
         if problems.contains(where: { $0.severity != .notice }) {
@@ -75,6 +75,14 @@ struct StatusReport {
         }
         let obstacles = status.obstacles
         return (obstacles.isEmpty ? ["ready"] : lines(ofObstacles: obstacles)) + problemLines + survival
+    }
+
+    /// This is no problem, because nothing has failed. Only `ShardKVBackupOverdue` raises an alarm, after a day.
+    private var missingBackups: [String] {
+        guard let settings = status.settings, settings.durability == .durable, !settings.continuousBackups,
+            status.lastBackupMilliseconds == nil
+        else { return [] }
+        return ["has no backups: see docs/guides/backup-and-restore.md"]
     }
 
     private func lines(ofObstacles obstacles: [String]) -> [String] {

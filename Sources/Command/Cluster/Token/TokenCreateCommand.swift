@@ -9,11 +9,12 @@ struct TokenCreateCommand: ParsableCommand {
         commandName: "create",
         abstract: "Create an access token, and add it to the tokens file.",
         discussion: """
-            Prints a new token, and appends its SHA-256 hash to the file. Servers reload their --tokens file within \
-            one second.
+            Prints a new token, and appends its SHA-256 hash to the file. If the output is a file, only you can read \
+            it afterward. Servers reload their --tokens file within one second. You can omit the word create.
 
             A name can have two tokens, so that you can rotate tokens without downtime. Creating a third token revokes \
-            the oldest, so the command asks for confirmation first. You can omit the word create.
+            the oldest, so the command asks for confirmation first. A name has one set of rights: --allow, --prefix \
+            and --all-keys also change its other token and its certificate.
 
             EXAMPLES
               shardkv token web --allow read,write --file tokens > web.token
@@ -66,6 +67,7 @@ struct TokenCreateCommand: ParsableCommand {
     }
 
     func run() throws {
+        try StandardStream.output.makePrivate()
         let token = AccessToken.random()
         let prefixes = prefix.isEmpty && !allKeys ? nil : prefix
         // Ask before taking the lock, so that an unanswered prompt cannot block a revocation.

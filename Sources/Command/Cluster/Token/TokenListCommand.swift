@@ -5,10 +5,11 @@ import KVOperations
 struct TokenListCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "list",
-        abstract: "List the tokens in a file, and report hosts that do not have this file.",
+        abstract: "List the tokens in a file with their last use, and report hosts that lack this file.",
         discussion: """
-            Each token is identified by the start of its SHA-256 hash. The exit code is 1 unless all nodes confirm \
-            that they have exactly these tokens.
+            Each token is identified by the start of its SHA-256 hash. The last use is known only to \
+            administrators, and only since each node's start. The exit code is 1 unless all nodes confirm that they \
+            have exactly these tokens.
 
             EXAMPLES
               shardkv token list --file tokens
@@ -16,12 +17,23 @@ struct TokenListCommand: AsyncParsableCommand {
     )
 
     private struct Row: Encodable {
+        enum CodingKeys: String, CodingKey {
+            case name, permissions, proof, prefixes, connections, revoked
+            case lastUseAgeMilliseconds = "last_use_age_ms"
+        }
+
         let name: String
         let permissions: String
         let proof: String
         let prefixes: [String]
+        let lastUseAgeMilliseconds: UInt64?
+        let connections: Int?
+        let revoked: Bool?
 
-        init(_ credential: AccessList.Credential) {
+        init(_ credential: AccessList.Credential, _ usage: TokenUsage?) {
+            lastUseAgeMilliseconds = usage?.ageMilliseconds
+            connections = usage?.connections
+            revoked = usage?.isRevoked
             name = credential.name
             permissions = "\(credential.permissions)"
             proof =
@@ -45,11 +57,11 @@ struct TokenListCommand: AsyncParsableCommand {
     func run() async throws {
         let tokens = try TokenFile(existing: file)
         let rollout = await TokenRollout(of: try tokens.accessList(), options)
-        let rows = tokens.credentials.map(Row.init)
-        var table = TextTable(header: ["name", "permissions", "proof", "keys"])
-        for row in rows {
+        let rows = tokens.credentials.map { Row($0, rollout.usage(of: $0)) }
+        var table = TextTable(header: ["name", "permissions", "proof", "keys", "last use"])
+        for (row, credential) in zip(rows, tokens.credentials) {
             let keys = row.prefixes.isEmpty ? "all" : row.prefixes.joined(separator: " ")
-            table.append([row.name, row.permissions, row.proof, keys])
+            table.append([row.name, row.permissions, row.proof, keys, rollout.usage(of: credential)?.text ?? "unknown"])
         }
         try json.print(Document(tokens: rows, rollout: rollout), or: "\(table.text)\n\(rollout.text)")
         if !rollout.complete { throw CommandFailure("", exitCode: 1) }

@@ -5,11 +5,11 @@ import KVOperations
 struct TokenRevokeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "revoke",
-        abstract: "Remove a name from the tokens file, and report hosts that still need the change.",
+        abstract: "Revoke the tokens and the certificate of a name for good.",
         discussion: """
-            Removes the tokens and the certificate with this name. You cannot remove the last administrator. Revoked \
-            credentials remain valid on a node until the node has the new file. The command exits with code 0 once the \
-            file is written. To verify that all nodes have the file, check the exit code of shardkv token list.
+            Replaces their lines with "# revoked HASH". As soon as one node has the file, all nodes refuse them, \
+            whatever their own files say. You cannot revoke the last administrator. The command exits with code 0 once \
+            the file is written. To verify that all nodes have the file, check the exit code of shardkv token list.
 
             EXAMPLES
               shardkv token revoke web --file tokens
@@ -25,8 +25,15 @@ struct TokenRevokeCommand: AsyncParsableCommand {
     @Argument(help: "The name whose tokens to revoke.")
     var name: String
 
-    @Flag(help: "Revoke only the older of the two tokens with this name.")
+    @Flag(
+        help: """
+            Revoke only the older of the two tokens with this name. The command asks first if that token has an open \
+            connection, or was used in the last minute.
+            """
+    )
     var older = false
+
+    @OptionGroup var confirmation: Confirmation
 
     @Option(help: "The servers' tokens file.", completion: .file())
     var file: String
@@ -36,9 +43,14 @@ struct TokenRevokeCommand: AsyncParsableCommand {
     @OptionGroup var options: ClientOptions
 
     func run() async throws {
+        // Ask before taking the lock, so that an unanswered prompt cannot block a revocation.
+        let checked = older ? try await confirmOlderToken() : nil
         var list = AccessList()
         try FollowedFile.withLock(file) {
             var tokens = try TokenFile(existing: file)
+            if older, tokens.olderToken(of: name) != checked {
+                throw CommandFailure("nothing was changed: another command has just changed the tokens of \(name)")
+            }
             try tokens.revoke(name, onlyOlder: older)
             list = try tokens.accessList()
             try tokens.write()
@@ -46,5 +58,23 @@ struct TokenRevokeCommand: AsyncParsableCommand {
         let rollout = await TokenRollout(of: list, options)
         let removed = older ? "the older token of \(name)" : name
         try json.print(Document(name: name, rollout: rollout), or: "removed \(removed) from \(file)\n\(rollout.text)")
+    }
+
+    /// Returns the name's older token, once the operator has accepted the loss of any clients that still use it.
+    private func confirmOlderToken() async throws -> AccessList.Credential? {
+        var tokens = try TokenFile(existing: file)
+        let token = tokens.olderToken(of: name)
+        let list = try tokens.accessList()
+        try tokens.revoke(name, onlyOlder: true)
+        guard let token, !confirmation.isGiven else { return token }
+        // Wrong options must not pass for a cluster that cannot be reached.
+        _ = try options.connector()
+        guard let usage = await TokenRollout(of: list, options).usage(of: token) else {
+            StandardStream.note("note: no node reports whether the older token of \(name) is in use")
+            return token
+        }
+        let loss = "lock out the clients of the older token of \(name), which is in use (\(usage.text))"
+        try confirmation.require(toAccept: usage.isInUse ? [loss] : [], isJSON: json.isOn)
+        return token
     }
 }

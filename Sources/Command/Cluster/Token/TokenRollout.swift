@@ -2,8 +2,12 @@ import KVMetadata
 import KVOperations
 import KVStatus
 
-/// Which nodes have an access list in force.
+/// Which nodes have an access list in force, and how its credentials are used.
 struct TokenRollout: Encodable {
+    private enum CodingKeys: String, CodingKey {
+        case nodes, error, complete
+    }
+
     struct Node: Encodable {
         enum State: String, Encodable {
             case current, differs, unknown
@@ -37,23 +41,30 @@ struct TokenRollout: Encodable {
     /// Why no node could be asked.
     private(set) var error: String?
     private(set) var complete = false
+    private var usages: [UInt64: TokenUsage] = [:]
 
     init(of list: AccessList, _ options: ClientOptions) async {
         let fingerprint = list.fingerprint
         do {
-            nodes = try await options.withSession { session throws(CommandFailure) in
+            let status = try await options.withSession { session throws(CommandFailure) in
                 var reader = try await StatusReader(session, waitingUntil: nil, note: StandardStream.note)
                 let end = ContinuousClock.now + Self.patience
                 while true {
                     let isLast = ContinuousClock.now >= end
-                    let nodes = await reader.ask().nodes.map { Node($0, wanted: fingerprint) }
-                    if isLast || !nodes.contains(where: { $0.state == .differs }) { return nodes }
+                    let status = await reader.ask()
+                    let differs = status.nodes.contains { Node($0, wanted: fingerprint).state == .differs }
+                    if isLast || !differs { return status }
                     try? await Task.sleep(for: .milliseconds(250))
                 }
             }
+            nodes = status.nodes.map { Node($0, wanted: fingerprint) }
+            usages = TokenUsage.byCredential(in: status.statuses)
             complete = nodes.allSatisfy { $0.state == .current }
         } catch { self.error = error.message }
     }
+
+    /// Returns nil if no node reports on the credential.
+    func usage(of credential: AccessList.Credential) -> TokenUsage? { usages[credential.digest.id] }
 
     var text: String {
         let current = nodes.filter { $0.state == .current }.map(\.name)

@@ -7,8 +7,10 @@ import KVWire
 /// web     read,write   9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08
 /// shop    read,write   60303ae22b998861bce3b28f33eec1be758a213c86c93c076dbe9f558c11c752  prefix=shop:
 /// ops     read,write,administer  certificate
+/// # revoked 2c26b46b68ffc68ff99b453c1d30413413422d706483bfa0f98a5e886266e7ae
 /// ```
-/// A name may have two valid tokens at once, so that a token can be rotated without an outage.
+/// A name may have two valid tokens at once, so that a token can be rotated without an outage. A revoked
+/// credential is refused whatever the other lines say. Its line has the form of a comment, which release 0.5.0 skips.
 package struct AccessList: Sendable, Hashable {
     package struct Credential: Sendable, Hashable {
         package enum Proof: Sendable, Hashable {
@@ -34,6 +36,13 @@ package struct AccessList: Sendable, Hashable {
             return "\(name) \(permissions) \(proof)" + prefixes.map { " prefix=\($0)" }.joined()
         }
 
+        /// The hash by which the credential is revoked. A certificate's covers all certificates with that name.
+        package var digest: TokenDigest {
+            if case .token(let digest) = proof { digest } else { TokenDigest(of: Array("certificate \(name)".utf8)) }
+        }
+
+        package var revocationLine: String { "# revoked \(digest)" }
+
         fileprivate var title: String { proof == .certificate ? "the certificate of \(name)" : "a token of \(name)" }
         fileprivate var rights: String { prefixes.isEmpty ? "\(permissions)" : "\(permissions) for some keys" }
     }
@@ -49,13 +58,17 @@ package struct AccessList: Sendable, Hashable {
 
     private var tokens: [TokenDigest: Credential] = [:]
     private var certificates: [String: [Credential]] = [:]
+    package private(set) var revoked: Set<TokenDigest> = []
+    private var revokedIDs: Set<UInt64> = []
 
     package init() {}
 
     package init(_ text: String) throws(Fault) {
         var tokenCounts: [String: Int] = [:]
         let lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+        var revocations: [TokenDigest] = []
         for (index, line) in lines.enumerated() {
+            if let digest = try Self.revocation(line, number: index + 1) { revocations.append(digest) }
             guard let entry = try Self.entry(line, number: index + 1) else { continue }
             switch entry.proof {
             case .certificate: certificates[entry.name, default: []].append(entry)
@@ -70,7 +83,38 @@ package struct AccessList: Sendable, Hashable {
                 tokens[digest] = entry
             }
         }
+        revoke(revocations)
     }
+
+    /// Parses a line `# revoked HASH`. Returns nil for any other line.
+    private static func revocation(_ line: Substring, number: Int) throws(Fault) -> TokenDigest? {
+        let text = line.drop(while: \.isWhitespace)
+        guard text.first == "#" else { return nil }
+        let words = text.dropFirst().split(whereSeparator: \.isWhitespace)
+        guard words.count >= 2, words[0] == "revoked", words[1].count > 48, words[1].allSatisfy(\.isHexDigit) else {
+            return nil
+        }
+        guard let digest = TokenDigest(hexadecimal: words[1]) else {
+            throw Fault(description: "line \(number): a revoked hash has 64 digits, but this has \(words[1].count)")
+        }
+        return digest
+    }
+
+    /// Removes the credentials with these hashes, and remembers the hashes.
+    package mutating func revoke(_ digests: some Collection<TokenDigest>) {
+        revoked.formUnion(digests)
+        revokedIDs.formUnion(digests.map(\.id))
+        for digest in digests { tokens[digest] = nil }
+        certificates = certificates.filter { !revoked.contains($0.value[0].digest) }
+    }
+
+    /// - Parameter credential: a `TokenDigest.id`.
+    package func hasRevoked(_ credential: UInt64) -> Bool { revokedIDs.contains(credential) }
+
+    package var isEmpty: Bool { tokens.isEmpty && certificates.isEmpty }
+
+    /// The `TokenDigest.id` of each credential, in no particular order.
+    package var credentialIDs: [UInt64] { tokens.keys.map(\.id) + certificates.values.map { $0[0].digest.id } }
 
     /// Parses one line of the file. Returns nil for an empty line or a comment.
     package static func entry(_ line: some StringProtocol, number: Int) throws(Fault) -> Credential? {

@@ -2,6 +2,8 @@
 package struct Grant: Sendable, Hashable {
     /// The caller's name in the access list.
     package let name: String
+    /// The `TokenDigest.id` of the credential.
+    package let credential: UInt64
     package let permissions: Permissions
     /// The key prefixes that the caller may read, and those that it may write. Nil means that no prefix restricts it.
     package let readPrefixes: [KeyPrefix]?
@@ -15,6 +17,7 @@ package struct Grant: Sendable, Hashable {
             return lists.isEmpty || lists.contains([]) ? nil : lists.flatMap(\.self)
         }
         name = first.name
+        credential = first.digest.id
         permissions = credentials.reduce([]) { $0.union($1.permissions) }
         readPrefixes = prefixes(for: .read)
         writePrefixes = prefixes(for: .write)

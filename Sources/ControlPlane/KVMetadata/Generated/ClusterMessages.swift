@@ -11,7 +11,7 @@ package struct GetStatusRequest: GeneratedMessage, Hashable {
     package var withLoad: Bool
     /// The node whose status is wanted; the recipient forwards the request to it. The default is the recipient itself.
     package var node: String
-    /// Ask for the `details` of events too. It is ignored without the permission administer.
+    /// Ask for the `details` of events, and for `token_uses`. It is ignored without the permission administer.
     package var withDetails: Bool
 
     package init(
@@ -110,6 +110,10 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     package var enforcesLayouts: Bool
     /// What the shards of which this node is the primary say about the layouts of the Redis databases.
     package var layouts: [LayoutReport]
+    /// A hash of the --tls-ca file with which the process has started. It is empty if there is none.
+    package var authorityFingerprint: String
+    /// The entries of the access list. They are reported only for `with_details`.
+    package var tokenUses: [TokenUse]
 
     package init(
         node: String = "",
@@ -142,7 +146,9 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         wallMilliseconds: UInt64 = 0,
         host: HostUsage? = nil,
         enforcesLayouts: Bool = false,
-        layouts: [LayoutReport] = []
+        layouts: [LayoutReport] = [],
+        authorityFingerprint: String = "",
+        tokenUses: [TokenUse] = []
     ) {
         self.node = node
         self.serverVersion = serverVersion
@@ -175,6 +181,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.host = host
         self.enforcesLayouts = enforcesLayouts
         self.layouts = layouts
+        self.authorityFingerprint = authorityFingerprint
+        self.tokenUses = tokenUses
     }
 
     package init(_ message: Kv__GetStatusResponse) {
@@ -209,10 +217,12 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.host = message.host == nil ? nil : HostUsage(message.host!.pointee)
         self.enforcesLayouts = message.enforces_layouts != 0
         self.layouts = UnsafeBufferPointer(start: message.layouts, count: message.n_layouts).map { LayoutReport($0!.pointee) }
+        self.authorityFingerprint = String(cString: message.authority_fingerprint!)
+        self.tokenUses = UnsafeBufferPointer(start: message.token_uses, count: message.n_token_uses).map { TokenUse($0!.pointee) }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 220
+        var count = 234
         count += self.node.utf8.count
         count += self.serverVersion.utf8.count
         count += 7 * self.shards.count
@@ -242,6 +252,9 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         count += self.host?.maxEncodedBytes ?? 0
         count += 7 * self.layouts.count
         for element in self.layouts { count += element.maxEncodedBytes }
+        count += self.authorityFingerprint.utf8.count
+        count += 7 * self.tokenUses.count
+        for element in self.tokenUses { count += element.maxEncodedBytes }
         return count
     }
 
@@ -298,6 +311,9 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         message.enforces_layouts = self.enforcesLayouts ? 1 : 0
         message.n_layouts = self.layouts.count
         message.layouts = arena.list(self.layouts) { element, arena in element.stored(in: &arena) }
+        message.authority_fingerprint = arena.text(self.authorityFingerprint)
+        message.n_token_uses = self.tokenUses.count
+        message.token_uses = arena.list(self.tokenUses) { element, arena in element.stored(in: &arena) }
         return message
     }
 }
@@ -538,6 +554,60 @@ package struct TokensInForce: GeneratedMessage, Hashable {
         var message = Self.blank
         message.fingerprint = arena.text(self.fingerprint)
         message.is_new = self.isNew ? 1 : 0
+        return message
+    }
+}
+
+/// How clients have used a token or a certificate at one node, since the node's start.
+package struct TokenUse: GeneratedMessage, Hashable {
+    /// The first 8 bytes of the hash by which the credential would be revoked.
+    package var credential: UInt64
+    /// How long ago it was last presented or made a call, in steps of a second. It is 0 if that has not happened.
+    package var ageMilliseconds: UInt64
+    /// The open connections that have presented it.
+    package var connections: Int
+    /// The cluster has revoked it, although the node's file lists it.
+    package var isRevoked: Bool
+
+    package init(
+        credential: UInt64 = 0,
+        ageMilliseconds: UInt64 = 0,
+        connections: Int = 0,
+        isRevoked: Bool = false
+    ) {
+        self.credential = credential
+        self.ageMilliseconds = ageMilliseconds
+        self.connections = connections
+        self.isRevoked = isRevoked
+    }
+
+    package init(_ message: Kv__TokenUse) {
+        self.credential = message.credential
+        self.ageMilliseconds = message.age_ms
+        self.connections = Int(clamping: message.connections)
+        self.isRevoked = message.is_revoked != 0
+    }
+
+    package var maxEncodedBytes: Int {
+        30
+    }
+
+    @inline(__always)
+    static var blank: Kv__TokenUse {
+        var message = Kv__TokenUse()
+        kv__token_use__init(&message)
+        return message
+    }
+
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__TokenUse {
+        var message = Self.blank
+        message.credential = self.credential
+        message.age_ms = self.ageMilliseconds
+        message.connections = UInt32(clamping: self.connections)
+        message.is_revoked = self.isRevoked ? 1 : 0
         return message
     }
 }
@@ -2871,25 +2941,30 @@ package struct CallerGrant: GeneratedMessage, Hashable {
     /// An empty prefix allows all keys, and an empty list none.
     package var readPrefixes: [[UInt8]]
     package var writePrefixes: [[UInt8]]
+    /// As in TokenUse. The recipient refuses the request if it knows that the credential is revoked.
+    package var credential: UInt64
 
     package init(
         name: String = "",
         readPrefixes: [[UInt8]] = [],
-        writePrefixes: [[UInt8]] = []
+        writePrefixes: [[UInt8]] = [],
+        credential: UInt64 = 0
     ) {
         self.name = name
         self.readPrefixes = readPrefixes
         self.writePrefixes = writePrefixes
+        self.credential = credential
     }
 
     package init(_ message: Kv__CallerGrant) {
         self.name = String(cString: message.name!)
         self.readPrefixes = UnsafeBufferPointer(start: message.read_prefixes, count: message.n_read_prefixes).map { [UInt8]($0.view) }
         self.writePrefixes = UnsafeBufferPointer(start: message.write_prefixes, count: message.n_write_prefixes).map { [UInt8]($0.view) }
+        self.credential = message.credential
     }
 
     package var maxEncodedBytes: Int {
-        var count = 21
+        var count = 31
         count += self.name.utf8.count
         count += 7 * self.readPrefixes.count
         for element in self.readPrefixes { count += element.count }
@@ -2915,6 +2990,7 @@ package struct CallerGrant: GeneratedMessage, Hashable {
         message.read_prefixes = arena.list(self.readPrefixes) { element, arena in arena.bytes(element) }
         message.n_write_prefixes = self.writePrefixes.count
         message.write_prefixes = arena.list(self.writePrefixes) { element, arena in arena.bytes(element) }
+        message.credential = self.credential
         return message
     }
 }
@@ -2972,6 +3048,7 @@ extension HeartbeatResponse {
 
 /// Asks for a grant: permission to serve reads for some time, counted from when this request was sent.
 package struct HeartbeatRequest: GeneratedMessage, Hashable {
+    /// It is empty if the sender has not registered, and asks only for the revocations.
     package var node: String
     package var process: UInt64
     package var incarnation: UInt64
@@ -2986,6 +3063,8 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
     package var isFrequent: Bool
     /// As in the sender's answers. If that is news, the recipient asks for the sender's row at once.
     package var accused: [String]
+    /// A hash of the revocations that the sender knows, or 0 if it has no access list.
+    package var revocationsHash: UInt64
 
     package init(
         node: String = "",
@@ -2996,7 +3075,8 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         wallMilliseconds: UInt64 = 0,
         padding: [UInt8] = [],
         isFrequent: Bool = false,
-        accused: [String] = []
+        accused: [String] = [],
+        revocationsHash: UInt64 = 0
     ) {
         self.node = node
         self.process = process
@@ -3007,6 +3087,7 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         self.padding = padding
         self.isFrequent = isFrequent
         self.accused = accused
+        self.revocationsHash = revocationsHash
     }
 
     package init(_ message: Kv__HeartbeatRequest) {
@@ -3019,10 +3100,11 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         self.padding = [UInt8](message.padding.view)
         self.isFrequent = message.frequent != 0
         self.accused = UnsafeBufferPointer(start: message.accused, count: message.n_accused).map { String(cString: $0!) }
+        self.revocationsHash = message.revocations_hash
     }
 
     package var maxEncodedBytes: Int {
-        var count = 74
+        var count = 84
         count += self.node.utf8.count
         count += self.padding.count
         count += 7 * self.accused.count
@@ -3053,6 +3135,7 @@ package struct HeartbeatRequest: GeneratedMessage, Hashable {
         message.frequent = self.isFrequent ? 1 : 0
         message.n_accused = self.accused.count
         message.accused = arena.list(self.accused) { element, arena in arena.text(element) }
+        message.revocations_hash = self.revocationsHash
         return message
     }
 }
@@ -3099,6 +3182,10 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
     package var isDiskNearlyFull: Bool
     /// A hash of the masters that the node names to Redis Cluster clients, or 0 if it names none.
     package var mastersHash: UInt64
+    /// The hashes of all revoked credentials, if they differ from those of the request.
+    package var revocations: [[UInt8]]
+    /// The node has just woken from a pause, and may lack revocations itself.
+    package var isWaking: Bool
 
     package init(
         process: UInt64 = 0,
@@ -3124,7 +3211,9 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         accused: [String] = [],
         isUnreached: Bool = false,
         isDiskNearlyFull: Bool = false,
-        mastersHash: UInt64 = 0
+        mastersHash: UInt64 = 0,
+        revocations: [[UInt8]] = [],
+        isWaking: Bool = false
     ) {
         self.process = process
         self.incarnation = incarnation
@@ -3150,6 +3239,8 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.isUnreached = isUnreached
         self.isDiskNearlyFull = isDiskNearlyFull
         self.mastersHash = mastersHash
+        self.revocations = revocations
+        self.isWaking = isWaking
     }
 
     package init(_ message: Kv__HeartbeatResponse) {
@@ -3177,10 +3268,12 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         self.isUnreached = message.unreached != 0
         self.isDiskNearlyFull = message.disk_nearly_full != 0
         self.mastersHash = message.masters_hash
+        self.revocations = UnsafeBufferPointer(start: message.revocations, count: message.n_revocations).map { [UInt8]($0.view) }
+        self.isWaking = message.is_waking != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 151
+        var count = 161
         count += 7 * self.views.count
         for element in self.views { count += element.maxEncodedBytes }
         count += 7 * self.down.count
@@ -3192,6 +3285,8 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         count += self.padding.count
         count += 7 * self.accused.count
         for element in self.accused { count += element.utf8.count }
+        count += 7 * self.revocations.count
+        for element in self.revocations { count += element.count }
         return count
     }
 
@@ -3237,6 +3332,9 @@ package struct HeartbeatResponse: GeneratedMessage, Hashable {
         message.unreached = self.isUnreached ? 1 : 0
         message.disk_nearly_full = self.isDiskNearlyFull ? 1 : 0
         message.masters_hash = self.mastersHash
+        message.n_revocations = self.revocations.count
+        message.revocations = arena.list(self.revocations) { element, arena in arena.bytes(element) }
+        message.is_waking = self.isWaking ? 1 : 0
         return message
     }
 }

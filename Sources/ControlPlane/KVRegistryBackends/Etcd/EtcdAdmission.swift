@@ -29,8 +29,8 @@ package struct EtcdAdmission {
     private var hasAskedToJoin = false
 
     /// - Parameter peerURL: where the other members reach this one.
-    package init(_ address: EtcdAddress, peerURL: String) {
-        etcd = EtcdRegistry(address)
+    package init(_ etcd: EtcdRegistry, peerURL: String) {
+        self.etcd = etcd
         self.peerURL = peerURL
     }
 

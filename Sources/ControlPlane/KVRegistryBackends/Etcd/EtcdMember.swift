@@ -22,6 +22,10 @@ extension EtcdRegistry {
         _ = try await call("/v3/cluster/member/add", EtcdMessages.addMember(peerURL: peerURL))
     }
 
+    package func move(_ member: EtcdPeer, to peerURL: String) async throws(RegistryError) {
+        _ = try await call("/v3/cluster/member/update", EtcdMessages.updateMember(id: member.id, peerURL: peerURL))
+    }
+
     package func remove(_ member: EtcdPeer) async throws(RegistryError) {
         _ = try await call("/v3/cluster/member/remove", EtcdMessages.removeMember(id: member.id))
     }

@@ -56,6 +56,10 @@ struct EtcdMessages {
 
     static func addMember(peerURL: String) -> String { #"{"peerURLs":[\#(JSONText.quoted(peerURL))]}"# }
 
+    static func updateMember(id: String, peerURL: String) -> String {
+        #"{"ID":\#(JSONText.quoted(id)),"peerURLs":[\#(JSONText.quoted(peerURL))]}"#
+    }
+
     static func removeMember(id: String) -> String { #"{"ID":\#(JSONText.quoted(id))}"# }
 
     /// Each argument is a list of objects, separated by commas.

@@ -456,6 +456,8 @@ package final class Node: Sendable {
 
     package func setTokens(_ tokens: TokensInForce) { reporter.update { $0.tokens = tokens } }
 
+    package func setAuthority(fingerprint: String) { reporter.update { $0.authorityFingerprint = fingerprint } }
+
     /// Reports the result of the last probe of etcd.
     package func setEtcdMembers(_ members: [EtcdMember]) { reporter.update { $0.etcdMembers = members } }
 

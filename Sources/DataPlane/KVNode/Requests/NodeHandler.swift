@@ -40,6 +40,8 @@ package final class NodeHandler: RequestHandler {
     let maintenance: LoopMaintenance
     private var observer: LoadObserver
     private var lastPassAt: MonotonicTime
+    /// Whether the loop has been paused or idle, and has not served a client since.
+    private var hasWoken = false
 
     // Cached from the components above, to save each request an indirection.
     private let decodedRequests: UnsafePointer<DecodedRequest>
@@ -250,8 +252,7 @@ package final class NodeHandler: RequestHandler {
 
     @inline(never)
     private func deny(_ active: ActiveRequest) {
-        let error = access.denial(of: active.request.pointee.method, on: active.request.pointee.connection)
-        loop.responder.fail(error, active)
+        loop.responder.fail(access.denial(of: active.request.pointee), active)
     }
 
     @inline(never)
@@ -284,11 +285,29 @@ package final class NodeHandler: RequestHandler {
         channel.frames.beginPass()
         // After the process was paused, requests may be handled before the timers fire. Update the clock first, so that
         // those requests do not use a time that has drifted.
-        if now > lastPassAt + leaseMilliseconds { node.membership.updateClock() }
+        if now > lastPassAt + leaseMilliseconds {
+            node.membership.updateClock()
+            hasWoken = needsTokens
+        }
         lastPassAt = now
         deadlines.advance(to: now)
-        // When the ACL changes, end all waits, so that their callers retry and are checked against the new one.
-        if needsTokens, access.followRules() { waiting.existing?.endWaits(isDraining: false) }
+        if needsTokens { followRules() }
+    }
+
+    /// When the ACL changes, ends all waits, so that their callers retry and are checked against the new one.
+    @inline(__always)
+    private func followRules() {
+        if access.followRules() { waiting.existing?.endWaits(isDraining: false) }
+    }
+
+    @inline(__always)
+    package func holdsClientsBack() -> Bool { hasWoken && awaitsRevocations() }
+
+    @inline(never)
+    private func awaitsRevocations() -> Bool {
+        hasWoken = node.mayLackRevocations
+        followRules()
+        return hasWoken
     }
 
     package func charge(nanoseconds: UInt64, to connection: UInt64) {

@@ -57,7 +57,8 @@ extension Refusal {
         case .stepRefused: preconditionFailure("the replica answers a transaction that a step has stopped")
         case .overflow(let counter):
             RPCError(.outOfRange, "the counter is \(counter), and the sum would not fit into a signed 64-bit integer")
-        case .tooOld(let cutoff): Self.tooOld(cutoff: cutoff, node)
+        case .tooOld(let cutoff, let milliseconds):
+            Self.tooOld(cutoff: cutoff, refusedForMilliseconds: milliseconds, node)
         case .forgotten(let time): Self.forgotten(idTime: time, node)
         case .clockAhead(let time): Self.clockAhead(idTime: time, node)
         case .idReused:
@@ -149,7 +150,7 @@ extension Refusal {
         return error
     }
 
-    private static func tooOld(cutoff: UInt64, _ node: Node) -> RPCError {
+    private static func tooOld(cutoff: UInt64, refusedForMilliseconds: UInt64, _ node: Node) -> RPCError {
         let time = node.clock.wall.milliseconds
         var error = RPCError(
             .failedPrecondition,
@@ -159,6 +160,7 @@ extension Refusal {
             serverTimeMilliseconds: time
         )
         error.callCutoffMilliseconds = cutoff
+        error.refusedForMilliseconds = refusedForMilliseconds
         return error
     }
 

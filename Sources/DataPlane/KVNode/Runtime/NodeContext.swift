@@ -17,6 +17,7 @@ final class NodeContext: Sendable {
     let secret: ClusterSecret
     let callers: Callers
     let audit = AuditLog()
+    let revocations: Revocations
     let settings: NodeSettings
     let pool: MemoryPool
     let budget: MemoryBudget
@@ -58,6 +59,7 @@ final class NodeContext: Sendable {
         self.log = log
         secret = ClusterSecret(cluster.secret)
         callers = Callers(cluster: cluster.name)
+        revocations = Revocations(audit: audit)
         self.environment = environment
         let passed = log.flatMap { $0.clock.inherited.absolute ?? $0.clock.inherited.relative }
         clock = ClusterClock(node: name, times: times, passed: passed, host: environment)

@@ -228,7 +228,7 @@ extension ShardReplica {
                 writer.write(step)
                 return .reply(after: dependency(on: version, .write, rule: .holdRetry))
             }
-            guard let response = storedResult.whole(in: store) else { return .refuse(tooOld(write)) }
+            guard let response = storedResult.whole(in: store) else { return .refuse(tooOld(write, now: now)) }
             if version > commit { RareBranch.retryOfUncommittedCall.reach() }
             // Check the budget, because each retry holds its own copy of a response that has to wait.
             if version > commit, response.count > Self.smallResponseBytes,
@@ -238,7 +238,7 @@ extension ShardReplica {
             }
             response.withUnsafeBytes { writer.write(encoded: $0) }
             return .reply(after: dependency(on: version, .write, rule: .holdRetry))
-        case .tooOld: return .refuse(tooOld(write))
+        case .tooOld: return .refuse(tooOld(write, now: now))
         case .reused: return .refuse(.idReused)
         case .new: break
         }
@@ -272,12 +272,12 @@ extension ShardReplica {
     func refusal(of write: Write, now: MonotonicTime) -> Refusal? {
         let wall = settings.wall(at: now)
         if write.call.began > wall.milliseconds &+ DeduplicationTimeouts.ahead, write.call.began - 1 > calls.cutoff {
-            return write.hasRequestID ? .clockAhead(idTime: write.call.began) : tooOld(write)
+            return write.hasRequestID ? .clockAhead(idTime: write.call.began) : tooOld(write, now: now)
         }
         // Reject an old id even if an idle shard's cutoff is still below it. Otherwise a client with a slow clock would
         // work at first, and fail only under load.
         if write.hasRequestID, write.call.began &+ DeduplicationTimeouts.retention < wall.milliseconds {
-            return tooOld(write)
+            return tooOld(write, now: now)
         }
         if !hasEnoughMembers { return .notReady(shard: shard) }
         guard hasRoom else { return .overloaded }
@@ -286,10 +286,15 @@ extension ShardReplica {
         return settings.budget.admitsCall(clientBytes: bytes) ? nil : .overloaded
     }
 
-    @inline(__always)
-    private func tooOld(_ write: Write) -> Refusal {
+    @inline(never)
+    private func tooOld(_ write: Write, now: MonotonicTime) -> Refusal {
         RareBranch.callTooOld.reach()
-        return write.hasRequestID ? .forgotten(idTime: write.call.began) : .tooOld(cutoff: calls.cutoff)
+        if write.hasRequestID { return .forgotten(idTime: write.call.began) }
+        // A call below the cutoff has not run since that was committed. Neither has one above it that the table lacks.
+        let hasNotRun = write.call.began <= calls.cutoff || calls.find(write.call).isNew
+        let isProven = hasNotRun && cutoffEntry.cutoff == calls.cutoff && !cutoffEntry.version.isNone
+        let milliseconds = isProven && cutoffEntry.version <= commit ? now.milliseconds(since: cutoffEntry.appendedAt) : 0
+        return .tooOld(cutoff: calls.cutoff, refusedForMilliseconds: milliseconds)
     }
 
     /// Returns a refusal if the call's writes exceed a size limit, or the memory limit of a node.
@@ -417,6 +422,7 @@ extension ShardReplica {
     ) {
         let header = nextHeader(call: CallID(client: 0, number: 0, firstOpen: 0, began: cutoff), flags: flags)
         append(header, body: records, now: now)
+        if cutoffEntry.cutoff != calls.cutoff || cutoffEntry.version.isNone { cutoffEntry = (calls.cutoff, last, now) }
     }
 
     /// Appends an entry whose parts after the header are already encoded.

@@ -170,6 +170,8 @@ package struct ShardReplica: ~Copyable {
     private(set) var inheritedCallCeiling: UInt64?
     /// When this replica began a recovered shard without its deduplication table. It is nil after the first commit.
     var callsLostAt: MonotonicTime?
+    /// The first entry that this replica has appended under the present cutoff of its deduplication table.
+    var cutoffEntry = (cutoff: UInt64(0), version: Version.none, appendedAt: MonotonicTime.zero)
     /// Where a joining replica's next attempt can resume the copy of the deduplication table.
     package var nextCallPage: (source: String, token: [UInt8])?
     /// Whether a joining replica has copied all records and the deduplication table.

@@ -108,7 +108,7 @@ final class Discovery {
         if sentinels != nil, primary.server.info.replicas.isEmpty {
             throw Interruption(
                 "\(primary.server.name) may no longer be the primary: it has no replica, and too few of its "
-                    + "sentinels answer; give a sentinel's address, with its password in the URL",
+                    + "sentinels answer; give a sentinel's address, with its password in REDISCLI_AUTH",
                 refusesSwitch: true
             )
         }

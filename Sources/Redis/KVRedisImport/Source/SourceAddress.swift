@@ -1,3 +1,4 @@
+import Glibc
 import KVOperations
 
 struct Endpoint: Hashable, Sendable, CustomStringConvertible {
@@ -36,6 +37,15 @@ package struct SourceAddress: Sendable, CustomStringConvertible {
     /// How messages call the Redis.
     var role = "the source"
 
+    /// Adds the passwords of `REDISCLI_AUTH`, one in each line. Unlike a URL, it does not show in the process list.
+    package mutating func takePasswordsFromEnvironment() {
+        guard let text = getenv("REDISCLI_AUTH") else { return }
+        let bytes = Array(UnsafeRawBufferPointer(start: text, count: strlen(text)))
+        let lines = bytes.split(separator: UInt8(ascii: "\n")).map { Array($0) }
+        // A single password may contain a line break.
+        passwords += lines == [bytes] || lines.isEmpty ? lines : lines + [bytes]
+    }
+
     /// Parses `redis[s]://[[USER]:PASSWORD@]HOST[:PORT]`, and returns nil for any other text.
     package init?(url: String) {
         let parts = url.split(separator: "://", maxSplits: 1)
@@ -45,7 +55,7 @@ package struct SourceAddress: Sendable, CustomStringConvertible {
         if let end = rest.lastIndex(of: "@") {
             let words = rest[..<end].split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
             if words.count == 2, !words[0].isEmpty { user = Self.unescaped(words[0]) }
-            passwords = words.suffix(1).map(Self.unescaped)
+            passwords = words.suffix(1).filter { !$0.isEmpty }.map(Self.unescaped)
             rest = rest[end...].dropFirst()
         }
         var port = Int?.some(6379)

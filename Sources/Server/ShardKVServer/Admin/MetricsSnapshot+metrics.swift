@@ -23,6 +23,11 @@ extension MetricsSnapshot {
         )
         text.add("shardkv_uptime_seconds", "Time since the server started.", Double(status.uptimeMilliseconds) / 1000)
         text.add(
+            "shardkv_since_crash_seconds",
+            "Time since the server started, if its previous process crashed or was killed. Otherwise +Inf.",
+            followsCrash ? Double(status.uptimeMilliseconds) / 1000 : .infinity
+        )
+        text.add(
             "shardkv_ready",
             "1 if the node is ready (/readyz returns 200), otherwise 0.",
             readiness.isReady ? 1 : 0

@@ -22,6 +22,8 @@ struct MetricsSnapshot: Sendable {
     var internalRequests: [(method: String, count: Int)] = []
     /// The time that each event loop has worked.
     var busySeconds: [Double] = []
+    /// Whether the node's previous process has ended without a shutdown.
+    var followsCrash = false
     /// The requests that load shedding refused.
     var shedRequests = 0
     /// The open connections of clients and of other nodes.

@@ -50,7 +50,8 @@ struct MetricsText {
     }
 
     private static func number(_ value: Double) -> String {
-        Int64(exactly: value).map(String.init) ?? "\(value)"
+        if value == .infinity { return "+Inf" }
+        return Int64(exactly: value).map(String.init) ?? "\(value)"
     }
 
     /// Escapes a label value. The format defines only these three escapes.

@@ -4,6 +4,7 @@ import KVDiskLog
 import KVMetadata
 import KVNode
 import KVRegistry
+import KVRegistryBackends
 import KVReplica
 import KVShardMap
 import KVStatus
@@ -32,7 +33,7 @@ final class SettingsReloader: Sendable {
     init(
         _ configuration: NodeServer.Configuration,
         in record: ClusterRecord,
-        of registry: any Registry,
+        of registry: GenerationalRegistry,
         _ logger: Logger
     ) throws(StartFailure) {
         let memory = configuration.memory
@@ -43,6 +44,13 @@ final class SettingsReloader: Sendable {
         if let objection = configuration.settings.objection(toLevelWithDisks: hasDisk) { throw StartFailure(objection) }
         if existing == nil, let objection = record.initialSettings?.value.objection(toLevelWithDisks: hasDisk) {
             throw StartFailure("change the options of shardkv init, and run it again: \(objection)")
+        }
+        // Only servers on one machine can do without etcd.
+        if existing == nil, !hasDisk, registry.store is EtcdRegistry, choices.allSatisfy({ $0.durability == nil }) {
+            throw StartFailure(
+                "a new cluster with etcd is durable, so \(configuration.node) needs --data-dir DIR. For a cluster "
+                    + "that loses all data when its servers stop, give --durability memory instead"
+            )
         }
         if let fault = settings.fault { throw StartFailure(fault) }
         atStart = settings

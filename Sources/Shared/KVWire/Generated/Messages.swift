@@ -2089,19 +2089,23 @@ package struct ErrorDetails: GeneratedMessage, Hashable {
     package var callCutoffMilliseconds: UInt64
     /// With the reason stepRefused: the operation that has stopped the transaction.
     package var refusedStep: RefusedStep?
+    /// With the reason tooOld: the shard has executed no request with this call id in the last so many milliseconds.
+    package var refusedForMilliseconds: UInt64
 
     package init(
         message: String = "",
         serverTimeMilliseconds: UInt64 = 0,
         view: View? = nil,
         callCutoffMilliseconds: UInt64 = 0,
-        refusedStep: RefusedStep? = nil
+        refusedStep: RefusedStep? = nil,
+        refusedForMilliseconds: UInt64 = 0
     ) {
         self.message = message
         self.serverTimeMilliseconds = serverTimeMilliseconds
         self.view = view
         self.callCutoffMilliseconds = callCutoffMilliseconds
         self.refusedStep = refusedStep
+        self.refusedForMilliseconds = refusedForMilliseconds
     }
 
     package init(_ message: Kv__Error) {
@@ -2110,10 +2114,11 @@ package struct ErrorDetails: GeneratedMessage, Hashable {
         self.view = message.view == nil ? nil : View(message.view!.pointee)
         self.callCutoffMilliseconds = message.call_floor_ms
         self.refusedStep = message.refused_step == nil ? nil : RefusedStep(message.refused_step!.pointee)
+        self.refusedForMilliseconds = message.refused_for_ms
     }
 
     package var maxEncodedBytes: Int {
-        var count = 41
+        var count = 51
         count += self.message.utf8.count
         count += self.view?.maxEncodedBytes ?? 0
         count += self.refusedStep?.maxEncodedBytes ?? 0
@@ -2137,6 +2142,7 @@ package struct ErrorDetails: GeneratedMessage, Hashable {
         message.view = self.view?.stored(in: &arena)
         message.call_floor_ms = self.callCutoffMilliseconds
         message.refused_step = self.refusedStep?.stored(in: &arena)
+        message.refused_for_ms = self.refusedForMilliseconds
         return message
     }
 }

@@ -71,18 +71,20 @@ class DeleteResponse(_message.Message):
     def __init__(self, condition_failed: bool = ..., version: _Optional[int] = ..., was_found: bool = ..., value: _Optional[bytes] = ...) -> None: ...
 
 class Error(_message.Message):
-    __slots__ = ["call_floor_ms", "message", "refused_step", "server_time_ms", "view"]
+    __slots__ = ["call_floor_ms", "message", "refused_for_ms", "refused_step", "server_time_ms", "view"]
     CALL_FLOOR_MS_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    REFUSED_FOR_MS_FIELD_NUMBER: _ClassVar[int]
     REFUSED_STEP_FIELD_NUMBER: _ClassVar[int]
     SERVER_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     call_floor_ms: int
     message: str
+    refused_for_ms: int
     refused_step: RefusedStep
     server_time_ms: int
     view: View
-    def __init__(self, message: _Optional[str] = ..., server_time_ms: _Optional[int] = ..., view: _Optional[_Union[View, _Mapping]] = ..., call_floor_ms: _Optional[int] = ..., refused_step: _Optional[_Union[RefusedStep, _Mapping]] = ...) -> None: ...
+    def __init__(self, message: _Optional[str] = ..., server_time_ms: _Optional[int] = ..., view: _Optional[_Union[View, _Mapping]] = ..., call_floor_ms: _Optional[int] = ..., refused_step: _Optional[_Union[RefusedStep, _Mapping]] = ..., refused_for_ms: _Optional[int] = ...) -> None: ...
 
 class GetRequest(_message.Message):
     __slots__ = ["any_layout", "key", "metadata_only", "stale_allowed", "view", "with_metadata"]

@@ -228,7 +228,11 @@ def map_source(cluster: str | os.PathLike[str] | None, nodes: Sequence[str]) -> 
         return MapServers(addresses)
     if cluster is None:
         url, file = os.environ.get("SHARDKV_URL"), os.environ.get("SHARDKV_SHARDMAP")
-        return MapFile(file) if file and not url else _servers_in("SHARDKV_URL", url or DEFAULT_URL)
+        if url and file:
+            raise InvalidArgumentError(
+                "SHARDKV_URL and SHARDKV_SHARDMAP are both set, and may name different clusters: unset one of them"
+            )
+        return MapFile(file) if file else _servers_in("SHARDKV_URL", url or DEFAULT_URL)
     if isinstance(cluster, str) and "://" in cluster:
         return _servers_in("the URL", cluster)
     return MapFile(cluster)

@@ -6,14 +6,16 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class CallerGrant(_message.Message):
-    __slots__ = ["name", "read_prefixes", "write_prefixes"]
+    __slots__ = ["credential", "name", "read_prefixes", "write_prefixes"]
+    CREDENTIAL_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     READ_PREFIXES_FIELD_NUMBER: _ClassVar[int]
     WRITE_PREFIXES_FIELD_NUMBER: _ClassVar[int]
+    credential: int
     name: str
     read_prefixes: _containers.RepeatedScalarFieldContainer[bytes]
     write_prefixes: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, name: _Optional[str] = ..., read_prefixes: _Optional[_Iterable[bytes]] = ..., write_prefixes: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., read_prefixes: _Optional[_Iterable[bytes]] = ..., write_prefixes: _Optional[_Iterable[bytes]] = ..., credential: _Optional[int] = ...) -> None: ...
 
 class GatherRequest(_message.Message):
     __slots__ = ["after", "shard", "view", "views"]
@@ -122,7 +124,7 @@ class GetRegistryCopyResponse(_message.Message):
     def __init__(self, entries: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., generation: _Optional[int] = ..., is_registered: bool = ..., disk: _Optional[int] = ..., finds_registry_sound: bool = ..., finds_registry_stale: bool = ...) -> None: ...
 
 class HeartbeatRequest(_message.Message):
-    __slots__ = ["accused", "frequent", "incarnation", "known_change", "known_process", "node", "padding", "process", "wall_ms"]
+    __slots__ = ["accused", "frequent", "incarnation", "known_change", "known_process", "node", "padding", "process", "revocations_hash", "wall_ms"]
     ACCUSED_FIELD_NUMBER: _ClassVar[int]
     FREQUENT_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
@@ -131,6 +133,7 @@ class HeartbeatRequest(_message.Message):
     NODE_FIELD_NUMBER: _ClassVar[int]
     PADDING_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
+    REVOCATIONS_HASH_FIELD_NUMBER: _ClassVar[int]
     WALL_MS_FIELD_NUMBER: _ClassVar[int]
     accused: _containers.RepeatedScalarFieldContainer[str]
     frequent: bool
@@ -140,11 +143,12 @@ class HeartbeatRequest(_message.Message):
     node: str
     padding: bytes
     process: int
+    revocations_hash: int
     wall_ms: int
-    def __init__(self, node: _Optional[str] = ..., process: _Optional[int] = ..., incarnation: _Optional[int] = ..., known_process: _Optional[int] = ..., known_change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., padding: _Optional[bytes] = ..., frequent: bool = ..., accused: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., process: _Optional[int] = ..., incarnation: _Optional[int] = ..., known_process: _Optional[int] = ..., known_change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., padding: _Optional[bytes] = ..., frequent: bool = ..., accused: _Optional[_Iterable[str]] = ..., revocations_hash: _Optional[int] = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
-    __slots__ = ["accused", "calls_crowded", "change", "copying", "disk_fails", "disk_nearly_full", "down", "flush_ms", "fresh_ms", "full_databases", "granted", "has_room", "incarnation", "late", "leaving", "masters_hash", "memory_percent", "padding", "process", "slow", "unreached", "valid_ms", "views", "wall_ms"]
+    __slots__ = ["accused", "calls_crowded", "change", "copying", "disk_fails", "disk_nearly_full", "down", "flush_ms", "fresh_ms", "full_databases", "granted", "has_room", "incarnation", "is_waking", "late", "leaving", "masters_hash", "memory_percent", "padding", "process", "revocations", "slow", "unreached", "valid_ms", "views", "wall_ms"]
     ACCUSED_FIELD_NUMBER: _ClassVar[int]
     CALLS_CROWDED_FIELD_NUMBER: _ClassVar[int]
     CHANGE_FIELD_NUMBER: _ClassVar[int]
@@ -158,12 +162,14 @@ class HeartbeatResponse(_message.Message):
     GRANTED_FIELD_NUMBER: _ClassVar[int]
     HAS_ROOM_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    IS_WAKING_FIELD_NUMBER: _ClassVar[int]
     LATE_FIELD_NUMBER: _ClassVar[int]
     LEAVING_FIELD_NUMBER: _ClassVar[int]
     MASTERS_HASH_FIELD_NUMBER: _ClassVar[int]
     MEMORY_PERCENT_FIELD_NUMBER: _ClassVar[int]
     PADDING_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
+    REVOCATIONS_FIELD_NUMBER: _ClassVar[int]
     SLOW_FIELD_NUMBER: _ClassVar[int]
     UNREACHED_FIELD_NUMBER: _ClassVar[int]
     VALID_MS_FIELD_NUMBER: _ClassVar[int]
@@ -182,18 +188,20 @@ class HeartbeatResponse(_message.Message):
     granted: bool
     has_room: bool
     incarnation: int
+    is_waking: bool
     late: _containers.RepeatedScalarFieldContainer[str]
     leaving: bool
     masters_hash: int
     memory_percent: int
     padding: bytes
     process: int
+    revocations: _containers.RepeatedScalarFieldContainer[bytes]
     slow: _containers.RepeatedScalarFieldContainer[str]
     unreached: bool
     valid_ms: int
     views: _containers.RepeatedCompositeFieldContainer[RegistryEntry]
     wall_ms: int
-    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., leaving: bool = ..., down: _Optional[_Iterable[str]] = ..., late: _Optional[_Iterable[str]] = ..., slow: _Optional[_Iterable[str]] = ..., padding: _Optional[bytes] = ..., flush_ms: _Optional[int] = ..., disk_fails: bool = ..., copying: bool = ..., memory_percent: _Optional[int] = ..., calls_crowded: bool = ..., full_databases: _Optional[int] = ..., fresh_ms: _Optional[int] = ..., valid_ms: _Optional[int] = ..., accused: _Optional[_Iterable[str]] = ..., unreached: bool = ..., disk_nearly_full: bool = ..., masters_hash: _Optional[int] = ...) -> None: ...
+    def __init__(self, process: _Optional[int] = ..., incarnation: _Optional[int] = ..., granted: bool = ..., views: _Optional[_Iterable[_Union[RegistryEntry, _Mapping]]] = ..., change: _Optional[int] = ..., wall_ms: _Optional[int] = ..., has_room: bool = ..., leaving: bool = ..., down: _Optional[_Iterable[str]] = ..., late: _Optional[_Iterable[str]] = ..., slow: _Optional[_Iterable[str]] = ..., padding: _Optional[bytes] = ..., flush_ms: _Optional[int] = ..., disk_fails: bool = ..., copying: bool = ..., memory_percent: _Optional[int] = ..., calls_crowded: bool = ..., full_databases: _Optional[int] = ..., fresh_ms: _Optional[int] = ..., valid_ms: _Optional[int] = ..., accused: _Optional[_Iterable[str]] = ..., unreached: bool = ..., disk_nearly_full: bool = ..., masters_hash: _Optional[int] = ..., revocations: _Optional[_Iterable[bytes]] = ..., is_waking: bool = ...) -> None: ...
 
 class IntroduceRequest(_message.Message):
     __slots__ = ["caller", "challenge", "cluster", "is_replication", "node", "process", "proof"]

@@ -13,17 +13,62 @@
 {{ $name }}-{{ last . }}.{{ $name }}.{{ include "shardkv.domain" (first .) }}
 {{- end }}
 
+{{/*
+Whether etcd uses TLS: "off", "require", or "allow" while it also has ports without TLS. A running etcd needs two
+upgrades to get from "off" to "require", because each rolling update must work with the pods of the one before.
+*/}}
+{{- define "shardkv.etcdTLS" -}}
+{{- $members := lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-etcd" .Release.Name) }}
+{{- $now := dig "metadata" "annotations" "shardkv/tls" "off" $members }}
+{{- $isRolling := false }}
+{{- range $set := list $members (lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name) }}
+{{- if or (ne (dig "status" "currentRevision" "" $set) (dig "status" "updateRevision" "" $set)) (ne (dig "status" "observedGeneration" 0 $set | int) (dig "metadata" "generation" 0 $set | int)) }}
+{{- $isRolling = true }}
+{{- end }}
+{{- end }}
+{{- if .Values.registry }}
+{{- if .Values.etcd.tlsSecret }}require{{ else }}off{{ end }}
+{{- else if and (eq $now "off") (not (include "shardkv.isSecure" .)) }}off
+{{- else if or (eq (toString .Values.etcd.allowPlaintext) "true") (and $members (eq $now "off")) (and (eq $now "allow") $isRolling) }}allow
+{{- else }}require
+{{- end }}
+{{- end }}
+
+{{- define "shardkv.etcdSecret" -}}
+{{ .Values.etcd.tlsSecret | default (printf "%s-etcd-certificate" .Release.Name) }}
+{{- end }}
+
+{{/* The entries of volumeMounts and of volumes for etcd's certificate. */}}
+{{- define "shardkv.etcdMount" -}}
+{name: etcd-tls, mountPath: /etcd-tls, readOnly: true}
+{{- end }}
+
+{{- define "shardkv.etcdVolume" -}}
+{name: etcd-tls, secret: {secretName: {{ include "shardkv.etcdSecret" . | quote }}, defaultMode: 288}}
+{{- end }}
+
 {{- define "shardkv.registry" -}}
 {{- if .Values.registry -}}
 {{ .Values.registry }}
 {{- else -}}
-etcd://{{ range until 3 }}{{ if . }},{{ end }}{{ include "shardkv.etcdHost" (list $ .) }}:2379{{ end }}
+{{- $port := eq (include "shardkv.etcdTLS" .) "off" | ternary 2379 9379 -}}
+etcd://{{ range until 3 }}{{ if . }},{{ end }}{{ include "shardkv.etcdHost" (list $ .) }}:{{ $port }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* The entries of args with which a command reaches the registry. */}}
+{{- define "shardkv.registryOptions" -}}
+- --registry={{ include "shardkv.registry" . }}
+{{- if ne (include "shardkv.etcdTLS" .) "off" }}
+- --etcd-ca=/etcd-tls/ca.crt
+- --etcd-certificate=/etcd-tls/tls.crt
+- --etcd-key=/etcd-tls/tls.key
 {{- end }}
 {{- end }}
 
 {{/* Is empty if the cluster has neither TLS nor tokens. */}}
 {{- define "shardkv.isSecure" -}}
-{{ if or .Values.tlsSecret (not .Values.insecure) }}true{{ end }}
+{{ if or .Values.tlsSecret (ne (toString .Values.insecure) "true") }}true{{ end }}
 {{- end }}
 
 {{- define "shardkv.tlsSecret" -}}

@@ -6,6 +6,18 @@
 {{- $name := printf "%s-etcd" .Release.Name }}
 {{- $labels := include "shardkv.labels" (list . "etcd") }}
 {{- $host := printf "$(POD).%s.%s" $name (include "shardkv.domain" .) }}
+{{- $tls := include "shardkv.etcdTLS" . }}
+{{- /* The URLs have a %s for the host. The members use the last of those for peers. */}}
+{{- $clientURLs := list }}
+{{- $peerURLs := list }}
+{{- if ne $tls "off" }}
+{{- $clientURLs = append $clientURLs "https://%s:9379" }}
+{{- $peerURLs = append $peerURLs "https://%s:9380" }}
+{{- end }}
+{{- if ne $tls "require" }}
+{{- $clientURLs = append $clientURLs "http://%s:2379" }}
+{{- $peerURLs = append $peerURLs "http://%s:2380" }}
+{{- end }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -16,10 +28,10 @@ spec:
   publishNotReadyAddresses: true
   selector: {{ $labels }}
   ports:
-    - {name: client, port: 2379}
-    - {name: peer, port: 2380}
+    - {name: client, port: {{ eq $tls "off" | ternary 2379 9379 }}}
+    - {name: peer, port: {{ eq $tls "require" | ternary 9380 2380 }}}
 ---
-# This etcd has no TLS, and holds the cluster's secret. Only the pods of this release may reach it.
+# Only the pods of this release may reach etcd, where the network plugin enforces that.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -56,6 +68,7 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{ $labels }}
+  annotations: {shardkv/tls: {{ quote $tls }}}
 spec:
   serviceName: {{ $name }}
   replicas: 3
@@ -86,12 +99,22 @@ spec:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: ETCD_NAME, value: $(POD)}
             - {name: ETCD_DATA_DIR, value: /data/etcd}
-            - {name: ETCD_LISTEN_CLIENT_URLS, value: "http://0.0.0.0:2379"}
-            - {name: ETCD_LISTEN_PEER_URLS, value: "http://0.0.0.0:2380"}
-            - {name: ETCD_ADVERTISE_CLIENT_URLS, value: "http://{{ $host }}:2379"}
-            - {name: ETCD_INITIAL_ADVERTISE_PEER_URLS, value: "http://{{ $host }}:2380"}
+            - {name: ETCD_LISTEN_CLIENT_URLS, value: {{ join "," $clientURLs | replace "%s" "0.0.0.0" | quote }}}
+            - {name: ETCD_LISTEN_PEER_URLS, value: {{ join "," $peerURLs | replace "%s" "0.0.0.0" | quote }}}
+            - {name: ETCD_ADVERTISE_CLIENT_URLS, value: {{ join "," $clientURLs | replace "%s" $host | quote }}}
+            - {name: ETCD_INITIAL_ADVERTISE_PEER_URLS, value: {{ printf (last $peerURLs) $host | quote }}}
             - name: ETCD_INITIAL_CLUSTER
-              value: {{ range until 3 }}{{ if . }},{{ end }}{{ $name }}-{{ . }}=http://{{ include "shardkv.etcdHost" (list $ .) }}:2380{{ end }}
+              value: {{ range until 3 }}{{ if . }},{{ end }}{{ $name }}-{{ . }}={{ printf (last $peerURLs) (include "shardkv.etcdHost" (list $ .)) }}{{ end }}
+            {{- if ne $tls "off" }}
+            {{- range list "ETCD" "ETCD_PEER" }}
+            - {name: {{ . }}_CLIENT_CERT_AUTH, value: "true"}
+            - {name: {{ . }}_TRUSTED_CA_FILE, value: /etcd-tls/ca.crt}
+            - {name: {{ . }}_CERT_FILE, value: /etcd-tls/tls.crt}
+            - {name: {{ . }}_KEY_FILE, value: /etcd-tls/tls.key}
+            {{- end }}
+            {{- end }}
+            # The kubelet has no certificate. This port serves only /health and /metrics.
+            - {name: ETCD_LISTEN_METRICS_URLS, value: "http://0.0.0.0:9381"}
             - {name: ETCD_PRE_VOTE, value: "true"}
             - {name: ETCD_HEARTBEAT_INTERVAL, value: "50"}
             - {name: ETCD_ELECTION_TIMEOUT, value: "500"}
@@ -103,22 +126,30 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: cluster, mountPath: /cluster, readOnly: true}
+            {{- if ne $tls "off" }}
+            - {{ include "shardkv.etcdMount" . }}
+            {{- end }}
       containers:
         - name: etcd
           image: {{ .Values.etcd.image | quote }}
           securityContext: {{ include "shardkv.containerSecurity" . }}
           args: [etcd, --config-file=/data/etcd.yaml]
           ports:
-            - {name: client, containerPort: 2379}
-            - {name: peer, containerPort: 2380}
+            - {name: health, containerPort: 9381}
           readinessProbe:
-            httpGet: {path: /health, port: client}
+            httpGet: {path: /health, port: health}
             timeoutSeconds: 5
           resources: {{ toJson .Values.etcd.resources }}
           volumeMounts:
             - {name: data, mountPath: /data}
+            {{- if ne $tls "off" }}
+            - {{ include "shardkv.etcdMount" . }}
+            {{- end }}
       volumes:
         - {name: cluster, configMap: {name: {{ $name }}}}
+        {{- if ne $tls "off" }}
+        - {{ include "shardkv.etcdVolume" . }}
+        {{- end }}
   volumeClaimTemplates:
     {{- include "shardkv.claim" (list . .Values.etcd.storage) | nindent 4 }}
 {{- end }}

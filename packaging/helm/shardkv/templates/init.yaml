@@ -20,10 +20,14 @@ template:
         securityContext: {{ include "shardkv.containerSecurity" . }}
         args:
           - init
-          - --registry={{ include "shardkv.registry" . }}
+          {{- include "shardkv.registryOptions" . | nindent 10 }}
           - --nodes={{ .Values.nodes }}
           - --replicas={{ .Values.replicas }}
           - --shards={{ .Values.shards }}
+    {{- if ne (include "shardkv.etcdTLS" .) "off" }}
+        volumeMounts: [{{ include "shardkv.etcdMount" . }}]
+    volumes: [{{ include "shardkv.etcdVolume" . }}]
+    {{- end }}
 {{- end }}
 {{- if lt (int .Values.nodes) (int .Values.replicas) }}
 {{- fail (printf "replicas=%v needs as many nodes: raise nodes, or set replicas=%v" .Values.replicas .Values.nodes) }}

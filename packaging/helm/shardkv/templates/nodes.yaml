@@ -1,4 +1,5 @@
 {{- $isSecure := include "shardkv.isSecure" . }}
+{{- $hasEtcdTLS := ne (include "shardkv.etcdTLS" .) "off" }}
 {{- $labels := include "shardkv.labels" (list . "node") }}
 {{- /* An upgrade with --reuse-values lacks the values that an earlier chart did not have. */}}
 {{- $wait := dig "stopWaitSeconds" 300 .Values.AsMap | int }}
@@ -81,7 +82,7 @@ spec:
             - server
             - --node=$(POD)
             - --address=$(POD).{{ .Release.Name }}.{{ include "shardkv.domain" . }}:9000
-            - --registry={{ include "shardkv.registry" . }}
+            {{- include "shardkv.registryOptions" . | nindent 12 }}
             - --admin-listen=0.0.0.0:9100
             - --grpc-listen=0.0.0.0:9101
             - --redis-listen=0.0.0.0:6379
@@ -133,8 +134,14 @@ spec:
             - {name: tls, mountPath: /tls, readOnly: true}
             - {name: tokens, mountPath: /tokens, readOnly: true}
             {{- end }}
+            {{- if $hasEtcdTLS }}
+            - {{ include "shardkv.etcdMount" . }}
+            {{- end }}
       volumes:
         - {name: tmp, emptyDir: {}}
+        {{- if $hasEtcdTLS }}
+        - {{ include "shardkv.etcdVolume" . }}
+        {{- end }}
         {{- if $isSecure }}
         - {name: tls, secret: {secretName: {{ include "shardkv.tlsSecret" . | quote }}, defaultMode: 288}}
         - name: tokens

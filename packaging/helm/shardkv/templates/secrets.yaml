@@ -84,3 +84,28 @@ data:
   tokens: {{ b64enc $list }}
 {{- end }}
 {{- end }}
+
+{{- /* etcd admits every certificate of its CA, so it gets a CA of its own, whose key is not kept. */}}
+{{- $name := include "shardkv.etcdSecret" . }}
+{{- if and (ne (include "shardkv.etcdTLS" .) "off") (not .Values.etcd.tlsSecret) (not (lookup "v1" "Secret" .Release.Namespace $name)) }}
+{{- $advice := "set etcd.tlsSecret: see \"Use your own certificate and tokens\" in docs/guides/kubernetes.md" }}
+{{- $members := lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-etcd" .Release.Name) }}
+{{- if ne (dig "metadata" "annotations" "shardkv/tls" "off" $members) "off" }}
+{{- fail (printf "etcd runs without the secret %s, so restore it, or %s" $name $advice) }}
+{{- end }}
+{{- if and .Values.tlsSecret .Values.tokensSecret (not (lookup "v1" "Secret" .Release.Namespace .Values.tokensSecret)) }}
+{{- fail (printf "Helm cannot read the secret %s, and would give etcd new keys each time, so %s" .Values.tokensSecret $advice) }}
+{{- end }}
+{{- $hosts := list }}
+{{- range until 3 }}
+{{- $hosts = append $hosts (include "shardkv.etcdHost" (list $ .)) }}
+{{- end }}
+{{- $ca := genCAWithKey (printf "ShardKV etcd CA %s" (randAlphaNum 8)) 3650 (genPrivateKey "ecdsa") }}
+{{- $certificate := genSignedCertWithKey "etcd" nil $hosts 3650 $ca (genPrivateKey "ecdsa") }}
+{{- include "shardkv.secretHead" (dict "root" . "name" $name) }}
+type: kubernetes.io/tls
+data:
+  ca.crt: {{ b64enc $ca.Cert }}
+  tls.crt: {{ b64enc $certificate.Cert }}
+  tls.key: {{ b64enc $certificate.Key }}
+{{- end }}

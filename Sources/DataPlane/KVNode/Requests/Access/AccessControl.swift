@@ -1,3 +1,4 @@
+import Glibc
 import KVCore
 import KVMetadata
 import KVRedisKeys
@@ -25,6 +26,15 @@ final class AccessControl: Authenticator {
         var name = ClientName()
         var counter: RequestCounts.TokenCounter?
         var caller: Caller?
+
+        /// Counts the connection for another credential from now on.
+        func count(in next: RequestCounts.TokenCounter?) {
+            if next === counter { return }
+            counter?.connections.subtract(1, ordering: .relaxed)
+            next?.connections.add(1, ordering: .relaxed)
+            next?.logins.add(1, ordering: .relaxed)
+            counter = next
+        }
     }
 
     /// The server's ACL, or nil if clients need no token.
@@ -34,6 +44,7 @@ final class AccessControl: Authenticator {
     private let unrestricted: Caller
     /// The caller in the last envelope, which the next one probably has too.
     private var lastForwarded: Caller?
+    private var isLastForwardedRevoked = false
     private let node: String
     private let counts: RequestCounts
     /// Lets any connection call server-only methods. It is set only by the mutation test `Ablation.membership`.
@@ -106,7 +117,7 @@ final class AccessControl: Authenticator {
         entry.credentials.lookUp(in: list)
         entry.name = ClientName(token: entry.credentials.name, host: entry.credentials.host)
         entry.caller = entry.credentials.isMember ? nil : entry.credentials.grant.map { callers.caller(with: $0) }
-        entry.counter = entry.credentials.grant.map { counts.counter(ofToken: $0.name) }
+        entry.count(in: entry.credentials.grant.map(counts.counter))
     }
 
     func present(token: [UInt8]?, on connection: UInt64) {
@@ -123,7 +134,7 @@ final class AccessControl: Authenticator {
     }
 
     func forget(_ connection: UInt64) {
-        entries[connection] = nil
+        entries.removeValue(forKey: connection)?.count(in: nil)
         recent[Self.recentIndex(of: connection)] = nil
     }
 
@@ -133,6 +144,7 @@ final class AccessControl: Authenticator {
         guard let rules, revision != rules.revision else { return false }
         revision = rules.revision
         list = rules.current
+        lastForwarded = nil
         for connection in Array(entries.keys) { update(connection) { _ in } }
         return true
     }
@@ -159,22 +171,29 @@ final class AccessControl: Authenticator {
         if rules != nil || frame.method.isForMembers {
             (request.caller, verdict) = callerAndVerdict(on: frame.method, of: frame.call.connection)
         }
-        return (Envelope.begins(frame.content.received) ? opened(request) : request, verdict)
+        return Envelope.begins(frame.content.received) ? opened(request, verdict) : (request, verdict)
     }
 
     /// Takes a request and its caller out of another node's envelope. Any other envelope stays closed, and so fails to
-    /// decode.
+    /// decode. The request is denied if its credential is revoked, which the other node may not have learned yet.
     @inline(never)
-    private func opened(_ request: NodeRequest) -> NodeRequest {
-        guard isMember(request.connection), let envelope = Envelope(request.payload) else { return request }
-        if lastForwarded?.encodedGrant.elementsEqual(envelope.encodedGrant) != true {
+    private func opened(_ request: NodeRequest, _ verdict: Verdict) -> (request: NodeRequest, verdict: Verdict) {
+        guard isMember(request.connection), let envelope = Envelope(request.payload) else { return (request, verdict) }
+        if !isLastForwarded(envelope.encodedGrant) {
             lastForwarded = callers.caller(encodedGrant: Array(envelope.encodedGrant))
+            isLastForwardedRevoked = lastForwarded.map { list.hasRevoked($0.credential) } ?? false
         }
-        guard let caller = lastForwarded else { return request }
+        guard let caller = lastForwarded else { return (request, verdict) }
         var inner = request.with(payload: envelope.request)
         inner.caller = caller
         inner.hasNodeCall = envelope.hasNodeCall
-        return inner
+        return (inner, isLastForwardedRevoked ? .denied : verdict)
+    }
+
+    @inline(__always)
+    private func isLastForwarded(_ encodedGrant: UnsafeRawBufferPointer) -> Bool {
+        guard let last = lastForwarded?.encodedGrant, let bytes = encodedGrant.baseAddress else { return false }
+        return last.count == encodedGrant.count && memcmp(last, bytes, last.count) == 0
     }
 
     private func callerAndVerdict(on method: Method, of connection: UInt64) -> (Caller, Verdict) {
@@ -227,6 +246,7 @@ final class AccessControl: Authenticator {
     func admit(_ frame: NodeRequest, decode: () throws(RPCError) -> ColdRequest) throws(RPCError) -> ColdRequest {
         let method = frame.method
         let connection = frame.connection
+        if isForwardedAndRevoked(frame) { throw denial(of: frame) }
         switch verdict(on: method, of: connection) {
         case .denied: throw denial(of: method, on: connection)
         case .limited:
@@ -281,7 +301,18 @@ final class AccessControl: Authenticator {
 
     func count(calls: Int, on connection: UInt64) { entry(connection).counter?.calls.add(calls, ordering: .relaxed) }
 
+    private func isForwardedAndRevoked(_ request: NodeRequest) -> Bool {
+        isMember(request.connection) && list.hasRevoked(request.caller.credential)
+    }
+
     /// Returns the error for a request that is not allowed, and writes it to the audit log.
+    func denial(of request: NodeRequest) -> RPCError {
+        guard isForwardedAndRevoked(request) else { return denial(of: request.method, on: request.connection) }
+        let message = "the credential of \(request.caller.name) is revoked"
+        audit(.unauthenticated, request, message)
+        return RPCError(.unauthenticated, message)
+    }
+
     func denial(of method: Method, on connection: UInt64) -> RPCError {
         guard rules != nil, method.need != .membership else { return denial(ofNonMember: connection, method.name) }
         return audited(credentials(connection).refusal(of: method, at: node), on: connection)

@@ -69,6 +69,8 @@ struct ColdService {
             handler.maintenance.reclaimMemoryIfFull(now: now)
             var response = node.membership.heartbeat(request)
             response.mastersHash = node.redisMasters.hash
+            response.revocations = node.context.revocations.news(for: request)
+            response.isWaking = node.mayLackRevocations
             respond(response)
         case .gather(let request): respond(try cluster.gather(request, now: now))
         case .getPositions(let request): respond(node.membership.positions(request))

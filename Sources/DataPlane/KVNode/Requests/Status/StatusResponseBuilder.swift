@@ -32,6 +32,9 @@ final class StatusResponseBuilder: SteppedResponse {
             var status = node.reporter.statusWithoutShards(now: now)
             if request.withLoad { status.load = node.info.load.withLock { $0.samples(now: now) } }
             status.events = node.events.reports(now: now, withDetails: request.withDetails)
+            if request.withDetails, let rules = node.context.revocations.rules {
+                status.tokenUses = node.info.tokenUses(of: rules, now: now)
+            }
             parts.append(status)
             return false
         }

@@ -117,6 +117,7 @@ final class MembershipDriver: Sendable {
     var waitsForRegistry: Bool { hasRecalledRegistry.load(ordering: .relaxed) && !read { $0.isRegistered } }
 
     private func apply(_ entries: [RegistryEntry]) {
+        node.revocations.take(entries)
         node.settings.take(entries)
         adoptViews(among: entries)
         step(.registry(entries))
@@ -261,10 +262,12 @@ final class MembershipDriver: Sendable {
     private func ask(_ action: ReplicationAction) {
         switch action {
         case .report(let event): node.report(event)
-        case .askForGrant(let name, let request):
+        case .askForGrant(let name, var request):
+            request.revocationsHash = node.revocations.hash
             let sentAt = node.environment.now
             node.environment.send(request, to: name, timeoutMilliseconds: UInt32(node.times.silence)) { result in
                 if case .success(let answer) = result {
+                    self.node.revocations.take(answer, from: name, sentAt: sentAt)
                     // A node that a rebuild has left out must not take a grant for views that it does not know.
                     guard self.gate.admit(views: answer.views, isAnswer: true) else { return }
                     self.hearClock(answer, from: name, sentAt: sentAt)

@@ -18,6 +18,8 @@ final class NodeInfo: Sendable {
     let sharedMeter: CallMeter
     private let loops = Mutex<[(meter: CallMeter, counts: RequestCounts)]>([])
     private let clock: @Sendable () -> StopwatchTime
+    /// For each credential that was used: the sum of its calls and logins, and when that was last seen to grow.
+    private let lastUses = Mutex<[UInt64: (count: Int, at: MonotonicTime)]>([:])
     let slowLog = SlowLog()
     let events = EventLog()
     private let samples = Mutex<[RequestSamples]>([])
@@ -50,8 +52,45 @@ final class NodeInfo: Sendable {
         return CallMeter.totals(of: meters, redisCommands: RedisSupport.commandNames)
     }
 
+    private var tokenCounters: [(key: RequestCounts.Token, value: RequestCounts.TokenCounter)] {
+        loops.withLock(\.self).flatMap(\.counts.tokenCounters)
+    }
+
     var callsByToken: [String: Int] {
-        loops.withLock(\.self).reduce(into: [:]) { $0.merge($1.counts.callsByToken, uniquingKeysWith: +) }
+        tokenCounters.reduce(into: [:]) { $0[$1.key.name, default: 0] += $1.value.calls.load(ordering: .relaxed) }
+    }
+
+    /// Dates the uses of credentials since the last call, so that no request has to read a clock for that.
+    func noteTokenUse(now: MonotonicTime) {
+        lastUses.withLock { lastUses in
+            var counts: [UInt64: Int] = [:]
+            for (token, counter) in tokenCounters {
+                counts[token.credential, default: 0] +=
+                    counter.calls.load(ordering: .relaxed) + counter.logins.load(ordering: .relaxed)
+            }
+            for (credential, count) in counts where count > lastUses[credential]?.count ?? 0 {
+                lastUses[credential] = (count, now)
+            }
+        }
+    }
+
+    /// Reports on each credential of the server's file.
+    func tokenUses(of rules: AccessRules, now: MonotonicTime) -> [TokenUse] {
+        noteTokenUse(now: now)
+        var connections: [UInt64: Int] = [:]
+        for (token, counter) in tokenCounters {
+            connections[token.credential, default: 0] += counter.connections.load(ordering: .relaxed)
+        }
+        let lastUses = lastUses.withLock { $0 }
+        let inForce = rules.current
+        return rules.listed.credentialIDs.map { credential in
+            TokenUse(
+                credential: credential,
+                ageMilliseconds: lastUses[credential].map { max(1, now.milliseconds(since: $0.at)) } ?? 0,
+                connections: connections[credential] ?? 0,
+                isRevoked: inForce.hasRevoked(credential)
+            )
+        }
     }
 
     var internalRequests: [(method: String, count: Int)] {

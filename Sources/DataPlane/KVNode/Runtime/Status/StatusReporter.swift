@@ -17,6 +17,7 @@ final class StatusReporter: Sendable {
         var mapError = ""
         var isDraining = false
         var tokens: TokensInForce?
+        var authorityFingerprint = ""
         /// Keyed by the part of the server that found them.
         var problems: [String: [Problem]] = [:]
         var plannerOutcome: PlannerOutcome?
@@ -125,6 +126,7 @@ final class StatusReporter: Sendable {
         status.host = statusInputs.host
         status.wallMilliseconds = node.clock.wall.milliseconds
         status.tokens = statusInputs.tokens
+        status.authorityFingerprint = statusInputs.authorityFingerprint
         status.isPlanned = isPlanned
         status.hasDisk = node.log != nil
         status.etcdMembers = statusInputs.etcdMembers
