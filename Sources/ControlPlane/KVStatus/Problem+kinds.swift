@@ -881,7 +881,7 @@ extension Problem {
             .warning,
             about: .nodes,
             nodes: nodes,
-            "the tokens differ from those of \(others.listed), so a revoked token may work, or a new token may fail",
+            "the tokens differ from those of \(others.listed), so a removed token may work, or a new token may fail",
             remedy: "run shardkv setup install FOLDER, or copy the file to all hosts; shardkv token list --file FILE "
                 + "shows which nodes do not have it"
         )

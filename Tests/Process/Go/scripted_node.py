@@ -41,11 +41,13 @@ def encode_field(number: int, content: bytes) -> bytes:
     return bytes([number << 3 | 2]) + BytesValue(value=content).SerializeToString()[1:] if content else b""
 
 
-def encode_status(refusal: Refusal) -> bytes:
+def encode_status(refusal: Refusal, refused_for_ms: int) -> bytes:
     """Returns the google.rpc.Status that the gRPC port sends for a refusal."""
     delay = Duration()
     delay.FromMilliseconds(refusal.retry_after_ms)
-    times = kv_pb2.Error(server_time_ms=refusal.server_time_ms, call_floor_ms=refusal.call_floor_ms)
+    times = kv_pb2.Error(
+        server_time_ms=refusal.server_time_ms, call_floor_ms=refusal.call_floor_ms, refused_for_ms=refused_for_ms
+    )
     details = {
         b"google.rpc.ErrorInfo": encode_field(1, refusal.reason.name.encode()),
         b"google.rpc.RetryInfo": encode_field(1, delay.SerializeToString()),
@@ -127,5 +129,7 @@ class ScriptedNode:
             # A gRPC client sees a lost connection as UNAVAILABLE without details.
             await context.abort(grpc.StatusCode.UNAVAILABLE)
         if isinstance(answer, Refusal):
-            await context.abort(GRPC_CODES[answer.code], "", (("grpc-status-details-bin", encode_status(answer)),))
+            # A shard that refuses the first attempt has restarted long before. Any other has done so just now.
+            status = encode_status(answer, refused_for_ms=3_600_000 if len(self.ids) == 1 else 0)
+            await context.abort(GRPC_CODES[answer.code], "", (("grpc-status-details-bin", status),))
         return answer

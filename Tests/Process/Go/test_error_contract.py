@@ -33,10 +33,18 @@ class Scenario(NamedTuple):
     max_attempts: int
 
 
-def read_scenarios() -> list[Scenario]:
+def read_scenarios(client: str) -> list[Scenario]:
+    def own(cell: str) -> str:
+        """A cell such as "applied (Go: unknown)" has a second value for one client."""
+        usual, _, special = cell.rstrip(")").partition(" (")
+        return special.removeprefix(f"{client}: ") if special.startswith(f"{client}: ") else usual
+
     section = (ROOT / "docs/reference/errors.md").read_text().split("## Scenarios")[1]
     _, *rows = (line.strip("| ").split(" | ") for line in section.splitlines() if line.startswith("| "))
-    return [Scenario(title, answers.split(", "), end, int(ids), int(most)) for title, answers, end, ids, most in rows]
+    return [
+        Scenario(title, answers.split(", "), own(end), int(own(ids)), int(most))
+        for title, answers, end, ids, most in rows
+    ]
 
 
 def outcome_of(reply: str) -> str:
@@ -89,7 +97,7 @@ def test_all_clients_pass_all_scenarios(built: Path, tmp_path_factory: pytest.Te
                     assert len(node.ids) <= scenario.max_attempts, report
 
     async def play_all(client: str) -> None:
-        scenarios = read_scenarios()
+        scenarios = read_scenarios(client)
         expiring = [each for each in scenarios if each.title.startswith("The deadline passes")]
         await play(client, [each for each in scenarios if each not in expiring], LONG_TIMEOUT_SECONDS)
         for scenario in expiring:
@@ -99,6 +107,14 @@ def test_all_clients_pass_all_scenarios(built: Path, tmp_path_factory: pytest.Te
         await asyncio.gather(*map(play_all, CLIENTS))
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_two_clusters_in_the_environment_are_refused(built: Path, client: str) -> None:
+    both = {"SHARDKV_URL": "shardkv://127.0.0.1:1", "SHARDKV_SHARDMAP": str(ROOT / "shardmaps/single-node.json")}
+    with Process(*command_of(client, built), environment=both) as program:
+        assert program.finish() != 0
+        assert "SHARDKV_URL and SHARDKV_SHARDMAP are both set" in program.output + program.errors
 
 
 def test_new_writes_and_held_locks_survive_a_crash_of_all_nodes(built: Path) -> None:

@@ -2,17 +2,20 @@
 
 import argparse
 import base64
+import http.client
 import json
 import os
 import re
 import shutil
 import socket
+import ssl
 import subprocess
 import sys
 import time
+import urllib.request
 from pathlib import Path
 
-from harness import ROOT, HarnessError, Process, call, etcd_program, eventually, fetch
+from harness import ROOT, HarnessError, Process, call, etcd_program, eventually
 from kubelet import Kubernetes, enter_namespaces
 from pages import blocks, commands, guide, save_page
 from service_load import ServiceLoad
@@ -88,8 +91,18 @@ class Operator:
     def members(self):
         """The id of etcd's cluster, and its members' ids by their names."""
         address = self.get("pods", "kv-etcd-0")["status"]["podIP"]
-        answer = json.loads(fetch(f"http://{address}:2379/v3/cluster/member/list", b"{}"))
+        answer = json.loads(self.ask_etcd(f"https://{address}:9379/v3/cluster/member/list", "kv-etcd-certificate"))
         return answer["header"]["cluster_id"], {each.get("name"): each["ID"] for each in answer["members"]}
+
+    def ask_etcd(self, url: str, secret: str | None, body: bytes | None = b"{}") -> bytes:
+        """Presents the certificate of that secret, if one is named."""
+        context = ssl._create_unverified_context()
+        if secret:
+            files = self.secret(secret)
+            (self.folder / "client.pem").write_text(files["tls.crt"] + "\n" + files["tls.key"])
+            context.load_cert_chain(self.folder / "client.pem")
+        with urllib.request.urlopen(url, body, timeout=30, context=context) as answer:
+            return answer.read()
 
     def erase(self):
         self.follow("Uninstall")
@@ -162,7 +175,11 @@ def try_docker(operator):
     operator.report("one node", "it takes a write, and runs a Lua script in its confined worker")
 
     file = ROOT / "packaging/container/compose.yaml"
-    for name, service in json.loads(call("docker-compose", "-f", file, "config", "--format=json"))["services"].items():
+    project = json.loads(call("docker-compose", "-f", file, "config", "--format=json"))
+    assert list(project["services"]["etcd"]["networks"]) == ["registry"] and project["networks"]["registry"]["internal"]
+    assert "ports" not in project["services"]["etcd"]
+    for name, service in project["services"].items():
+        assert "registry" in service["networks"]
         restart = {"unless-stopped": "Always", "on-failure": "OnFailure"}[service["restart"]]
         start_pod(operator, name, service["image"], service.get("command"), service.get("environment", {}), restart)
     execute(operator, "Run three nodes with Compose")
@@ -189,6 +206,23 @@ def install(operator):
     notes = "\n".join(re.findall(r"(?m)^  (kubectl .*)", output))
     assert operator.run(notes).endswith("green"), notes
     operator.report("install", "the pods are admitted as `restricted`, and the page and the notes lead to a write")
+
+
+def require_certificates(operator: Operator, _: ServiceLoad) -> str:
+    for member in MEMBERS:
+        address = operator.get("pods", member)["status"]["podIP"]
+        listed = operator.ask_etcd(f"https://{address}:9379/v3/cluster/member/list", "kv-etcd-certificate")
+        assert member.encode() in listed
+        for port, path, body in ((9379, "/v3/cluster/member/list", b"{}"), (9380, "/members", None)):
+            attempts = [(f"https://{address}:{port}{path}", secret) for secret in (None, "kv-certificate")]
+            attempts += [(f"http://{address}:{other}{path}", None) for other in (port, 2379, 2380, 9381)]
+            for url, secret in attempts:
+                try:
+                    answer = operator.ask_etcd(url, secret, body)
+                except (OSError, http.client.HTTPException):
+                    continue
+                raise AssertionError(f"{url} has answered a client with the certificate of {secret}: {answer!r}")
+    return "each member refuses clients and peers without TLS, without a certificate, or with that of the nodes"
 
 
 def connect(operator, load):
@@ -318,6 +352,7 @@ def reinstall(operator, _):
 
 
 STEPS = {
+    "access to etcd": require_certificates,
     "applications": connect,
     "rolling update": upgrade,
     "more and fewer nodes": resize,
@@ -336,15 +371,20 @@ def try_chart(operator):
     for values in ("insecure=true,registry=etcd://etcd:2379", "backups.copy=true,backups.image=tools,backups.secret=s"):
         operator.run(f"helm template kv {CHART} --set backups.every=6h,{values} | kubectl apply --dry-run=server -f -")
     operator.run(f"helm template no {CHART} | kubectl apply --dry-run=server -f -")
+    assert "--insecure" not in operator.run(f"helm template kv {CHART} --set-string insecure=false")
+    own_secrets = f"helm template kv {CHART} --set tlsSecret=a,tokensSecret=b"
+    assert "set etcd.tlsSecret" in operator.refusal(own_secrets)
+    assert "kind: Secret" not in operator.run(f"{own_secrets},etcd.tlsSecret=c")
     assert "at most 47" in operator.refusal(f"helm template {'k' * 48} {CHART}")
     assert "set replicas=1" in operator.refusal(f"helm template kv {CHART} --set nodes=1")
     install(operator)
 
     def secrets():
         tokens = {key: text for key, text in operator.secret("kv-tokens").items() if key != "tokens"}
-        return operator.secret("kv-ca"), operator.secret("kv-certificate"), tokens
+        of_etcd = operator.secret("kv-etcd-certificate")
+        return operator.secret("kv-ca"), operator.secret("kv-certificate"), tokens, of_etcd
 
-    _, certificate, tokens = generated = secrets()
+    _, certificate, tokens, _ = generated = secrets()
     with ServiceLoad(operator.kubernetes, certificate["ca.crt"], tokens["app.token"]) as load:
         for part, step in STEPS.items():
             outcome = step(operator, load)
@@ -398,6 +438,15 @@ def try_upgrade(operator, older_tree, older_archive):
         wait("the backups are current", lambda: (operator.status()["last_backup_at_ms"] or 0) > now)
         operator.report(part, f"the nodes and the backups run {version}, and the backups advance; {load.check()}")
 
+    def upgrade_twice(part: str) -> None:
+        assert "This upgrade is not complete" in operator.follow("Upgrade")
+        finish(f"{part}, first half", newer)
+        members = operator.members()
+        assert "This upgrade is not complete" not in operator.follow("Complete an upgrade from 0.5.0")
+        finish(part, newer)
+        assert operator.members() == members
+        operator.report(f"etcd after the {part}", require_certificates(operator, load))
+
     older, newer = re.search(r"shardkv_([\d.]+)_", older_archive.name)[1], operator.image.split(":")[1]
     operator.kubernetes.load_image(older_archive, OLDER_IMAGE)
     values = f"image={OLDER_IMAGE},shards=8,resources.requests.cpu=100m,backups.every=6h"
@@ -407,12 +456,10 @@ def try_upgrade(operator, older_tree, older_archive):
         operator.run("kubectl exec kv-0 -- shardkv set color green --timeout 60s")
         finish("the last release", older)
         before = operator.run("date -u +%FT%T.%3NZ").strip()
-        operator.follow("Upgrade")
-        finish("upgrade", newer)
-        operator.run("helm rollback kv 1")
+        upgrade_twice("upgrade")
+        operator.follow("Roll back to 0.5.0", prelude="REVISION=1\n")
         finish("rollback", older)
-        operator.follow("Upgrade")
-        finish("upgrade again", newer)
+        upgrade_twice("upgrade again")
         operator.run("kubectl exec kv-0 -- shardkv delete color --timeout 60s")
         operator.follow("Restore from a backup", prelude=f"BEFORE={before}\n")
         assert operator.run("kubectl exec kv-0 -- shardkv get color") == "green"

@@ -202,12 +202,22 @@ def test_only_another_address_counts_as_a_move_of_the_backups() -> None:
                 assert ("the backups move" in replace.errors) == moves
 
 
-def test_a_rotation_without_ssh_does_not_vouch_for_the_hosts() -> None:
+def test_an_installation_without_ssh_names_the_nodes_that_are_behind() -> None:
+    def install_without_ssh(wait: str) -> str:
+        return site.setup("install", "--no-ssh", "--wait", wait)
+
     with Site() as site:
+        site.run("token", "revoke", "app", "--file", site.cluster / "operator/tokens")
+        with pytest.raises(HarnessError, match="n1 has other tokens, n2 has other tokens, n3 has other tokens"):
+            install_without_ssh("5s")
+        for number, host in enumerate(site.hosts, 1):
+            site.install_by_hand(host, site.cluster / f"hosts/n{number}")
+        assert install_without_ssh("2m").startswith("ready")
         site.setup("rotate")
-        with Process(server_program(), "setup", "install", site.cluster, "--no-ssh", "--wait", "2m") as install:
-            assert install.finish() == 0, install.errors
-            assert "the hosts were not checked" in install.errors
+        with pytest.raises(HarnessError, match="n1 has another CA, n2 has another CA, n3 has another CA"):
+            install_without_ssh("5s")
+        with pytest.raises(HarnessError, match="stage 1 of the rotation is not on all hosts yet"):
+            site.setup("rotate")
 
 
 @pytest.mark.long

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 import shutil
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 from direct import three_ports
-from harness import Cluster, HarnessError, call, eventually, fetch
+from harness import Cluster, HarnessError, call, eventually, fetch, server_program
 from harness.callers import RedisCaller
 
 pytestmark = pytest.mark.xdist_group("tokens")
@@ -43,6 +45,12 @@ def states(cluster: Cluster) -> list[str]:
     return found
 
 
+def listed(cluster: Cluster, name: str, file: Path | None = None) -> list[dict[str, Any]]:
+    command = cluster.launch("token", "list", "--file", file or operators_file(cluster), "--json")
+    command.finish()
+    return [row for row in json.loads(command.output)["tokens"] if row["name"] == name]
+
+
 def agree(cluster: Cluster) -> None:
     install(cluster)
     eventually("all nodes have the file", lambda: states(cluster) == ["current"] * 3)
@@ -60,21 +68,22 @@ def cluster() -> Iterator[Cluster]:
         yield shared
 
 
-def test_a_revocation_that_misses_a_host_is_reported(cluster: Cluster) -> None:
+def test_a_revocation_that_misses_a_host_holds_there_and_is_reported(cluster: Cluster) -> None:
     cluster.kill("n3")
     output = cluster.run("token", "revoke", "leaked", "--file", operators_file(cluster))
     assert f"n1 ({cluster.nodes['n1'].address}) still has other tokens" in output
     assert f"n3 ({cluster.nodes['n3'].address}) may lack these tokens" in output
     install(cluster, "n1", "n2")
+    eventually("n1 has the file", lambda: not accepts(cluster, "n1", "leaked"))
     cluster.start("n3")
     cluster.wait_ready()
     eventually("status names n3", lambda: [found["nodes"] for found in cluster.problems("tokens_differ")] == [["n3"]])
-    assert [accepts(cluster, node, "leaked") for node in cluster.nodes] == [False, False, True]
+    assert [accepts(cluster, node, "leaked") for node in cluster.nodes] == [False, False, False]
     assert states(cluster) == ["current", "current", "differs"] and not cluster.status()["ready"]
     eventually("a metric has it", lambda: b'kind="tokens_differ"' in fetch(cluster.nodes["n1"].admin_url("/metrics")))
     assert "revoked a token of leaked (read,write,administer)" in cluster.nodes["n1"].process.errors
+    assert listed(cluster, "leaked", cluster.nodes["n3"].folder / "tokens")[0]["revoked"]
     agree(cluster)
-    assert not accepts(cluster, "n3", "leaked")
 
 
 def test_a_new_token_that_misses_a_host_is_reported(cluster: Cluster) -> None:
@@ -95,18 +104,74 @@ def test_a_running_node_refuses_an_empty_list(cluster: Cluster) -> None:
     eventually("the problem has ended", lambda: not cluster.problems("file_refused"))
 
 
+def test_a_line_that_is_merely_missing_revokes_nothing_for_good(cluster: Cluster) -> None:
+    assert cluster.credentials
+    cluster.credentials.add_token("paused", "read")
+    agree(cluster)
+    complete = operators_file(cluster).read_text()
+    cluster.credentials.revoke("paused")
+    agree(cluster)
+    assert not accepts(cluster, "n1", "paused")
+    operators_file(cluster).write_text(complete)
+    agree(cluster)
+    assert all(accepts(cluster, node, "paused") for node in cluster.nodes)
+
+
+def test_a_rotation_shows_the_older_token_in_use_and_asks(cluster: Cluster) -> None:
+    assert cluster.credentials
+    file, tokens = operators_file(cluster), cluster.credentials.tokens
+    tokens["older"] = cluster.credentials.add_token("shop", "read,write")
+    for name in ("shop", "idle", "idle"):
+        cluster.credentials.add_token(name, "read,write")
+    agree(cluster)
+    cluster.run("token", "revoke", "idle", "--older", "--file", file)
+    agree(cluster)
+    before = file.read_text()
+    with RedisCaller(cluster, "n2", "older"):
+        older, newer = listed(cluster, "shop")
+        assert older["connections"] == 1 and older["last_use_age_ms"] > 0
+        assert newer["connections"] == 0 and "last_use_age_ms" not in newer
+        with pytest.raises(HarnessError, match=r"older token of shop, which is in use \(.*1 connection\); add --yes"):
+            cluster.run("token", "revoke", "shop", "--older", "--file", file)
+        assert file.read_text() == before
+        cluster.run("token", "revoke", "shop", "--older", "--yes", "--file", file)
+    agree(cluster)
+    assert not accepts(cluster, "n1", "older")
+    with RedisCaller(cluster, "n2", "shop"):
+        cluster.run("token", "revoke", "shop", "--file", file)
+    agree(cluster)
+    eventually("no node counts the closed connections", lambda: listed(cluster, "idle")[0]["connections"] == 0)
+
+
+def test_a_name_has_one_set_of_rights(tmp_path: Path) -> None:
+    file = tmp_path / "tokens"
+    file.write_text(f"app read,write {64 * 'a'} # since May\napp read,write certificate\n")
+    call(server_program(), "token", "app", "--allow", "read", "--prefix", "app:", "--file", file)
+    older, certificate, newer = file.read_text().splitlines()
+    assert older == f"app read {64 * 'a'} prefix=app: # since May"
+    assert certificate == "app read certificate prefix=app:"
+    assert newer.startswith("app read ") and newer.endswith(" prefix=app:")
+
+
+def test_only_its_owner_can_read_a_redirected_token(tmp_path: Path) -> None:
+    with (tmp_path / "app.token").open("w") as output:
+        (tmp_path / "app.token").chmod(0o664)
+        words = [str(server_program()), "token", "app", "--allow", "read", "--file", str(tmp_path / "tokens")]
+        subprocess.run(words, stdout=output, check=True)
+    assert (tmp_path / "app.token").stat().st_mode & 0o777 == 0o600
+
+
 def test_the_last_administrator_stays(cluster: Cluster, tmp_path: Path) -> None:
     file = tmp_path / "tokens"
-    for name, allow in (("ops", "administer"), ("ops", "read"), ("web", "read"), ("web", "write")):
-        call(cluster.program, "token", name, "--allow", allow, "--file", file)
-    before = file.read_text().splitlines()
-    for words in (["revoke", "ops"], ["revoke", "ops", "--older"], ["ops"]):
+    kept = f"ops administer {64 * 'a'}\nops read {64 * 'b'}\n"
+    file.write_text(f"{kept}web read {64 * 'c'}\nweb write {64 * 'd'}\n")
+    for words in (["revoke", "ops"], ["revoke", "ops", "--older"], ["ops"], ["ops", "--allow", "read"]):
         with pytest.raises(HarnessError, match="ops is the last administrator"):
             call(cluster.program, "token", *words, "--file", file)
     with pytest.raises(HarnessError, match="does not list wbe"):
         call(cluster.program, "token", "revoke", "wbe", "--file", file)
     cluster.run("token", "revoke", "web", "--older", "--file", file)
-    assert file.read_text().splitlines() == before[:2] + before[3:]
+    assert file.read_text() == f"{kept}web write {64 * 'd'}\n# revoked {64 * 'c'}\n"
 
 
 def test_a_token_under_two_names_counts_once(cluster: Cluster, tmp_path: Path) -> None:
@@ -115,4 +180,4 @@ def test_a_token_under_two_names_counts_once(cluster: Cluster, tmp_path: Path) -
     with pytest.raises(HarnessError, match="ops is the last administrator"):
         call(cluster.program, "token", "revoke", "ops", "--file", file)
     cluster.run("token", "revoke", "renamed", "--file", file)
-    assert file.read_text() == first
+    assert file.read_text() == f"{first}# revoked {64 * 'b'}\n"

@@ -178,6 +178,8 @@ class Cluster(Resources):
             node.options["registry"] = self._registry
         if self._disks:
             node.options["data_dir"] = node.data
+        elif self.etcd:
+            node.options["durability"] = "memory"
         if self.credentials:
             node.options |= self.credentials.add_node(name, host)
         elif self._network:

@@ -129,4 +129,18 @@ struct AccessListTests {
         for _ in 0..<100 { audit.note(.init(.denied, name: "noisy", host: "1", "Get")) }
         #expect(audit.take(endsPeriod: false).count == AuditLog.linesPerEntry)
     }
+
+    @Test func aRevocationOverridesAnyLineAndOutlastsTheFile() throws {
+        let token = AccessToken.random().digest
+        let listed = try AccessList("web read \(token)\nbilling read certificate\n# revoked the token of May\n")
+        #expect(listed.revoked.isEmpty && listed.grant(of: token) != nil)
+        let lines = listed.credentials.map(\.revocationLine) + listed.credentials.map(\.line)
+        let rules = AccessRules(try AccessList(lines.joined(separator: "\n")))
+        rules.replace(with: listed)
+        #expect(rules.current.grant(of: token) == nil && rules.current.grant(ofCertificate: ["billing"]) == nil)
+        #expect(rules.listed == listed && rules.revoke([token]) == nil)
+        #expect(rules.revocationsHash != AccessRules(listed).revocationsHash)
+        let fault = #expect(throws: AccessList.Fault.self) { try AccessList("# revoked \("\(token)".dropLast())") }
+        #expect(fault?.description == "line 1: a revoked hash has 64 digits, but this has 63")
+    }
 }

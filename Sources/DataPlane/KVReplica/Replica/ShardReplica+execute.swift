@@ -293,7 +293,8 @@ extension ShardReplica {
         // A call below the cutoff has not run since that was committed. Neither has one above it that the table lacks.
         let hasNotRun = write.call.began <= calls.cutoff || calls.find(write.call).isNew
         let isProven = hasNotRun && cutoffEntry.cutoff == calls.cutoff && !cutoffEntry.version.isNone
-        let milliseconds = isProven && cutoffEntry.version <= commit ? now.milliseconds(since: cutoffEntry.appendedAt) : 0
+        let milliseconds =
+            isProven && cutoffEntry.version <= commit ? now.milliseconds(since: cutoffEntry.appendedAt) : 0
         return .tooOld(cutoff: calls.cutoff, refusedForMilliseconds: milliseconds)
     }
 

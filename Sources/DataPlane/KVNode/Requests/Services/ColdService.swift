@@ -61,6 +61,10 @@ struct ColdService {
 
         // Other servers
         case .introduce(let request): respond(try cluster.introduce(request, connection: frame.connection))
+        case .heartbeat(let request) where request.asksOnlyForRevocations:
+            var response = HeartbeatResponse()
+            response.revocations = node.context.revocations.news(for: request)
+            respond(response)
         case .heartbeat(let request):
             guard !node.membership.waitsForRegistry else {
                 throw RPCError(.unavailable, "\(node.name) is waiting for the registry", reason: .notReady)

@@ -55,7 +55,9 @@ final class Revocations: Sendable {
             return missing
         }
         if missing.isEmpty { return }
-        let changes = missing.map { RegistryChange(key: "\(Self.keyPrefix)\($0)", expected: 0, value: Array("{}".utf8)) }
+        let changes = missing.map {
+            RegistryChange(key: "\(Self.keyPrefix)\($0)", expected: 0, value: Array("{}".utf8))
+        }
         membership.replace(changes) { [self] _ in state.withLock { $0.isWriting = false } }
     }
 
@@ -86,4 +88,9 @@ final class Revocations: Sendable {
             state.confirmedAt >= time || peers.allSatisfy { state.askedAt[$0] ?? .zero >= time }
         }
     }
+}
+
+extension HeartbeatRequest {
+    /// A process that has not registered must not count as its node, so it leaves out the name.
+    var asksOnlyForRevocations: Bool { node.isEmpty }
 }
