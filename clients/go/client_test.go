@@ -182,5 +182,6 @@ func TestRefusals(t *testing.T) {
 	}
 	expectError(t, err, ErrMemoryFull)
 	expect(t, errors.Is(err, ErrOverloaded), false)
-	expect(t, errors.Is(err, ErrOutcomeUnknown), false)
+	// A proxy may have sent an earlier copy.
+	expect(t, errors.Is(err, ErrOutcomeUnknown), true)
 }

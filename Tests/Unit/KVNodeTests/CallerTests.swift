@@ -61,6 +61,15 @@ import Testing
         #expect(send(request, as: "blog", at: node).response?.counter == 2)
     }
 
+    @Test func aNodeRefusesWhatAnotherHasForwardedForARevokedToken() {
+        let write = send(increment(), as: "shop", at: 1, settles: false)
+        _ = rules.revoke([TokenDigest(of: Array("shop".utf8))])
+        #expect(n1.handler.access.followRules())
+        replicas.settle()
+        #expect(write.error?.code == .unauthenticated && n1.record([1]) == nil)
+        #expect(send(increment(), as: "rotated", at: 1).response?.counter == 1)
+    }
+
     @Test func aCallerClosesOnlyItsOwnCallsAndLanes() {
         var call = replicas.call()
         call.lane = 5

@@ -110,6 +110,17 @@ struct RequestIDTests {
         #expect(send(increment(id())).response?.counter == 2)
     }
 
+    @Test func aRefusalOfACallIDVouchesOnlyForTheTimeSinceTheShardForgotIt() {
+        let earlier = IncrementRequest(key: [1], amount: 1, call: replicas.call())
+        #expect(send(earlier).response?.counter == 1)
+        replicas.pass(milliseconds: 700)
+        n1.node.replicas.drop(1)
+        replicas.publish([n1]) { ($0.logStart, $0.hasEarlierLog, $0.isAfterGap) = ($0.view, true, true) }
+        replicas.pass(milliseconds: 300)
+        let refusal = send(earlier).error
+        #expect(refusal?.reason == .tooOld && refusal?.refusedForMilliseconds == 300)
+    }
+
     @Test func aCleanStopKeepsTheCeilings() {
         #expect(CleanStop(CleanStop(intactSince: 3, callCeilings: [0, nil, 7]).bytes)?.callCeilings == [0, nil, 7])
     }
