@@ -474,7 +474,7 @@ def test_only_one_import_writes_to_a_database(target: Cluster, port: int) -> Non
     assert contents(new) == contents(old)
 
 
-def test_a_source_with_a_password_and_tls(target: Cluster, tmp_path: Path) -> None:
+def test_a_source_with_a_password_and_tls(target: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert target.credentials
     options, secure = target.nodes["n1"].options, free_port()
     files = (options["tls_certificate"], options["tls_key"], target.credentials.authority)
@@ -498,7 +498,10 @@ def test_a_source_with_a_password_and_tls(target: Cluster, tmp_path: Path) -> No
         url = f"rediss://mover:p%40ss%20%22word@127.0.0.1:{secure}"
         assert "certificate was rejected" in Import(target, url, *trust[:4]).failure()
         assert "WRONGPASS" in Import(target, url.replace("word", ""), *trust).failure()
-        running = Import(target, url, *trust)
+        assert "WRONGPASS" not in dry_run(url, *trust, exit_code=0)
+        # The manual keeps the passwords out of the process list.
+        monkeypatch.setenv("REDISCLI_AUTH", 'that of the sentinels\np@ss "word')
+        running = Import(target, f"rediss://mover:@127.0.0.1:{secure}", *trust)
         running.wait_for("ready")
         old.set("late", 1)
         running.switch()
