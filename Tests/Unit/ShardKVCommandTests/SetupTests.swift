@@ -1,5 +1,6 @@
 import ArgumentParser
 import Foundation
+import KVMetadata
 import TestCluster
 import TestTiers
 import Testing
@@ -77,7 +78,8 @@ final class SetupTests: Sendable {
         let next = try await shell("grep scheduled-backups operator/tokens").text
         #expect(next != token && next.split(separator: "\n").count == 1)
         try await setup("backups", "--off")
-        #expect(try await shell("find hosts -name 'backup*'; cat operator/tokens").text == tokens)
+        let revocations = try [token, next].map { try AccessList($0).credentials[0].revocationLine + "\n" }.joined()
+        #expect(try await shell("find hosts -name 'backup*'; cat operator/tokens").text == tokens + revocations)
     }
 
     /// Swift treats an apostrophe and a following combining mark as one character.
