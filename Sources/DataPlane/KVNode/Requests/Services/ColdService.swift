@@ -61,6 +61,10 @@ struct ColdService {
 
         // Other servers
         case .introduce(let request): respond(try cluster.introduce(request, connection: frame.connection))
+        case .heartbeat(let request) where request.asksOnlyForRevocations:
+            var response = HeartbeatResponse()
+            response.revocations = node.context.revocations.news(for: request)
+            respond(response)
         case .heartbeat(let request):
             guard !node.membership.waitsForRegistry else {
                 throw RPCError(.unavailable, "\(node.name) is waiting for the registry", reason: .notReady)
@@ -69,6 +73,8 @@ struct ColdService {
             handler.maintenance.reclaimMemoryIfFull(now: now)
             var response = node.membership.heartbeat(request)
             response.mastersHash = node.redisMasters.hash
+            response.revocations = node.context.revocations.news(for: request)
+            response.isWaking = node.mayLackRevocations
             respond(response)
         case .gather(let request): respond(try cluster.gather(request, now: now))
         case .getPositions(let request): respond(node.membership.positions(request))
