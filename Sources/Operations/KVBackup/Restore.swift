@@ -21,8 +21,7 @@ package struct Restore: RestoreJob {
     private let database: Int?
 
     /// - Parameter database: the Redis database that gets all selected Redis keys, and keeps its layout and settings.
-    ///   If
-    ///   it is nil, each key goes into the database that it came from.
+    ///   If it is nil, each key goes into the database that it came from.
     package init(_ archive: SurveyedArchive, into session: any TransferSession, rule: RestoreRule, database: Int? = nil)
     {
         self.archive = archive
