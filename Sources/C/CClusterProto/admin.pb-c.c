@@ -3769,7 +3769,7 @@ const ProtobufCMessageDescriptor kv__shard_status__descriptor =
   (ProtobufCMessageInit) kv__shard_status__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__lost_range__field_descriptors[4] =
+static const ProtobufCFieldDescriptor kv__lost_range__field_descriptors[5] =
 {
   {
     "position",
@@ -3819,17 +3819,30 @@ static const ProtobufCFieldDescriptor kv__lost_range__field_descriptors[4] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "repaired_through",
+    5,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__LostRange, repaired_through),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__lost_range__field_indices_by_name[] = {
   3,   /* field[3] = is_reported */
   0,   /* field[0] = position */
   2,   /* field[2] = repaired_in */
+  4,   /* field[4] = repaired_through */
   1,   /* field[1] = view */
 };
 static const ProtobufCIntRange kv__lost_range__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 4 }
+  { 0, 5 }
 };
 const ProtobufCMessageDescriptor kv__lost_range__descriptor =
 {
@@ -3839,7 +3852,7 @@ const ProtobufCMessageDescriptor kv__lost_range__descriptor =
   "Kv__LostRange",
   "kv",
   sizeof(Kv__LostRange),
-  4,
+  5,
   kv__lost_range__field_descriptors,
   kv__lost_range__field_indices_by_name,
   1,  kv__lost_range__number_ranges,
@@ -5763,12 +5776,12 @@ static const ProtobufCFieldDescriptor kv__raise_versions_request__field_descript
     "repaired",
     3,
     PROTOBUF_C_LABEL_REPEATED,
-    PROTOBUF_C_TYPE_FIXED64,
+    PROTOBUF_C_TYPE_MESSAGE,
     offsetof(Kv__RaiseVersionsRequest, n_repaired),
     offsetof(Kv__RaiseVersionsRequest, repaired),
+    &kv__lost_range__descriptor,
     NULL,
-    NULL,
-    0 | PROTOBUF_C_FIELD_FLAG_PACKED,             /* flags */
+    0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {

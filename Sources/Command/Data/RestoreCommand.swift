@@ -128,7 +128,8 @@ struct RestoreCommand: AsyncParsableCommand {
                     transfer
                 )
             }
-            guard let repair = found else { return nil }
+            guard var repair = found else { return nil }
+            repair.into = into
             for warning in repair.warnings { StandardStream.note("warning: \(warning)") }
             if repair.shards.isEmpty, repair.faults.isEmpty {
                 StandardStream.note(

@@ -165,8 +165,13 @@ package struct MembershipStatus: Sendable {
         status.joining = view.joining
         status.awaited = awaited(replicas[shard - 1])
         status.lostRanges = (self.view(of: shard)?.lostRanges ?? []).map {
-            let isReported = self.view(of: shard)?.loss?.view == $0.view
-            return LostRange(position: $0.position, view: $0.view, repairedIn: $0.repairedIn, isReported: isReported)
+            LostRange(
+                position: $0.position,
+                view: $0.view,
+                repairedIn: $0.repairedIn,
+                isReported: self.view(of: shard)?.loss?.view == $0.view,
+                repairedThrough: $0.repairedThrough
+            )
         }
         return status
     }

@@ -108,8 +108,8 @@ struct Replica: Sendable {
         var raiseAbove: UInt64 = 0
         /// An operator has acknowledged the losses up to this view.
         var acknowledgedThrough: UInt64 = 0
-        /// The views of the `ShardView.lostRanges` that a restore has repaired.
-        var repaired: [UInt64] = []
+        /// The `ShardView.lostRanges` that a restore has repaired.
+        var repaired: [LostRange] = []
     }
 
     let shard: Int

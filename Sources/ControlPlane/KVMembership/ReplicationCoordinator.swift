@@ -243,8 +243,8 @@ package struct ReplicationCoordinator: Sendable {
         case .raiseView(let shard, let above):
             let highest = max(self[shard].primary?.raiseAbove ?? 0, above)
             update(shard) { $0.primary?.raiseAbove = highest }
-        case .repaired(let shard, let views, let lastLoss):
-            if self[shard].view?.lostRanges.last?.view == lastLoss { update(shard) { $0.primary?.repaired = views } }
+        case .repaired(let shard, let ranges, let lastLoss):
+            if self[shard].view?.lostRanges.last?.view == lastLoss { update(shard) { $0.primary?.repaired = ranges } }
         case .leave(let deadline):
             known.drain = now...max(now, deadline)
             markAll()

@@ -53,7 +53,7 @@ package enum ReplicationInput: Sendable {
     /// The shard needs a view whose number is above this one. Only the primary acts on it.
     case raiseView(shard: Int, above: UInt64)
     /// A restore has repaired the `ShardView.lostRanges` with these views. The last one was then `lastLoss`.
-    case repaired(shard: Int, views: [UInt64], lastLoss: UInt64)
+    case repaired(shard: Int, ranges: [LostRange], lastLoss: UInt64)
     /// The process is shutting down, and will exit by this time.
     case leave(by: MonotonicTime)
     /// An operator's `shardkv recover`; answered by an action of the same step.

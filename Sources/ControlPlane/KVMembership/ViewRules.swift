@@ -276,7 +276,7 @@ struct ViewRules {
                 isDue = true
             }
             if let loss = view.loss, loss.view <= primary.acknowledgedThrough { next.loss = nil }
-            if view.lacksRepair(of: primary.repaired) { next.noteRepair(of: primary.repaired) }
+            if view.lacks(primary.repaired) { next.note(primary.repaired) }
             // A view that release 0.3.0 has stored may not be durable.
             if known.isDurable { next.isDurable = true }
             if view.awaitsCommit {

@@ -1,3 +1,5 @@
+import KVCore
+import KVDiskLog
 import KVMetadata
 import KVOperations
 import KVRedisKeys
@@ -71,6 +73,17 @@ struct DatabaseSettings: Sendable {
             }
         }
         return (change, others.databaseCommands)
+    }
+}
+
+extension IncrementalBackupFolder {
+    /// The settings that a round has recorded, if any.
+    func databaseSettings(at time: UInt64) -> DatabaseSettings? {
+        var settings: DatabaseSettings?
+        try? open(time).read { record in
+            if record.version == ShardReader.beginning { settings = DatabaseSettings(decoding: record.value) }
+        }
+        return settings
     }
 }
 

@@ -67,7 +67,7 @@ struct RestoreLayout: Sendable {
         }
     }
 
-    /// The key that one of the cluster's records has in the archive's layout. `into` must have been nil.
+    /// The key that one of the cluster's records has in the archive's layout. No key may change its database.
     func archivedKey(of record: [UInt8]) -> [UInt8] {
         guard let key = RedisKey(record: record), case let number = key.partition.database,
             let target = targets[number],

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import signal
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -124,6 +125,83 @@ def test_backups_that_end_before_the_loss_restore_nothing(site: Cluster, tmp_pat
     assert "is no backup of this cluster" in repair(site, tmp_path / "late", site.folder / "snapshot", code=2)
     repair(site, tmp_path / "early", tmp_path / "late")
     assert connect(site).keys() == [b"payment"]
+
+
+def test_later_backups_continue_a_repair_and_ended_sessions_stay_ended(site: Cluster, tmp_path: Path) -> None:
+    connect(site).set("session", 1, ex=3600)
+    take_snapshot(site)
+    client = connect(site)
+    client.expire("session", 7200)
+    client.set("lock", "old holder", ex=3600)
+    client.mset({"balance": 1, "restored and ended": 1})
+    follower = Follower(site, tmp_path, "--every", "1000d")
+    client.mset({"balance": 2, "payment": 1})
+    follower.take_round()
+    follower.process.kill()
+    roll_back(site)
+    client = connect(site)
+    client.set("lock", "new holder", nx=True, ex=30)
+    assert client.delete("session", "lock") == 2
+    assert named(repair(site, follower.full_backups()[0]), "newer") == {b"session", b"lock"}
+    assert client.delete("restored and ended") == 1
+    output = repair(site, tmp_path)
+    assert named(output, "recreated") == {b"payment"} and b"balance" in named(output, "newer")
+    assert set(client.keys()) == {b"balance", b"payment"}
+    assert "already repaired" in repair(site, tmp_path)
+
+
+def test_a_database_that_was_sharded_in_a_gap_is_repaired(site: Cluster, tmp_path: Path) -> None:
+    connect(site, db=1).mset({"ended": 1, "balance": 1})
+    follower = Follower(site, tmp_path, "--every", "1000d")
+    follower.process.kill()
+    site.run("redis", "shard", 1, "--yes")
+    site.stop("n1")
+    site.start()
+    site.wait_ready()
+    follower.take_round()
+    follower.take_round()
+    site.send(signal.SIGSTOP, "n1")
+    shutil.copytree(site.nodes["n1"].data, site.folder / "snapshot")
+    site.send(signal.SIGCONT, "n1")
+    client = connect(site, db=1)
+    lost = {b"balance": b"2"} | {b"payment:%d" % number: b"1" for number in range(20)}
+    for key, value in lost.items():
+        client.set(key, value)
+    client.delete("ended")
+    follower.take_round()
+    follower.process.kill()
+    site.stop("n1")
+    site.start()
+    site.wait_ready()
+    roll_back(site)
+    repair(site, tmp_path)
+    client = connect(site, db=1)
+    assert {key: client.get(key) for key in client.keys()} == lost
+
+
+def test_a_disk_with_lost_writes_adds_them_until_they_are_repaired(site: Cluster, tmp_path: Path) -> None:
+    def copy_disk(name: str) -> Path:
+        site.stop("n1")
+        shutil.copytree(site.nodes["n1"].data, tmp_path / name)
+        site.start()
+        site.launch("status", "--wait-ready", 10).finish()
+        return tmp_path / name
+
+    def exported(*sources: Path) -> set[str]:
+        return {json.loads(line)["key"] for line in call(site.program, "export", *sources).splitlines()}
+
+    connect(site, db=1).set("kept", 1)
+    take_snapshot(site)
+    site.run("redis", "shard", 1, "--yes")
+    connect(site, db=1).set("payment", 1)
+    old = copy_disk("old")
+    site.run("backup", tmp_path / "backup")
+    roll_back(site)
+    site.run("recover", "--acknowledge", "--yes")
+    assert exported(old, copy_disk("resumed")) == {"kept", "payment"}
+    repair(site, tmp_path / "backup")
+    assert connect(site, db=1).delete("payment") == 1
+    assert exported(old, copy_disk("repaired")) == {"kept"}
 
 
 def test_one_repair_covers_two_losses(site: Cluster, tmp_path: Path) -> None:

@@ -80,11 +80,14 @@ import Testing
         #expect(view.lostRanges.map(\.view) == [2])
         view = view.restarted(by: member(joined: 5), at: Version(view: 3, count: 9), leavesGap: true)
         view.number = 6
-        view.noteRepair(of: [5])
-        #expect(!view.lacksRepair(of: [5]) && view.lacksRepair(of: [2]))
+        let repair = LostRange(view: 5, repairedThrough: Version(view: 3, count: 20))
+        view.note([repair])
+        #expect(!view.lacks([repair]) && view.lacks([LostRange(view: 2)]))
+        #expect(view.lacks([LostRange(view: 5, repairedThrough: Version(view: 3, count: 21))]))
         view = try ShardView(json: view.restarted(by: member(joined: 8), at: .none, leavesGap: true).json)
         #expect(view.lostRanges.map { [$0.view, $0.repairedIn] } == [[2, 0], [5, 6], [8, 0]])
-        #expect(view.lacksRepair(of: [5]), "the second loss may have taken the repair")
+        #expect(view.lostRanges[1].repairedThrough == repair.repairedThrough)
+        #expect(view.lacks([repair]), "the second loss may have taken the repair")
         for number: UInt64 in 10...16 {
             view = view.restarted(by: member(joined: number), at: Version(view: number - 1, count: 1), leavesGap: true)
         }

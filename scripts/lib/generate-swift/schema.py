@@ -90,6 +90,7 @@ FIELD_TYPES = {
     "GetStatusResponse.memory_budget_bytes": "Int",
     "Hello.protocol_version": "UInt32",
     "LostRange.position": "Version",
+    "LostRange.repaired_through": "Version",
     "Member.port": "UInt16",
     "MemoryPart.bytes": "Int",
     "RaiseVersionsRequest.above": "Version",

@@ -740,10 +740,14 @@ struct  Kv__LostRange
    * The shard reports this loss, because no operator has acknowledged it.
    */
   protobuf_c_boolean is_reported;
+  /*
+   * With `repaired_in`: the last position of the backups that the repair was given.
+   */
+  uint64_t repaired_through;
 };
 #define KV__LOST_RANGE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__lost_range__descriptor) \
-    , 0, 0, 0, 0 }
+    , 0, 0, 0, 0, 0 }
 
 
 /*
@@ -1356,10 +1360,10 @@ struct  Kv__RaiseVersionsRequest
   int32_t shard;
   uint64_t above;
   /*
-   * The `view` of each LostRange whose repair is complete. The call succeeds once the shard has recorded that.
+   * The `view` and `repaired_through` of each completed repair. The call succeeds once the shard has recorded them.
    */
   size_t n_repaired;
-  uint64_t *repaired;
+  Kv__LostRange **repaired;
   /*
    * With `repaired`: the `view` of the shard's last LostRange when the repair began. After a further loss, the call
    * fails with FAILED_PRECONDITION.

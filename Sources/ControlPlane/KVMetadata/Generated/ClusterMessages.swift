@@ -1346,17 +1346,21 @@ package struct LostRange: GeneratedMessage, Hashable {
     package var repairedIn: UInt64
     /// The shard reports this loss, because no operator has acknowledged it.
     package var isReported: Bool
+    /// With `repaired_in`: the last position of the backups that the repair was given.
+    package var repairedThrough: Version
 
     package init(
         position: Version = .none,
         view: UInt64 = 0,
         repairedIn: UInt64 = 0,
-        isReported: Bool = false
+        isReported: Bool = false,
+        repairedThrough: Version = .none
     ) {
         self.position = position
         self.view = view
         self.repairedIn = repairedIn
         self.isReported = isReported
+        self.repairedThrough = repairedThrough
     }
 
     package init(_ message: Kv__LostRange) {
@@ -1364,10 +1368,11 @@ package struct LostRange: GeneratedMessage, Hashable {
         self.view = message.view
         self.repairedIn = message.repaired_in
         self.isReported = message.is_reported != 0
+        self.repairedThrough = Version(rawValue: message.repaired_through)
     }
 
     package var maxEncodedBytes: Int {
-        33
+        43
     }
 
     @inline(__always)
@@ -1386,6 +1391,7 @@ package struct LostRange: GeneratedMessage, Hashable {
         message.view = self.view
         message.repaired_in = self.repairedIn
         message.is_reported = self.isReported ? 1 : 0
+        message.repaired_through = self.repairedThrough.rawValue
         return message
     }
 }
@@ -2721,8 +2727,8 @@ package struct RecoverResponse: GeneratedMessage, Hashable {
 package struct RaiseVersionsRequest: GeneratedMessage, Hashable {
     package var shard: Int
     package var above: Version
-    /// The `view` of each LostRange whose repair is complete. The call succeeds once the shard has recorded that.
-    package var repaired: [UInt64]
+    /// The `view` and `repaired_through` of each completed repair. The call succeeds once the shard has recorded them.
+    package var repaired: [LostRange]
     /// With `repaired`: the `view` of the shard's last LostRange when the repair began. After a further loss, the call
     /// fails with FAILED_PRECONDITION.
     package var lastLoss: UInt64
@@ -2732,7 +2738,7 @@ package struct RaiseVersionsRequest: GeneratedMessage, Hashable {
     package init(
         shard: Int = 0,
         above: Version = .none,
-        repaired: [UInt64] = [],
+        repaired: [LostRange] = [],
         lastLoss: UInt64 = 0,
         beginsRestore: Bool = false
     ) {
@@ -2746,14 +2752,15 @@ package struct RaiseVersionsRequest: GeneratedMessage, Hashable {
     package init(_ message: Kv__RaiseVersionsRequest) {
         self.shard = Int(clamping: message.shard)
         self.above = Version(rawValue: message.above)
-        self.repaired = UnsafeBufferPointer(start: message.repaired, count: message.n_repaired).map { $0 }
+        self.repaired = UnsafeBufferPointer(start: message.repaired, count: message.n_repaired).map { LostRange($0!.pointee) }
         self.lastLoss = message.last_loss
         self.beginsRestore = message.begins_restore != 0
     }
 
     package var maxEncodedBytes: Int {
         var count = 42
-        count += 10 * self.repaired.count
+        count += 7 * self.repaired.count
+        for element in self.repaired { count += element.maxEncodedBytes }
         return count
     }
 
@@ -2772,7 +2779,7 @@ package struct RaiseVersionsRequest: GeneratedMessage, Hashable {
         message.shard = Int32(clamping: self.shard)
         message.above = self.above.rawValue
         message.n_repaired = self.repaired.count
-        message.repaired = arena.list(self.repaired) { element, arena in element }
+        message.repaired = arena.list(self.repaired) { element, arena in element.stored(in: &arena) }
         message.last_loss = self.lastLoss
         message.begins_restore = self.beginsRestore ? 1 : 0
         return message

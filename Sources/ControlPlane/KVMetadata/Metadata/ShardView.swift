@@ -71,6 +71,8 @@ package struct ShardView: Sendable, Hashable {
         package var position: Version
         /// The number of the view that has recorded a completed repair from backups, or 0.
         package var repairedIn: UInt64 = 0
+        /// The last position of that repair's backups.
+        package var repairedThrough = Version.none
         package var unknownFields = UnknownFields()
 
         package init(view: UInt64, position: Version) {
@@ -223,20 +225,28 @@ package struct ShardView: Sendable, Hashable {
     /// The versions that the shard lacks although backups may have them, oldest first.
     package var lostRanges: [Gap] { (beginning.map { [$0] } ?? []) + gaps }
 
-    /// Whether one of the `lostRanges` with these views has no repair from after the last loss. An earlier repair may
-    /// have been lost itself.
-    package func lacksRepair(of views: [UInt64]) -> Bool {
+    /// Whether one of these `lostRanges` has no repair from after the last loss that reaches as far. An earlier repair
+    /// may have been lost itself.
+    package func lacks(_ repairs: [LostRange]) -> Bool {
         let ranges = lostRanges
-        return ranges.contains { views.contains($0.view) && $0.repairedIn <= ranges[ranges.count - 1].view }
+        return ranges.contains { range in
+            guard let repair = repairs.first(where: { $0.view == range.view }) else { return false }
+            return range.repairedIn <= ranges[ranges.count - 1].view || range.repairedThrough < repair.repairedThrough
+        }
     }
 
-    /// Records in this new view that the `lostRanges` with these views are repaired.
-    package mutating func noteRepair(of views: [UInt64]) {
-        if var beginning, views.contains(beginning.view) {
-            beginning.repairedIn = number
-            origin = beginning
+    /// Records in this new view that these `lostRanges` are repaired.
+    package mutating func note(_ repairs: [LostRange]) {
+        for repair in repairs {
+            let mark = (number, repair.repairedThrough)
+            if var beginning, beginning.view == repair.view {
+                (beginning.repairedIn, beginning.repairedThrough) = mark
+                origin = beginning
+            }
+            for index in gaps.indices where gaps[index].view == repair.view {
+                (gaps[index].repairedIn, gaps[index].repairedThrough) = mark
+            }
         }
-        for index in gaps.indices where views.contains(gaps[index].view) { gaps[index].repairedIn = number }
     }
 
     /// Whether a copy whose newest record has this version may hold records that the shard has abandoned: those in a
@@ -400,12 +410,14 @@ extension ShardView.Gap: RegistryObject {
         view = try fields.take("view")
         position = Version(rawValue: try fields.take("position"))
         repairedIn = try fields.takeIfPresent("repairedIn") ?? 0
+        repairedThrough = Version(rawValue: try fields.takeIfPresent("repairedThrough") ?? 0)
     }
 
     package func write(to fields: inout RegistryFieldEncoder) {
         fields.put("view", view)
         fields.put("position", position.rawValue)
         fields.put("repairedIn", repairedIn > 0 ? repairedIn : nil)
+        fields.put("repairedThrough", repairedThrough.isNone ? nil : repairedThrough.rawValue)
     }
 }
 

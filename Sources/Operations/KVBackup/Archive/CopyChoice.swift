@@ -33,8 +33,7 @@ struct CopyChoice {
         /// The version up to which it has all changes, or nil if it is damaged or has no position.
         var position: Version?
         let newest: Version
-        /// Whether it is a backup that may lack writes from before its position, or has records that the shard has
-        /// lost.
+        /// Whether it is quarantined, or a backup that may lack writes from before its position.
         var isOffBranch = false
         /// The lost ranges that its node knew.
         var lostRanges: [ShardView.Gap] = []
@@ -97,8 +96,9 @@ struct CopyChoice {
             }
             for copy in copies where copy.number != best.number {
                 var floor = copy.newest > position ? position : Self.everything
-                if copy.isOffBranch {
-                    floor = best.lostRanges.filter { $0.contains(copy.newest) }.map(\.position).min() ?? .none
+                let lost = best.lostRanges.filter { $0.contains(copy.newest) }
+                if copy.isOffBranch || lost.contains(where: { $0.repairedThrough < copy.newest }) {
+                    floor = lost.map(\.position).min() ?? .none
                 }
                 survey.directories[copy.number].floors[shard.number] = floor
                 if floor != Self.everything { unordered.insert(copy.path) }

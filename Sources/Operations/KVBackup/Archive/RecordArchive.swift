@@ -183,7 +183,20 @@ struct RecordArchive: Sendable {
             if let copies { choice.add(copies, number: index, logReplay) }
         }
         choice.apply(to: &survey)
+        if survey.directories.contains(where: { !$0.floors.isEmpty }) { survey.layouts = try layouts(survey) }
         return survey
+    }
+
+    /// The layouts according to the records that count.
+    private func layouts(_ survey: Survey) throws(CommandFailure) -> ArchivedLayouts {
+        var layouts = ArchivedLayouts()
+        for index in disks.indices {
+            try readAgain(index, survey) { entry, key, _ in
+                guard case .record(let record) = entry else { return }
+                layouts.note(key: key, value: record.kind == .live ? record.value : nil)
+            }
+        }
+        return layouts
     }
 
     /// Passes `body` the records and TTL renewals of one directory with their numbers, unless it ignores them.

@@ -128,12 +128,7 @@ package struct BackupChain: Sendable {
 
     /// The settings that the last round has recorded, if any.
     func databaseSettings(in folder: IncrementalBackupFolder) -> DatabaseSettings? {
-        guard let lastRound else { return nil }
-        var settings: DatabaseSettings?
-        try? folder.open(lastRound).read { record in
-            if record.version == ShardReader.beginning { settings = DatabaseSettings(decoding: record.value) }
-        }
-        return settings
+        lastRound.flatMap(folder.databaseSettings(at:))
     }
 
     private mutating func append(_ incremental: IncrementalBackup) {

@@ -19,6 +19,9 @@ package struct Repair: RestoreJob {
     private let selection: KeySelection
     private let allowsDamage: Bool
 
+    /// The only selected database, if it is to keep its layout.
+    package var into: Int?
+
     /// Finds the backups of each lost range. It changes nothing.
     /// - Parameter time: the time that `--at` has chosen. Such a restore is no repair, but compares versions too.
     /// - Returns: nil unless the backups are the cluster's own, and began before a loss.
@@ -143,15 +146,16 @@ package struct Repair: RestoreJob {
 
     /// A database whose layout record was not lost has had its present layout in the lost ranges too, or no keys there.
     private func layout(for join: RepairJoin, _ transfer: Transfer) async throws(CommandFailure) -> RestoreLayout {
-        var sharded = join.shardedDatabases
+        var sharded = join.shardedDatabases.union(plan.shardedDatabases)
         let databases = join.databases.union(selection.namedDatabases)
         for number in databases
         where plan.parts[DatabaseLayout.key(of: number).withUnsafeBytes(plan.routing.shard(of:))] == nil {
             let isSharded = try await transfer.retry { try await RedisDatabase(number, in: session).isSharded() }
             if isSharded == true { sharded.insert(number) }
         }
+        let archived = ArchivedLayouts(sharded: sharded)
         let layout = try await transfer.persist { _ throws(CommandFailure) in
-            try await RestoreLayout(ArchivedLayouts(sharded: sharded), databases, selection, in: session, transfer)
+            try await RestoreLayout(archived, databases, selection, in: session, into: into, transfer)
         }
         for database in layout.databasesToShard { listener.noteSharding(of: database.number) }
         return layout
@@ -208,7 +212,10 @@ package struct Repair: RestoreJob {
     {
         var values: [RecordArchive.Record] = []
         for var record in records {
-            guard case .key(let key) = layout.place(record), !layout.isStranded(key) else { continue }
+            guard case .key(let key) = layout.place(record), !layout.isStranded(key) else {
+                tally.fail(record.key, "it was written in another layout of its database")
+                continue
+            }
             if record.repairAction == .report {
                 await tally.note(.newer, key, value: record.value)
                 continue
@@ -224,8 +231,8 @@ package struct Repair: RestoreJob {
     private func record(_ shards: [Int], _ transfer: Transfer) async throws {
         let losses = ClusterLosses(status)
         _ = try await shards.concurrentMap(limit: 64) { shard in
-            let views = plan.parts[shard]?.map(\.range.view) ?? []
-            let request = RaiseVersionsRequest(shard: shard, repaired: views, lastLoss: losses.lastLoss(of: shard))
+            let ranges = plan.parts[shard]?.map { LostRange(view: $0.range.view, repairedThrough: $0.end) } ?? []
+            let request = RaiseVersionsRequest(shard: shard, repaired: ranges, lastLoss: losses.lastLoss(of: shard))
             do throws(CommandFailure) { try await session.raiseVersions(request, transfer) } catch {
                 throw CommandFailure("\(error); the repair is unfinished: see shardkv status, and run it again")
             }

@@ -41,7 +41,8 @@ final class RepairJoin {
         let ordinal: Int
         let shard: Int32
         let isDeleted: Bool
-        let isLost: Bool
+        /// The index of the shard's part that has lost it, or nil.
+        let part: UInt8?
         /// Bit N is set if the record is in the base of the shard's part N.
         let bases: UInt16
     }
@@ -58,6 +59,7 @@ final class RepairJoin {
         var shard = 0
         /// The newest record of each kind.
         var lost: Entry?
+        var lostValue: Entry?
         var keptValue: (version: Version, deadline: UInt64)?
         var keptTombstone: (version: Version, time: UInt64)?
         var bases: UInt16 = 0
@@ -99,7 +101,7 @@ final class RepairJoin {
 
     private func add(_ record: LogRecord, from source: RepairPlan.Source, _ selection: KeySelection) {
         let parts = plan.parts[source.shard] ?? []
-        let part = plan.part(losing: record.version, from: source)
+        let part = plan.part(losing: record.version, from: source).flatMap { record.version > $0.done ? $0 : nil }
         var database: Int?
         switch RecordRole(ofRecord: record.key) {
         case .key(let key): database = key.database
@@ -133,7 +135,7 @@ final class RepairJoin {
             ordinal: source.ordinal,
             shard: Int32(source.shard),
             isDeleted: isDeleted,
-            isLost: part != nil,
+            part: parts.firstIndex { $0.range.view == part?.range.view }.map(UInt8.init),
             bases: bases
         )
         entries.append(entry, to: entry.key.bucket(of: bucketCount))
@@ -160,7 +162,7 @@ final class RepairJoin {
             ordinal: 0,
             shard: Int32(shard),
             isDeleted: true,
-            isLost: false,
+            part: nil,
             bases: 0
         )
         entries.append(entry, to: digest.bucket(of: bucketCount))
@@ -181,8 +183,12 @@ final class RepairJoin {
             findings.append(DeleteFinding(key: Array(key), version: found.version, verdict: verdict))
         }
         for history in histories.values where !history.isInCluster {
-            guard let lost = history.lost, isValue(lost), deleter(of: lost.version, history) == nil else { continue }
-            actions[lost.ordinal] = isOverwritten(lost, history) ? .report : .recreate
+            guard let lost = history.lostValue, let last = history.lost, isValue(lost),
+                deleter(of: lost.version, history) == nil
+            else { continue }
+            // A tombstone that a second loss has taken is a later change too.
+            if last.isDeleted, last.part == lost.part { continue }
+            actions[lost.ordinal] = last.isDeleted || isOverwritten(lost, history) ? .report : .recreate
         }
         return findings
     }
@@ -190,7 +196,8 @@ final class RepairJoin {
     private static func note(_ entry: Entry, in history: inout History) {
         history.shard = Int(entry.shard)
         history.bases |= entry.bases
-        if entry.isLost {
+        if entry.part != nil {
+            if !entry.isDeleted, entry.version > history.lostValue?.version ?? .none { history.lostValue = entry }
             if entry.version > history.lost?.version ?? .none { history.lost = entry }
         } else if entry.isDeleted {
             if entry.version > history.keptTombstone?.version ?? .none {
@@ -246,11 +253,13 @@ final class RepairJoin {
     }
 
     /// Whether the key was written or deleted after the loss. An expiry leaves a tombstone too, but is a consequence of
-    /// the loss if it has ended the value to which the key was rolled back.
+    /// the loss if it has ended the value to which the key was rolled back. A gap after that value may hide a renewal.
     private func isOverwritten(_ lost: Entry, _ history: History) -> Bool {
         if history.keptValue?.version ?? .none > lost.version { return true }
         guard let tombstone = history.keptTombstone, tombstone.version > lost.version else { return false }
-        guard let deadline = history.keptValue?.deadline else { return lost.time == 0 }
-        return deadline == 0 || deadline > tombstone.time + Self.deadlineSlackMilliseconds
+        guard let part = lost.part.flatMap({ plan.parts[history.shard]?[Int($0)] }), let kept = history.keptValue,
+            kept.version > part.unbrokenFrom, kept.version <= part.range.position
+        else { return true }
+        return kept.deadline == 0 || kept.deadline > tombstone.time + Self.deadlineSlackMilliseconds
     }
 }

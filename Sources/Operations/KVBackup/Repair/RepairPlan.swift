@@ -28,6 +28,10 @@ struct RepairPlan: Sendable {
         var lacksEnd = false
         /// Whether the rounds have each delete between the range's beginning and the base.
         var hasEarlierDeletes = true
+        /// The backups' last position in the range, or `.none` if they end before it.
+        var end = Version.none
+        /// The position up to which an earlier repair from other backups has applied the range.
+        var done = Version.none
 
         var range: LostRange { branch.range }
         var hasHole: Bool { unbrokenFrom > range.position || lacksEnd }
@@ -77,6 +81,20 @@ struct RepairPlan: Sendable {
     /// The version above which the rounds' records of a shard matter, or nil if the shard is not repaired.
     func floor(of shard: Int) -> Version? { parts[shard]?.map { min($0.basePosition, $0.range.position) }.min() }
 
+    /// The databases that were sharded when the last backups of the lost ranges were taken. A gap in the rounds may
+    /// have the layout record itself.
+    var shardedDatabases: Set<Int> {
+        var times: Set<UInt64> = []
+        for (shard, parts) in parts {
+            for part in parts {
+                let last = backups.rounds.last { part.branch.includes($0.pieces[shard - 1].position) }
+                if let last { times.insert(last.ended) }
+            }
+        }
+        let settings = bases.values.map(\.survey.databases) + times.map { backups.folder?.databaseSettings(at: $0) }
+        return Set(settings.flatMap { $0?.sharded ?? [] })
+    }
+
     private mutating func plan(_ shard: Int, _ branches: [LostBranch], among all: [LostRange], _ positions: [Version])
         throws(CommandFailure)
     {
@@ -87,7 +105,12 @@ struct RepairPlan: Sendable {
             let isUndone = open.contains { later in
                 later.range.view > repair && max(later.range.position, later.basePosition).view < repair
             }
-            if repair == 0 || isUndone { open.append(try part(branch, of: shard)) }
+            let done = isUndone ? .none : branch.range.repairedThrough
+            let end = positions.filter { branch.range.contains($0) && branch.includes($0) }.max() ?? .none
+            guard repair == 0 || isUndone || end > done else { continue }
+            var part = try part(branch, of: shard)
+            (part.end, part.done) = (end, done)
+            open.append(part)
         }
         guard !open.isEmpty else { return }
         // Older ranges may have been forgotten.

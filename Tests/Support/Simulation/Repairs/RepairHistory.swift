@@ -26,6 +26,8 @@ final class RepairHistory {
     private let keys: [RepairKey]
     /// Whether the backups may have a hole.
     private var mayHaveHole = false
+    /// Whether a full backup was taken after the short life of key 0 began.
+    private var hasLateBase = false
     private var lossCount = 0
     /// When the short life of key 0 has ended.
     private var expiry: UInt64 = 0
@@ -123,6 +125,7 @@ final class RepairHistory {
                 try write(2)
                 purgeTombstones()
             case 17:
+                cluster.log("$ a round is lost")
                 try archive.loseRound()
                 model.noteRemovedRounds(isAll: false)
                 mayHaveHole = true
@@ -134,7 +137,8 @@ final class RepairHistory {
 
     private func write(_ count: Int) throws {
         for _ in 0..<count {
-            try write(random.number(1...keys.count - 1), random.chance(0.35) ? nil : "v\(model.step)")
+            let number = random.number(1...keys.count - 1)
+            try write(number, random.chance(0.35) ? nil : "v\(model.step)", ttl: number <= 3 ? .seconds(7200) : nil)
         }
     }
 
@@ -163,6 +167,7 @@ final class RepairHistory {
     private func takeFullBackup() throws {
         try command("a full backup") { [self] session, _ in try await archive.takeFullBackup(session) }
         model.noteFullBackup()
+        hasLateBase = expiry > 0
     }
 
     private func purgeTombstones() {
@@ -209,6 +214,8 @@ final class RepairHistory {
             {
                 continue
             }
+            // Key 0 has a tombstone, and only unbroken backups from before the range prove that it is an expiry.
+            if number == 0, outcome.isNamed, !outcome.isRewritten, mayHaveHole || hasLateBase { continue }
             if hasFailed { report(.lostWriteNotRestored, "\(failures)") }
             if let (symptom, text) = model.objection(to: outcome, of: number, hasHole: hasHole) {
                 report(symptom, "\(key.name): \(text)")

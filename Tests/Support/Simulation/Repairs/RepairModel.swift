@@ -13,6 +13,8 @@ struct RepairModel {
         var isLost = false
         /// The step of the repair that has followed its loss.
         var repairedAt: Int?
+        /// Whether a repair has listed its key.
+        var wasNamed = false
     }
 
     /// What a repair has done with one key.
@@ -30,6 +32,8 @@ struct RepairModel {
     /// The steps at which shards have resumed after a loss.
     private var recoveries: [Int] = []
     private var roundCount = 0
+    /// The numbers of the rounds that the folder has.
+    private var rounds: [Int] = []
     /// The first step that the next round is sure to have, or nil after a gap.
     private var roundSince: Int?
 
@@ -41,6 +45,7 @@ struct RepairModel {
     /// - Parameter isWhole: whether all shards have answered.
     mutating func noteRound(isWhole: Bool) {
         roundCount += 1
+        rounds.append(roundCount)
         change { [roundCount, roundSince] event in
             guard !event.isLost, isWhole else { return }
             event.precedesBackup = true
@@ -58,7 +63,9 @@ struct RepairModel {
 
     /// - Parameter isAll: whether all rounds but the last are gone, or only the one before it.
     mutating func noteRemovedRounds(isAll: Bool) {
-        change { [roundCount] in if $0.round == roundCount - 1 || isAll { $0.round = nil } }
+        let removed = rounds.dropLast().suffix(isAll ? .max : 1)
+        rounds.removeAll(where: removed.contains)
+        change { if isAll || $0.round.map(removed.contains) == true { $0.round = nil } }
     }
 
     /// A key has lost its events from this step on, and the repairs since.
@@ -74,6 +81,7 @@ struct RepairModel {
         if hasFailed { events[key]?.removeAll(where: \.isLost) }
         for index in events[key]?.indices ?? 0..<0 where events[key]![index].isLost {
             events[key]![index].repairedAt = events[key]![index].repairedAt ?? step
+            if outcome.isNamed { events[key]![index].wasNamed = true }
         }
         if outcome.isRewritten { note(outcome.after, of: key) } else { step += 1 }
     }
@@ -102,7 +110,9 @@ struct RepairModel {
             return (.laterWriteUndone, change)
         }
         let lost = history.last(where: \.isLost)!
-        guard lost.step < last.step, lost.value != nil, isBackedUp(lost), !outcome.isNamed else { return nil }
+        guard lost.step < last.step, lost.value != nil, isBackedUp(lost), !outcome.isNamed, !lost.wasNamed else {
+            return nil
+        }
         return (.lostWriteNotRestored, "the lost \(lost.value!) is not listed")
     }
 

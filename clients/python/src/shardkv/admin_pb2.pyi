@@ -418,16 +418,18 @@ class LoadSample(_message.Message):
     def __init__(self, age_ms: _Optional[int] = ..., duration_ms: _Optional[int] = ..., requests: _Optional[int] = ..., median_microseconds: _Optional[int] = ..., p99_microseconds: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., ports: _Optional[_Iterable[_Union[PortLoad, _Mapping]]] = ...) -> None: ...
 
 class LostRange(_message.Message):
-    __slots__ = ["is_reported", "position", "repaired_in", "view"]
+    __slots__ = ["is_reported", "position", "repaired_in", "repaired_through", "view"]
     IS_REPORTED_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     REPAIRED_IN_FIELD_NUMBER: _ClassVar[int]
+    REPAIRED_THROUGH_FIELD_NUMBER: _ClassVar[int]
     VIEW_FIELD_NUMBER: _ClassVar[int]
     is_reported: bool
     position: int
     repaired_in: int
+    repaired_through: int
     view: int
-    def __init__(self, position: _Optional[int] = ..., view: _Optional[int] = ..., repaired_in: _Optional[int] = ..., is_reported: bool = ...) -> None: ...
+    def __init__(self, position: _Optional[int] = ..., view: _Optional[int] = ..., repaired_in: _Optional[int] = ..., is_reported: bool = ..., repaired_through: _Optional[int] = ...) -> None: ...
 
 class MemoryPart(_message.Message):
     __slots__ = ["bytes", "name"]
@@ -521,9 +523,9 @@ class RaiseVersionsRequest(_message.Message):
     above: int
     begins_restore: bool
     last_loss: int
-    repaired: _containers.RepeatedScalarFieldContainer[int]
+    repaired: _containers.RepeatedCompositeFieldContainer[LostRange]
     shard: int
-    def __init__(self, shard: _Optional[int] = ..., above: _Optional[int] = ..., repaired: _Optional[_Iterable[int]] = ..., last_loss: _Optional[int] = ..., begins_restore: bool = ...) -> None: ...
+    def __init__(self, shard: _Optional[int] = ..., above: _Optional[int] = ..., repaired: _Optional[_Iterable[_Union[LostRange, _Mapping]]] = ..., last_loss: _Optional[int] = ..., begins_restore: bool = ...) -> None: ...
 
 class RaiseVersionsResponse(_message.Message):
     __slots__ = []

@@ -171,8 +171,8 @@ struct ClusterService {
         guard let view = node.membership.read({ $0.view(of: request.shard) }),
             view.lostRanges.last?.view == request.lastLoss
         else { throw RPCError(.failedPrecondition, "shard \(request.shard) has lost records again") }
-        guard view.lacksRepair(of: request.repaired) else { return }
-        node.membership.step(.repaired(shard: request.shard, views: request.repaired, lastLoss: request.lastLoss))
+        guard view.lacks(request.repaired) else { return }
+        node.membership.step(.repaired(shard: request.shard, ranges: request.repaired, lastLoss: request.lastLoss))
         throw node.directory.notReady(request.shard)
     }
 }
