@@ -14,6 +14,7 @@ import (
 const (
 	clusterField = 12
 	hasDiskField = 24
+	wallField    = 51
 )
 
 // A clusterPin keeps a client with its first cluster, unless neither that nor the next one has disks.
@@ -23,13 +24,13 @@ type clusterPin struct {
 	hasDisk bool
 }
 
-// verify asks a node for its cluster, and fails if the client must not use it.
-func (p *clusterPin) verify(ctx context.Context, channel *grpc.ClientConn) error {
+// verify asks a node for its cluster, and fails if the client must not use it. Otherwise it sets the clock.
+func (p *clusterPin) verify(ctx context.Context, channel *grpc.ClientConn, clock *clusterClock) error {
 	var response emptypb.Empty
 	if err := channel.Invoke(ctx, "/kv.AdminService/GetStatus", &emptypb.Empty{}, &response); err != nil {
 		return err
 	}
-	name, hasDisk := "", false
+	name, hasDisk, wallMilliseconds := "", false, uint64(0)
 	// Decoding has already validated the fields.
 	for fields := response.ProtoReflect().GetUnknown(); len(fields) > 0; {
 		number, kind, length := protowire.ConsumeTag(fields)
@@ -40,6 +41,8 @@ func (p *clusterPin) verify(ctx context.Context, channel *grpc.ClientConn) error
 		case hasDiskField:
 			value, _ := protowire.ConsumeVarint(fields)
 			hasDisk = value != 0
+		case wallField:
+			wallMilliseconds, _ = protowire.ConsumeFixed64(fields)
 		}
 		fields = fields[protowire.ConsumeFieldValue(number, kind, fields):]
 	}
@@ -51,5 +54,6 @@ func (p *clusterPin) verify(ctx context.Context, channel *grpc.ClientConn) error
 			"correct the address, or create a new client to use that cluster", name, p.name)
 	}
 	p.name, p.hasDisk = name, hasDisk
+	clock.set(wallMilliseconds)
 	return nil
 }

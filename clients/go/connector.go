@@ -65,6 +65,7 @@ func (c *connection) closeWhenUnused(lifetime context.Context) {
 type connector struct {
 	config Config
 	pin    clusterPin
+	clock  clusterClock
 	turn   int // Chooses the next endpoint. Only the goroutine of run uses it.
 
 	mutex     sync.Mutex
@@ -215,7 +216,7 @@ func (c *connector) dial(ctx context.Context, endpoint string, round int) (*grpc
 		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
 	}
 	// A node that is not ready may still serve most shards, and its errors name the cause.
-	if err := c.pin.verify(ctx, channel); err != nil {
+	if err := c.pin.verify(ctx, channel, &c.clock); err != nil {
 		channel.Close()
 		return nil, err
 	}

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"shardkv/kvpb"
 )
 
 // A delivery records what became of an attempt. It travels in the attempt's context, under deliveryKey.
@@ -20,6 +22,9 @@ type delivery struct {
 type deliveryKey struct{}
 
 const proofMargin = 50 * time.Millisecond
+
+// A shard refuses ids that are 5 s ahead of its clock. It reads that clock again for the refusal, so this is less.
+const aheadMilliseconds = 4000
 
 // recordDelivery is the innermost interceptor. It sees each real request and response, even if an interceptor from
 // Config.DialOptions repeats the request or replaces the error.
@@ -59,8 +64,18 @@ func provesRefusal(failure *Error) bool {
 }
 
 // provesUnused reports whether a refusal of a call id covers every copy of the requests that were sent with it: the
-// shard has not executed that id for longer than it has been in use. The margin allows for the shard's coarse clock.
-func provesUnused(failure *Error, inUseFor time.Duration) bool {
+// shard has not executed that id for longer than it has been in use, and never will. The margin allows for the shard's
+// coarse clock.
+func provesUnused(failure *Error, id *kvpb.CallId, inUseFor time.Duration) bool {
 	refusedFor := time.Duration(failure.times.GetRefusedForMs()) * time.Millisecond
-	return failure.isTooOld() && refusedFor > inUseFor+inUseFor/10+proofMargin
+	return failure.isTooOld() && !isAhead(failure, id) && refusedFor > inUseFor+inUseFor/10+proofMargin
+}
+
+// isAhead reports whether a shard refuses a call id only until its clock has caught up. A delayed copy may run then.
+func isAhead(failure *Error, id *kvpb.CallId) bool {
+	shardTime, cutoff := failure.times.GetServerTimeMs(), failure.times.GetCallFloorMs()
+	if !failure.isTooOld() || shardTime == 0 {
+		return false
+	}
+	return id.GetBeganMs() > shardTime+aheadMilliseconds && id.GetBeganMs() > cutoff+1
 }

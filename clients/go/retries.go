@@ -78,7 +78,6 @@ func transmit[In, Out any](ctx context.Context, c *Client, send method[In, Out],
 	call := c.newCall()
 	if write, ok := any(request).(writeRequest); ok {
 		call.write = write
-		call.assignID(nil)
 	}
 	call.wait = waitOf(request)
 	call.send = func(ctx context.Context, stub kvpb.KvClient) (err error) {
@@ -129,6 +128,7 @@ type call struct {
 	client *Client
 	send   func(context.Context, kvpb.KvClient) error
 	write  writeRequest  // Nil for a read.
+	id     *kvpb.CallId  // The write's present id. It is nil until there is a connection, and with it a node's time.
 	wait   time.Duration // How long the server may hold a long poll.
 
 	attemptTimeout time.Duration
@@ -164,13 +164,16 @@ func (c *call) run(ctx context.Context) *Error {
 			last = failure
 		}
 		switch {
+		case isAhead(failure, c.id) && c.inDoubt:
+			failure.Message = "the write's id is ahead of the shard's clock; check the nodes' clocks"
+			c.backOff(ctx, 0)
 		case failure.isTooOld() && c.inDoubt:
 			// This is not an outage: the shard is serving, but cannot tell whether the earlier attempt was applied.
 			failure.Code = codes.Unknown
 			failure.Message = "the shard has forgotten the write's id, for example in a restart of all replicas"
 			return failure
 		case failure.isTooOld():
-			failure.Message = "the shard refuses the write's id; if this lasts for over 10 s, check the client's clock"
+			failure.Message = "the shard refuses the write's id; if this lasts for over 10 s, check the nodes' clocks"
 			if c.write == nil {
 				return failure
 			}
@@ -178,7 +181,7 @@ func (c *call) run(ctx context.Context) *Error {
 				c.backOff(ctx, 0)
 			}
 			c.hasRenewedID = true
-			c.assignID(failure.times)
+			c.assignID(failure.times.GetCallFloorMs())
 		case failure.Is(ErrOverloaded) && c.client.budget.take(time.Now()):
 			c.backOff(ctx, failure.RetryAfter)
 		case !failure.isTransient():
@@ -204,6 +207,9 @@ func (c *call) attempt(ctx context.Context) (used *connection, wasSent bool, fai
 	if err != nil {
 		return used, false, errorOfStatus(err)
 	}
+	if c.write != nil && c.id == nil {
+		c.assignID(0)
+	}
 	ctx, cancel := context.WithTimeout(ctx, c.attemptTimeout+c.wait)
 	defer cancel()
 	// The caller's metadata may hold its credentials for another service.
@@ -226,28 +232,28 @@ func (c *call) attempt(ctx context.Context) (used *connection, wasSent bool, fai
 		c.firstSentAt = beganAt
 	}
 	failure = errorOfStatus(err)
+	if failure.isTooOld() {
+		c.client.connector.clock.set(failure.times.GetServerTimeMs())
+	}
 	if c.write != nil && record.unrefused.Load() > 0 && ctx.Value(idempotentKey{}) == nil {
-		c.inDoubt = !provesUnused(failure, time.Since(c.firstSentAt))
+		c.inDoubt = !provesUnused(failure, c.id, time.Since(c.firstSentAt))
 	}
 	return used, wasSent, failure
 }
 
-// assignID gives the write a new call id. If times is not nil, the shard that has reported them accepts the id.
+// assignID gives the write a new call id, which begins after the shard's cutoff.
 //
 // The client does not know the shards, so each write counts as a separate client with a single call.
-func (c *call) assignID(times *kvpb.Error) {
+func (c *call) assignID(cutoffMilliseconds uint64) {
 	id := &kvpb.CallId{
 		Client:  1 + randomBelow(math.MaxUint64),
 		Number:  randomBelow(1 << 28), // Makes a collision even less likely.
-		BeganMs: times.GetServerTimeMs(),
+		BeganMs: c.client.connector.clock.nowMilliseconds(),
 	}
-	if id.BeganMs == 0 {
-		id.BeganMs = uint64(time.Now().UnixMilli())
+	if id.BeganMs <= cutoffMilliseconds {
+		id.BeganMs = cutoffMilliseconds + 1
 	}
-	if id.BeganMs <= times.GetCallFloorMs() {
-		id.BeganMs = times.GetCallFloorMs() + 1
-	}
-	c.firstSentAt = time.Time{}
+	c.id, c.firstSentAt = id, time.Time{}
 	message := c.write.ProtoReflect()
 	message.Set(message.Descriptor().Fields().ByName("call"), protoreflect.ValueOfMessage(id.ProtoReflect()))
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"net"
+	"regexp"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -19,6 +21,9 @@ import (
 
 	"shardkv/kvpb"
 )
+
+// The time that a fake node reports, which is decades behind the local clock.
+const fakeMilliseconds = 1_000_000_000_000
 
 // A fakeNode answers locks, increments and the renewals of the lock "renewed" as a test says. Other renewals hang.
 type fakeNode struct {
@@ -64,7 +69,9 @@ func serveFake(
 		fields := protowire.AppendString(protowire.AppendTag(nil, clusterField, protowire.BytesType), cluster)
 		fields = protowire.AppendTag(fields, hasDiskField, protowire.VarintType)
 		var response emptypb.Empty
-		response.ProtoReflect().SetUnknown(protowire.AppendVarint(fields, protowire.EncodeBool(hasDisk)))
+		fields = protowire.AppendVarint(fields, protowire.EncodeBool(hasDisk))
+		fields = protowire.AppendTag(fields, wallField, protowire.Fixed64Type)
+		response.ProtoReflect().SetUnknown(protowire.AppendFixed64(fields, fakeMilliseconds))
 		return stream.SendMsg(&response)
 	}
 	listener, server := must(net.Listen("tcp", address)), grpc.NewServer(grpc.UnknownServiceHandler(getStatus))
@@ -218,6 +225,38 @@ func TestARefusalThatMayFollowAnExecutionKeepsTheID(t *testing.T) {
 		})
 		expectError(t, failure(client.Increment(background, "k", 1)), ErrOutcomeUnknown)
 	}
+}
+
+func beganMilliseconds(id string) uint64 {
+	return must(strconv.ParseUint(regexp.MustCompile(`began_ms:\s*(\d+)`).FindStringSubmatch(id)[1], 10, 64))
+}
+
+func TestAnIDHasTheTimeOfTheNode(t *testing.T) {
+	ids := make(chan string, 1)
+	client := fakeClient(t, func(_ context.Context, id string) error {
+		ids <- id
+		return nil
+	})
+	must(client.Increment(background, "k", 1))
+	expect(t, beganMilliseconds(<-ids)-fakeMilliseconds < 60_000, true)
+}
+
+// A copy of the first attempt may arrive when the shard's clock has caught up.
+func TestAnIDThatIsAheadOfTheShardIsKept(t *testing.T) {
+	const shardMilliseconds = fakeMilliseconds - 3_600_000
+	times := &kvpb.Error{ServerTimeMs: shardMilliseconds, RefusedForMs: 3_600_000}
+	ahead := must(status.Convert(refusal(codes.FailedPrecondition, "TOO_OLD")).WithDetails(times)).Err()
+	answers, ids := []error{refusal(codes.Unavailable, "INDETERMINATE"), ahead, nil, nil}, make(chan string, 4)
+	client := fakeClient(t, func(_ context.Context, id string) error {
+		ids <- id
+		return answers[len(ids)-1]
+	})
+	must(client.Increment(background, "k", 1))
+	must(client.Increment(background, "next", 1))
+	first := <-ids
+	expect(t, <-ids, first)
+	expect(t, <-ids, first)
+	expect(t, beganMilliseconds(<-ids)-shardMilliseconds < 60_000, true)
 }
 
 func TestARenewalTakesANewIDWithoutProof(t *testing.T) {

@@ -49,7 +49,7 @@ package enum Refusal: Error {
     case overflow(counter: Int64)
     /// The shard can no longer tell whether this call is a retry, or the call's start time is in the future. The shard
     /// accepts new calls that began after `cutoff` (rule S5 of docs/internals/replication.md).
-    /// It has executed no request with this id for `refusedForMilliseconds`.
+    /// Unless `refusedForMilliseconds` is 0, it has executed no request with this id for that long, and never will.
     case tooOld(cutoff: UInt64, refusedForMilliseconds: UInt64)
     /// The two cases of `tooOld` for a `request_id`, with the id's time in milliseconds since 1970.
     case forgotten(idTime: UInt64)

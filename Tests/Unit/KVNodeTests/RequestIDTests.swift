@@ -119,6 +119,12 @@ struct RequestIDTests {
         replicas.pass(milliseconds: 300)
         let refusal = send(earlier).error
         #expect(refusal?.reason == .tooOld && refusal?.refusedForMilliseconds == 300)
+
+        // A delayed copy of a call that is ahead of the clock may still run.
+        var ahead = IncrementRequest(key: [1], amount: 1, call: replicas.call())
+        ahead.call.began += 3_600_000
+        let temporary = send(ahead).error
+        #expect(temporary?.reason == .tooOld && temporary?.refusedForMilliseconds == 0)
     }
 
     @Test func aCleanStopKeepsTheCeilings() {

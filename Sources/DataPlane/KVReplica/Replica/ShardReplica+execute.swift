@@ -290,9 +290,10 @@ extension ShardReplica {
     private func tooOld(_ write: Write, now: MonotonicTime) -> Refusal {
         RareBranch.callTooOld.reach()
         if write.hasRequestID { return .forgotten(idTime: write.call.began) }
-        // A call below the cutoff has not run since that was committed. Neither has one above it that the table lacks.
-        let hasNotRun = write.call.began <= calls.cutoff || calls.find(write.call).isNew
-        let isProven = hasNotRun && cutoffEntry.cutoff == calls.cutoff && !cutoffEntry.version.isNone
+        // A call below the cutoff has not run since that was committed, and never will. One that is ahead of the clock
+        // gets no such promise, because a delayed copy of it may still run.
+        let isPermanent = write.call.began <= calls.cutoff
+        let isProven = isPermanent && cutoffEntry.cutoff == calls.cutoff && !cutoffEntry.version.isNone
         let milliseconds =
             isProven && cutoffEntry.version <= commit ? now.milliseconds(since: cutoffEntry.appendedAt) : 0
         return .tooOld(cutoff: calls.cutoff, refusedForMilliseconds: milliseconds)
