@@ -3,10 +3,12 @@ package shardkv
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"net"
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -29,11 +31,12 @@ var urlPattern = regexp.MustCompile(`^(?i:shardkv)://([^/?@#\s]+)/?(\?routed=(tr
 // applyEnvironment fills in the endpoints and the token, unless the caller has set them.
 func (c *Config) applyEnvironment() (err error) {
 	if url := os.Getenv("SHARDKV_URL"); url != "" && len(c.Endpoints) == 0 {
-		if os.Getenv("SHARDKV_SHARDMAP") != "" {
-			return invalid("SHARDKV_URL and SHARDKV_SHARDMAP are both set, and may name different clusters: unset one of them")
-		}
 		if c.Endpoints, err = endpointsOfURL(url); err != nil {
 			return err
+		}
+		if path := os.Getenv("SHARDKV_SHARDMAP"); path != "" && !mapHasAddressesOf(url, path) {
+			return invalid("SHARDKV_URL and SHARDKV_SHARDMAP are both set, and may name different clusters: " +
+				"unset one of them")
 		}
 		c.usesURL = true
 	}
@@ -70,6 +73,30 @@ func endpointsOfURL(url string) (endpoints []string, err error) {
 		return nil, invalid("cannot use %s: %s", url, portAdvice)
 	}
 	return endpoints, nil
+}
+
+// mapHasAddressesOf reports whether a shard map's file lists every address of a valid URL.
+func mapHasAddressesOf(url, path string) bool {
+	var shardMap struct {
+		Nodes map[string]struct {
+			Address string
+			Port    int
+		}
+	}
+	content, err := os.ReadFile(path)
+	if err != nil || json.Unmarshal(content, &shardMap) != nil {
+		return false
+	}
+	isListed := map[string]bool{}
+	for _, node := range shardMap.Nodes {
+		isListed[net.JoinHostPort(strings.Trim(node.Address, "[]"), strconv.Itoa(node.Port))] = true
+	}
+	for _, address := range strings.Split(urlPattern.FindStringSubmatch(url)[1], ",") {
+		if !isListed[address] && !isListed[address+":"+standardNativePort] {
+			return false
+		}
+	}
+	return true
 }
 
 // loadTLS returns Config.TLS, or else reads the files that the environment names. It returns nil if TLS is off.

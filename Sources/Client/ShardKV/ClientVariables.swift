@@ -1,3 +1,5 @@
+internal import KVShardMap
+
 #if canImport(Glibc)
     internal import Glibc
 #elseif canImport(Musl)
@@ -18,14 +20,21 @@ package struct ClientVariables: Sendable {
     private subscript(name: String) -> String? { read(name).flatMap { $0.isEmpty ? nil : $0 } }
 
     package func source() throws(ShardKVError) -> ShardMapSource? {
-        if self["SHARDKV_URL"] != nil, self["SHARDKV_SHARDMAP"] != nil {
+        guard let url = self["SHARDKV_URL"] else { return self["SHARDKV_SHARDMAP"].map { .file(path: $0) } }
+        let source = try ShardMapSource(url: url, named: "SHARDKV_URL")
+        if let path = self["SHARDKV_SHARDMAP"], !Self.map(at: path, hasServersOf: source) {
             throw ShardKVError(
                 .invalidArgument,
                 "SHARDKV_URL and SHARDKV_SHARDMAP are both set, and may name different clusters: unset one of them"
             )
         }
-        if let url = self["SHARDKV_URL"] { return try ShardMapSource(url: url, named: "SHARDKV_URL") }
-        return self["SHARDKV_SHARDMAP"].map { .file(path: $0) }
+        return source
+    }
+
+    private static func map(at path: String, hasServersOf source: ShardMapSource) -> Bool {
+        guard case .servers(let servers, _) = source else { return false }
+        guard let map = try? ShardMap(json: FileSnapshot(path: path).content) else { return false }
+        return servers.allSatisfy { NodeAddress(parsing: $0).map(map.nodes.values.contains) ?? false }
     }
 
     /// Returns the TLS settings, with the values that `given` lacks taken from the environment.
@@ -57,7 +66,8 @@ extension ShardKVClient.Configuration {
     /// `SHARDKV_TLS_SERVER_NAME` sets ``ShardKVClient/TLS/serverName``.
     /// - Parameters:
     ///   - url: such as `shardkv://a:9000,b:9000`. The default is `SHARDKV_URL` or the map file in
-    ///     `SHARDKV_SHARDMAP`, which must not both be set, or else `shardkv://127.0.0.1:9000`.
+    ///     `SHARDKV_SHARDMAP`, or else `shardkv://127.0.0.1:9000`. If both are set, the map must list every address of
+    ///     the URL.
     ///   - ca: the path of the CA's PEM file, which turns TLS on. The default is `SHARDKV_TLS_CA`.
     ///   - token: a token that `shardkv token` printed. The default is `SHARDKV_TOKEN`, or else the file in
     ///     `SHARDKV_TOKEN_FILE`, whose changes the client follows.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import json
 from collections import Counter
 from collections.abc import Mapping
 from pathlib import Path
@@ -111,10 +112,30 @@ def test_all_clients_pass_all_scenarios(built: Path, tmp_path_factory: pytest.Te
 
 @pytest.mark.parametrize("client", CLIENTS)
 def test_two_clusters_in_the_environment_are_refused(built: Path, client: str) -> None:
-    both = {"SHARDKV_URL": "shardkv://127.0.0.1:1", "SHARDKV_SHARDMAP": str(ROOT / "shardmaps/single-node.json")}
-    with Process(*command_of(client, built), environment=both) as program:
-        assert program.finish() != 0
-        assert "SHARDKV_URL and SHARDKV_SHARDMAP are both set" in program.output + program.errors
+    for url, file in (
+        ("shardkv://127.0.0.1:1", "single-node.json"),
+        ("shardkv://127.0.0.1:9000,127.0.0.2:9000", "single-node.json"),
+        ("shardkv://127.0.0.1:9000", "missing.json"),
+    ):
+        both = {"SHARDKV_URL": url, "SHARDKV_SHARDMAP": str(ROOT / "shardmaps" / file)}
+        with Process(*command_of(client, built), environment=both) as program:
+            assert program.finish() != 0
+            assert "SHARDKV_URL and SHARDKV_SHARDMAP are both set" in program.output + program.errors
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_one_cluster_in_both_variables_is_accepted(built: Path, client: str, tmp_path: Path) -> None:
+    async def increment(port: int) -> str:
+        nodes = {"n0": {"address": "::1", "port": 1}, "n1": {"port": port, "address": "127.0.0.1"}}
+        file = tmp_path / "map.json"
+        file.write_text(json.dumps({"numShards": 1, "nodes": nodes, "shards": {"1": ["n1"]}}, indent=2))
+        both = {"SHARDKV_URL": f"shardkv://127.0.0.1:{port}", "SHARDKV_SHARDMAP": file}
+        async with launch(client, built, both, LONG_TIMEOUT_SECONDS) as program:
+            return await program.ask("incr counter")
+
+    with Cluster(1, grpc=True, secure=False, shard_map=[["n1"]], etcd_members=0) as cluster:
+        node = cluster.nodes["n1"]
+        assert asyncio.run(increment(node.grpc_port if client == "Go" else node.port)) == "1"
 
 
 def test_new_writes_and_held_locks_survive_a_crash_of_all_nodes(built: Path) -> None:

@@ -40,13 +40,14 @@ def test_init_can_choose_memory_for_all_servers() -> None:
 def test_two_clusters_in_the_environment_are_refused_unless_an_option_chooses() -> None:
     with one_shard(nodes=1, shard_map=[["n1"]]) as cluster:
         assert cluster.etcd
-        both = {"SHARDKV_URL": cluster.url, "SHARDKV_SHARDMAP": str(cluster.map)}
+        both = {"SHARDKV_URL": "shardkv://127.0.0.1:1", "SHARDKV_SHARDMAP": str(cluster.map)}
         for words in (["set", "color", "red"], ["status"], ["stress"], ["settings"], ["backup", cluster.folder / "b"]):
             with pytest.raises(HarnessError, match="SHARDKV_URL and SHARDKV_SHARDMAP are both set"):
                 call(cluster.program, *words, environment=both)
         call(cluster.program, "set", "color", "green", "--url", cluster.url, "--timeout", "60s", environment=both)
         assert call(cluster.program, "get", "color", "--shardmap", cluster.map, environment=both) == "green"
         assert "durable" in call(cluster.program, "settings", "--registry", cluster.etcd.url, environment=both)
+        assert call(cluster.program, "get", "color", environment=both | {"SHARDKV_URL": cluster.url}) == "green"
 
 
 def test_status_asks_for_backups_and_an_export_is_private(tmp_path: Path) -> None:

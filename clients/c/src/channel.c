@@ -61,15 +61,12 @@ channel *channel_create(shardkv_options options, char *error, size_t error_size)
     const char *certificate = option_or_variable(options.tls_certificate, "SHARDKV_TLS_CERTIFICATE");
     const char *key = option_or_variable(options.tls_key, "SHARDKV_TLS_KEY");
     const char *server_name = option_or_variable(options.tls_server_name, "SHARDKV_TLS_SERVER_NAME");
-    if (options.url == NULL && url != NULL && option_or_variable(NULL, "SHARDKV_SHARDMAP") != NULL) {
-        snprintf(error, error_size,
-                 "SHARDKV_URL and SHARDKV_SHARDMAP are both set, and may name different clusters: unset one of them");
-        return NULL;
-    }
+    const char *map = options.url == NULL && url != NULL ? option_or_variable(NULL, "SHARDKV_SHARDMAP") : NULL;
     if (url == NULL) url = "shardkv://127.0.0.1:9000";
     size_t count = url_parse(url, NULL);
     channel *self = calloc(1, sizeof(channel) + count * sizeof(address));
     if (self != NULL) {
+        if (count > 0) self->address_count = url_parse(url, self->addresses);
         self->session = (session){.phase = SESSION_ENDED, .next_deadline_ms = INT64_MAX};
         self->current.transport = transport_create();
         self->late.transport = transport_create();
@@ -81,6 +78,9 @@ channel *channel_create(shardkv_options options, char *error, size_t error_size)
     } else if (count == 0) {
         snprintf(error, error_size, "%s must be shardkv://HOST:PORT,HOST:PORT,… without a user or path",
                  options.url != NULL ? "the URL" : "SHARDKV_URL");
+    } else if (map != NULL && !url_is_in_map(self->addresses, count, map)) {
+        snprintf(error, error_size,
+                 "SHARDKV_URL and SHARDKV_SHARDMAP are both set, and may name different clusters: unset one of them");
     } else if ((certificate != NULL || key != NULL) && (certificate == NULL || key == NULL || ca == NULL)) {
         snprintf(error, error_size, "for a client certificate, give all of tls_certificate, tls_key and tls_ca");
     } else if (ca != NULL && !transport_use_tls(self->current.transport, ca, certificate, key, server_name)) {
@@ -88,7 +88,6 @@ channel *channel_create(shardkv_options options, char *error, size_t error_size)
     } else if (ca != NULL && !transport_use_tls(self->late.transport, ca, certificate, key, server_name)) {
         snprintf(error, error_size, "cannot set up TLS with %s", transport_error(self->late.transport));
     } else {
-        self->address_count = url_parse(url, self->addresses);
         uint16_t first;
         if (getentropy(&first, sizeof(first)) == 0) self->turn = first;
         return self;

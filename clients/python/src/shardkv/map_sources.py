@@ -81,6 +81,13 @@ class MapFile(MapSource):
         except ShardMapError as error:
             self._refuse(error)
 
+    def lists(self, addresses: set[Address]) -> bool:
+        """Whether the file is a valid map with a node at each of these addresses."""
+        try:
+            return addresses <= set(parse_shard_map(self._read()).nodes.values())
+        except ShardMapError:
+            return False
+
     def _take(self, cluster: Cluster, content: bytes) -> None:
         shard_map = parse_shard_map(content)
         routing = cluster.routing
@@ -144,6 +151,10 @@ class MapServers(MapSource):
         """Names the node to ask. It stays while that node answers."""
         self._taken: tuple[bytes, object] | None = None
         """The last answer, and the cluster's `last_change` after it."""
+
+    @property
+    def addresses(self) -> set[Address]:
+        return set(self._addresses.values())
 
     def prepare(self, cluster: Cluster) -> None:
         cluster.set_seeds(self._addresses, self._is_routed)
@@ -228,11 +239,14 @@ def map_source(cluster: str | os.PathLike[str] | None, nodes: Sequence[str]) -> 
         return MapServers(addresses)
     if cluster is None:
         url, file = os.environ.get("SHARDKV_URL"), os.environ.get("SHARDKV_SHARDMAP")
-        if url and file:
+        if file and not url:
+            return MapFile(file)
+        servers = _servers_in("SHARDKV_URL", url or DEFAULT_URL)
+        if file and not MapFile(file).lists(servers.addresses):
             raise InvalidArgumentError(
                 "SHARDKV_URL and SHARDKV_SHARDMAP are both set, and may name different clusters: unset one of them"
             )
-        return MapFile(file) if file else _servers_in("SHARDKV_URL", url or DEFAULT_URL)
+        return servers
     if isinstance(cluster, str) and "://" in cluster:
         return _servers_in("the URL", cluster)
     return MapFile(cluster)
