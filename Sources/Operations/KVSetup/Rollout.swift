@@ -278,13 +278,14 @@ package struct Rollout {
 
     /// Waits until every node reports the folder's tokens, and has started with its CAs.
     private func waitForFiles() async throws {
-        let tokens = try TokenFile(existing: folder.own["tokens"]).accessList().fingerprint
+        let tokens = try TokenFile(existing: folder.own["tokens"]).accessList()
         let authority = AuthorityFingerprint.of(try folder.own.read("ca.pem"))
         let advice = "run shardkv-install on those hosts, with the restarts that it asks for"
         try await wait(for: "the nodes to have the tokens and the CA", advice) {
             let faults = try await currentStatus().nodes.compactMap { node -> String? in
                 guard let status = node.status else { return "\(node.name) does not answer" }
-                if status.tokens?.fingerprint != tokens { return "\(node.name) has other tokens" }
+                if status.tokens?.fingerprint != tokens.fingerprint { return "\(node.name) has other tokens" }
+                if tokens.hasRevocations(missingFrom: status) { return "\(node.name) lacks a revocation" }
                 // Release 0.5.0 does not report its CA.
                 return ["", authority].contains(status.authorityFingerprint) ? nil : "\(node.name) has another CA"
             }

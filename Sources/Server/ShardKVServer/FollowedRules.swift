@@ -3,12 +3,12 @@ import KVMetadata
 import KVShardMap
 
 /// The ACLs from the server's token file, reloaded when the file changes. If it becomes invalid or empty, the last
-/// valid rules stay.
+/// valid rules stay, but its revocations still apply.
 struct FollowedRules {
     enum Change {
         case none
         case loaded(changes: [String])
-        case refused(String)
+        case refused(String, changes: [String])
     }
 
     /// How long the nodes need to notice a file that has reached all of them at once.
@@ -23,7 +23,7 @@ struct FollowedRules {
     init(path: String) throws(StartFailure) {
         self.path = path
         seen = FileSnapshot.Identity(path: path)
-        rules = AccessRules(try Self.load(path))
+        rules = AccessRules(try Self.parse(Self.read(path), of: path))
         fingerprint = rules.listed.fingerprint
     }
 
@@ -34,10 +34,12 @@ struct FollowedRules {
         let identity = FileSnapshot.Identity(path: path)
         if identity == seen { return .none }
         seen = identity
+        let text: String
+        do throws(StartFailure) { text = try Self.read(path) } catch { return .refused(error.message, changes: []) }
         do throws(StartFailure) {
-            let list = try Self.load(path)
+            let list = try Self.parse(text, of: path)
             let old = rules.listed
-            if list.isEmpty, !old.isEmpty { return .refused("\(path) lists no token") }
+            if list.isEmpty, !old.isEmpty { throw StartFailure("\(path) lists no token") }
             // A revocation does not wait for the comparison of two long lists.
             rules.replace(with: list)
             let changes = list.changes(since: old)
@@ -46,18 +48,23 @@ struct FollowedRules {
                 settlesAt = .now + Self.settlingTime
             }
             return .loaded(changes: changes)
-        } catch { return .refused(error.message) }
+        } catch {
+            let before = rules.revoke(AccessList.revocations(in: text))
+            return .refused(error.message, changes: before.map(rules.current.changes) ?? [])
+        }
     }
 
     /// Makes the next `poll` read the file even if it seems unchanged.
     mutating func forgetFile() { seen = nil }
 
-    private static func load(_ path: String) throws(StartFailure) -> AccessList {
-        let text: String
-        do throws(ShardMapError) { text = String(decoding: try FileSnapshot(path: path).content, as: UTF8.self) } catch
+    private static func read(_ path: String) throws(StartFailure) -> String {
+        do throws(ShardMapError) { return String(decoding: try FileSnapshot(path: path).content, as: UTF8.self) } catch
         {
             throw StartFailure(error.summary)
         }
+    }
+
+    private static func parse(_ text: String, of path: String) throws(StartFailure) -> AccessList {
         do throws(AccessList.Fault) { return try AccessList(text) } catch { throw StartFailure("\(path): \(error)") }
     }
 }

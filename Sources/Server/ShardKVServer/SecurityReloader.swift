@@ -65,6 +65,10 @@ final class SecurityReloader: Sendable {
         (security.credentials?.context.certificates ?? []) + (etcd?.certificates ?? [])
     }
 
+    private func auditTokenChanges(_ changes: [String]) {
+        for change in changes { audit.note(.init(.change, name: AuditLog.Entry.tokensFile, host: "", change)) }
+    }
+
     /// Reloads changed files, logs new problems, and returns all current ones. Call it once a second.
     func refresh(_ neighbours: Neighbours) -> [Problem] {
         // Ignore errors here. `credentials` loads the same files, and its errors are reported below.
@@ -79,8 +83,10 @@ final class SecurityReloader: Sendable {
             case .none: break
             case .loaded(let changes):
                 note("tokens", nil, &state)
-                for change in changes { audit.note(.init(.change, name: AuditLog.Entry.tokensFile, host: "", change)) }
-            case .refused(let why): note("tokens", why, &state)
+                auditTokenChanges(changes)
+            case .refused(let why, let changes):
+                note("tokens", why, &state)
+                auditTokenChanges(changes)
             }
             state.refreshCount += 1
             writeAuditLog(endsPeriod: state.refreshCount.isMultiple(of: Self.auditSeconds))

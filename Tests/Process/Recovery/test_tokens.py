@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from direct import three_ports
-from harness import Cluster, HarnessError, call, eventually, fetch, server_program
+from harness import Cluster, HarnessError, Process, call, eventually, fetch, server_program
 from harness.callers import RedisCaller
 
 pytestmark = pytest.mark.xdist_group("tokens")
@@ -143,6 +143,69 @@ def test_a_rotation_shows_the_older_token_in_use_and_asks(cluster: Cluster) -> N
     eventually("no node counts the closed connections", lambda: listed(cluster, "idle")[0]["connections"] == 0)
 
 
+def test_a_rotation_asks_unless_every_node_reports_on_the_older_token(cluster: Cluster) -> None:
+    assert cluster.credentials
+    file = operators_file(cluster)
+    for name in ("quiet", "quiet", "reader"):
+        cluster.credentials.add_token(name, "read")
+    agree(cluster)
+    before = file.read_text()
+
+    def last_uses(variables: dict[str, str]) -> list[str]:
+        """Also expects that the revocation asks."""
+        environment = cluster.environment | {"SHARDKV_URL": cluster.url} | variables
+        with pytest.raises(HarnessError, match=r"older token of quiet, whose use is unknown .*add --yes"):
+            call(cluster.program, "token", "revoke", "quiet", "--older", "--file", file, environment=environment)
+        assert file.read_text() == before
+        with Process(cluster.program, "token", "list", "--file", file, environment=environment) as command:
+            command.finish()
+            return [line.split()[-1] for line in command.output.splitlines() if line.startswith("quiet ")]
+
+    assert last_uses({"SHARDKV_TOKEN": cluster.credentials.tokens["reader"]}) == ["unknown"] * 2
+    assert last_uses({"SHARDKV_URL": "shardkv://127.0.0.1:1"}) == ["unknown"] * 2
+    cluster.kill("n3")
+    assert last_uses({}) == ["unknown"] * 2
+    cluster.start("n3")
+    cluster.wait_ready()
+    cluster.run("token", "revoke", "quiet", "--older", "--file", file)
+    agree(cluster)
+
+
+def test_a_refused_file_still_revokes(cluster: Cluster) -> None:
+    assert cluster.credentials
+    cluster.credentials.add_token("stolen", "read")
+    agree(cluster)
+    cluster.run("token", "revoke", "stolen", "--file", operators_file(cluster))
+    (cluster.nodes["n1"].folder / "tokens").write_text("invalid line\n" + operators_file(cluster).read_text())
+    eventually("the file is refused", lambda: cluster.problems("file_refused"))
+    eventually("no node accepts it", lambda: not any(accepts(cluster, node, "stolen") for node in cluster.nodes))
+    assert accepts(cluster, "n1", "operator")
+    assert "revoked a token of stolen" in cluster.nodes["n1"].process.errors
+    agree(cluster)
+
+
+def test_a_revocation_that_no_node_has_is_not_in_effect(cluster: Cluster) -> None:
+    with operators_file(cluster).open("a") as file:
+        file.write(f"# revoked {64 * 'e'}\n")
+    assert states(cluster) == ["differs"] * 3
+    agree(cluster)
+
+
+@pytest.mark.parametrize("options", [["--allow", "read,write"], ["--all-keys"], ["--prefix", "ap"]])
+def test_a_new_token_asks_before_it_widens_other_credentials(tmp_path: Path, options: list[str]) -> None:
+    file, before = tmp_path / "tokens", f"app read {64 * 'a'} prefix=app:\napp read certificate prefix=app:\n"
+    file.write_text(before)
+    command = [str(server_program()), "token", "app", *options, "--file", str(file)]
+    with pytest.raises(HarnessError, match=r"widen the token aaaaaaaa of app .*the certificate of app .*add --yes"):
+        call(*command)
+    assert file.read_text() == before
+    errors = subprocess.run([*command, "--yes"], capture_output=True, text=True, check=True).stderr
+    assert "changed the token aaaaaaaa of app from read (prefix app:) to " in errors
+    assert "changed the certificate of app from read (prefix app:) to " in errors
+    file.write_text(before)
+    call(server_program(), "token", "app", "--prefix", "app:orders:", "--file", file)
+
+
 def test_a_name_has_one_set_of_rights(tmp_path: Path) -> None:
     file = tmp_path / "tokens"
     file.write_text(f"app read,write {64 * 'a'} # since May\napp read,write certificate\n")
@@ -170,7 +233,7 @@ def test_the_last_administrator_stays(cluster: Cluster, tmp_path: Path) -> None:
             call(cluster.program, "token", *words, "--file", file)
     with pytest.raises(HarnessError, match="does not list wbe"):
         call(cluster.program, "token", "revoke", "wbe", "--file", file)
-    cluster.run("token", "revoke", "web", "--older", "--file", file)
+    cluster.run("token", "revoke", "web", "--older", "--yes", "--file", file)
     assert file.read_text() == f"{kept}web write {64 * 'd'}\n# revoked {64 * 'c'}\n"
 
 

@@ -96,7 +96,7 @@ final class SetupTests: Sendable {
         try await setup("backups")
         let file = ["--file", "\(folder)/operator/tokens"]
         let old = try await shell("cat hosts/n1/backup.token").text
-        for words in [["token", "scheduled-backups"], ["token", "revoke", "scheduled-backups", "--older"]] {
+        for words in [["token", "scheduled-backups"], ["token", "revoke", "scheduled-backups", "--older", "--yes"]] {
             try await setup("backups")
             #expect(try await shell("cat hosts/n1/backup.token").text == old)
             try #require(try await RunningProcess(words + file).finish().exitCode == 0)

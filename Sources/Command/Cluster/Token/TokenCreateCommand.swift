@@ -14,7 +14,8 @@ struct TokenCreateCommand: ParsableCommand {
 
             A name can have two tokens, so that you can rotate tokens without downtime. Creating a third token revokes \
             the oldest, so the command asks for confirmation first. A name has one set of rights: --allow, --prefix \
-            and --all-keys also change its other token and its certificate.
+            and --all-keys also change its other token and its certificate. The command lists those changes, and asks \
+            first if they add rights.
 
             EXAMPLES
               shardkv token web --allow read,write --file tokens > web.token
@@ -73,29 +74,66 @@ struct TokenCreateCommand: ParsableCommand {
         // Ask before taking the lock, so that an unanswered prompt cannot block a revocation.
         var preview = try TokenFile(path: file)
         let confirmed = entries(in: preview)
-        if try preview.add(token.digest, for: name, allow: allow, prefixes: prefixes) { try confirmRevocation() }
+        try confirm(try add(token, prefixes: prefixes, to: &preview).losses)
+        var changes: [RightsChange] = []
         try FollowedFile.withLock(file) {
             var list = try TokenFile(path: file)
-            let mayRevoke = confirmation.isGiven || entries(in: list) == confirmed
-            if try list.add(token.digest, for: name, allow: allow, prefixes: prefixes), !mayRevoke {
+            let isConfirmed = confirmation.isGiven || entries(in: list) == confirmed
+            let effects = try add(token, prefixes: prefixes, to: &list)
+            if !effects.losses.isEmpty, !isConfirmed {
                 throw CommandFailure("nothing was changed: another command has just changed the tokens of \(name)")
             }
             try list.write()
+            changes = effects.changes
         }
+        for change in changes { StandardStream.note("changed \(change.text)") }
         try json.print(["name": name, "token": token.text], or: "\(token.text)\n")
     }
 
-    private func entries(in list: TokenFile) -> [String] { list.credentials.filter { $0.name == name }.map(\.line) }
+    private func entries(in list: TokenFile) -> [AccessList.Credential] { list.credentials.filter { $0.name == name } }
 
-    private func confirmRevocation() throws(CommandFailure) {
+    /// Adds the token. Returns how that changes the name's other credentials, and what needs a confirmation.
+    private func add(_ token: AccessToken, prefixes: [KeyPrefix]?, to list: inout TokenFile)
+        throws(CommandFailure) -> (changes: [RightsChange], losses: [String])
+    {
+        let before = entries(in: list)
+        let revokes = try list.add(token.digest, for: name, allow: allow, prefixes: prefixes)
+        let after = entries(in: list)
+        let changes = before.filter { !after.contains($0) }.compactMap { old in
+            after.first { $0.proof == old.proof }.map { RightsChange(old: old, new: $0) }
+        }
+        var losses = changes.filter { $0.new.exceeds($0.old) }.map { "widen \($0.text)" }
+        if revokes {
+            losses.append("revoke the older of the two tokens of \(name), and lock out the clients that still use it")
+        }
+        return (changes, losses)
+    }
+
+    private func confirm(_ losses: [String]) throws(CommandFailure) {
+        if losses.isEmpty { return }
         if !confirmation.isGiven, StandardStream.output.isEmptyFile {
             StandardStream.note(
                 "warning: if the output file held a token, the shell has already erased it; "
                     + "unless you confirm, the file stays empty, and clients cannot start with it"
             )
         }
-        let loss = "revoke the older of the two tokens of \(name), and lock out the clients that still use it"
-        try confirmation.require(toAccept: [loss], isJSON: json.isOn)
+        try confirmation.require(toAccept: losses, isJSON: json.isOn)
+    }
+}
+
+/// An existing credential before and after it has taken the rights of its name's new token.
+private struct RightsChange {
+    let old: AccessList.Credential
+    let new: AccessList.Credential
+
+    var text: String {
+        let proof = old.proof == .certificate ? "certificate" : "token \(old.digest.description.prefix(8))"
+        return "the \(proof) of \(old.name) from \(Self.rights(of: old)) to \(Self.rights(of: new))"
+    }
+
+    private static func rights(of credential: AccessList.Credential) -> String {
+        let prefixes = credential.prefixes.map { "prefix \($0)" }.joined(separator: ", ")
+        return "\(credential.permissions) (\(prefixes.isEmpty ? "all keys" : prefixes))"
     }
 }
 

@@ -28,7 +28,8 @@ struct TokenRevokeCommand: AsyncParsableCommand {
     @Flag(
         help: """
             Revoke only the older of the two tokens with this name. The command asks first if that token has an open \
-            connection, or was used in the last minute.
+            connection, or was used in the last minute. It also asks unless every node reports on that, which needs \
+            the permission administer.
             """
     )
     var older = false
@@ -69,12 +70,19 @@ struct TokenRevokeCommand: AsyncParsableCommand {
         guard let token, !confirmation.isGiven else { return token }
         // Wrong options must not pass for a cluster that cannot be reached.
         _ = try options.connector()
-        guard let usage = await TokenRollout(of: list, options).usage(of: token) else {
-            StandardStream.note("note: no node reports whether the older token of \(name) is in use")
-            return token
-        }
-        let loss = "lock out the clients of the older token of \(name), which is in use (\(usage.text))"
-        try confirmation.require(toAccept: usage.isInUse ? [loss] : [], isJSON: json.isOn)
+        let usage = await TokenRollout(of: list, options).usage(of: token)
+        try confirmation.require(toAccept: losses(given: usage), isJSON: json.isOn)
         return token
+    }
+
+    private func losses(given usage: TokenUsage?) -> [String] {
+        if let usage, usage.isInUse {
+            return ["lock out the clients of the older token of \(name), which is in use (\(usage.text))"]
+        }
+        if let usage, usage.isComplete || usage.isRevoked { return [] }
+        return [
+            "lock out any clients of the older token of \(name), whose use is unknown "
+                + "(every node must report it, and only administrators get those reports)"
+        ]
     }
 }

@@ -18,10 +18,12 @@ struct TokenRollout: Encodable {
         let state: State
         let detail: String
 
-        init(_ node: ClusterStatus.Node, wanted fingerprint: String) {
+        init(_ node: ClusterStatus.Node, wanted list: AccessList, fingerprint: String) {
             name = node.name
             address = node.address
             switch node.answer.map(\.tokens?.fingerprint) {
+            case .success(fingerprint) where node.status.map(list.hasRevocations) == true:
+                (state, detail) = (.differs, "lacks a revocation")
             case .success(fingerprint): (state, detail) = (.current, "has these tokens")
             case .success(""): (state, detail) = (.differs, "runs without --tokens")
             case .success(nil):
@@ -45,6 +47,9 @@ struct TokenRollout: Encodable {
 
     init(of list: AccessList, _ options: ClientOptions) async {
         let fingerprint = list.fingerprint
+        @Sendable func compare(_ node: ClusterStatus.Node) -> Node {
+            Node(node, wanted: list, fingerprint: fingerprint)
+        }
         do {
             let status = try await options.withSession { session throws(CommandFailure) in
                 var reader = try await StatusReader(session, waitingUntil: nil, note: StandardStream.note)
@@ -52,18 +57,18 @@ struct TokenRollout: Encodable {
                 while true {
                     let isLast = ContinuousClock.now >= end
                     let status = await reader.ask()
-                    let differs = status.nodes.contains { Node($0, wanted: fingerprint).state == .differs }
+                    let differs = status.nodes.contains { compare($0).state == .differs }
                     if isLast || !differs { return status }
                     try? await Task.sleep(for: .milliseconds(250))
                 }
             }
-            nodes = status.nodes.map { Node($0, wanted: fingerprint) }
-            usages = TokenUsage.byCredential(in: status.statuses)
+            nodes = status.nodes.map(compare)
+            usages = TokenUsage.byCredential(in: status)
             complete = nodes.allSatisfy { $0.state == .current }
         } catch { self.error = error.message }
     }
 
-    /// Returns nil if no node reports on the credential.
+    /// Returns nil if nothing is known about the credential's use.
     func usage(of credential: AccessList.Credential) -> TokenUsage? { usages[credential.digest.id] }
 
     var text: String {

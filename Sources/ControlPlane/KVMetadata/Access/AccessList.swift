@@ -41,6 +41,14 @@ package struct AccessList: Sendable, Hashable {
             if case .token(let digest) = proof { digest } else { TokenDigest(of: Array("certificate \(name)".utf8)) }
         }
 
+        /// Whether this credential has a permission, or may access a key, that `other` does not.
+        package func exceeds(_ other: Credential) -> Bool {
+            if !other.permissions.isSuperset(of: permissions) { return true }
+            if other.prefixes.isEmpty { return false }
+            if prefixes.isEmpty { return true }
+            return !prefixes.allSatisfy { prefix in other.prefixes.contains { prefix.bytes.starts(with: $0.bytes) } }
+        }
+
         package var revocationLine: String { "# revoked \(digest)" }
 
         fileprivate var title: String { proof == .certificate ? "the certificate of \(name)" : "a token of \(name)" }
@@ -84,6 +92,11 @@ package struct AccessList: Sendable, Hashable {
             }
         }
         revoke(revocations)
+    }
+
+    /// The valid revocations of a file, whatever its other lines are.
+    package static func revocations(in text: String) -> [TokenDigest] {
+        text.split(whereSeparator: \.isNewline).compactMap { try? revocation($0, number: 0) }
     }
 
     /// Parses a line `# revoked HASH`. Returns nil for any other line.
@@ -147,6 +160,12 @@ package struct AccessList: Sendable, Hashable {
     package var credentials: [Credential] {
         let entries = Set(tokens.values).union(certificates.values.joined()).map { (line: $0.line, credential: $0) }
         return entries.sorted { $0.line < $1.line }.map(\.credential)
+    }
+
+    /// Whether a node's report shows that it lacks one of this list's revocations, which `fingerprint` leaves out.
+    /// Only administrators get such a report.
+    package func hasRevocations(missingFrom status: GetStatusResponse) -> Bool {
+        !status.tokenUses.isEmpty && !revokedIDs.isSubset(of: status.tokenUses.filter(\.isRevoked).map(\.credential))
     }
 
     /// Equal for files that differ only in their comments, spacing and order of lines.

@@ -74,7 +74,7 @@ final class NodeInfo: Sendable {
         }
     }
 
-    /// Reports on each credential of the server's file.
+    /// Reports on each credential of the server's file, and on each revoked one.
     func tokenUses(of rules: AccessRules, now: MonotonicTime) -> [TokenUse] {
         noteTokenUse(now: now)
         var connections: [UInt64: Int] = [:]
@@ -83,7 +83,7 @@ final class NodeInfo: Sendable {
         }
         let lastUses = lastUses.withLock { $0 }
         let inForce = rules.current
-        return rules.listed.credentialIDs.map { credential in
+        return Set(rules.listed.credentialIDs + inForce.revoked.map(\.id)).sorted().map { credential in
             TokenUse(
                 credential: credential,
                 ageMilliseconds: lastUses[credential].map { max(1, now.milliseconds(since: $0.at)) } ?? 0,
