@@ -415,7 +415,7 @@ struct  Kv__TokenUse
    */
   uint32_t connections;
   /*
-   * The cluster has revoked it, although the node's file lists it.
+   * The node knows that it is revoked, whether or not its file lists it.
    */
   protobuf_c_boolean is_revoked;
 };

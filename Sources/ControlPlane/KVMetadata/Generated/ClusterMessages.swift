@@ -572,7 +572,7 @@ package struct TokenUse: GeneratedMessage, Hashable {
     package var ageMilliseconds: UInt64
     /// The open connections that have presented it.
     package var connections: Int
-    /// The cluster has revoked it, although the node's file lists it.
+    /// The node knows that it is revoked, whether or not its file lists it.
     package var isRevoked: Bool
 
     package init(

@@ -144,14 +144,24 @@ package struct Repair: RestoreJob {
         return tally.counts
     }
 
-    /// A database whose layout record was not lost has had its present layout in the lost ranges too, or no keys there.
+    /// Whether the cluster shows that a database was sharded in the lost ranges, if it had keys there.
+    private func wasSharded(_ number: Int, _ transfer: Transfer) async throws(CommandFailure) -> Bool {
+        guard try await transfer.retry({ try await RedisDatabase(number, in: session).isSharded() }) == true else {
+            return false
+        }
+        // The unsharded keys share a shard with the layout record.
+        let key = DatabaseLayout.key(of: number)
+        guard let parts = plan.parts[key.withUnsafeBytes(plan.routing.shard(of:))] else { return true }
+        // A token for some of the keys may not read that record.
+        let record = try? await transfer.retry { try await session.get(GetRequest(key: key, metadataOnly: true)) }
+        return parts.contains { $0.range.follows(record?.version ?? .none) }
+    }
+
     private func layout(for join: RepairJoin, _ transfer: Transfer) async throws(CommandFailure) -> RestoreLayout {
         var sharded = join.shardedDatabases.union(plan.shardedDatabases)
         let databases = join.databases.union(selection.namedDatabases)
-        for number in databases
-        where plan.parts[DatabaseLayout.key(of: number).withUnsafeBytes(plan.routing.shard(of:))] == nil {
-            let isSharded = try await transfer.retry { try await RedisDatabase(number, in: session).isSharded() }
-            if isSharded == true { sharded.insert(number) }
+        for number in databases.subtracting(sharded) where try await wasSharded(number, transfer) {
+            sharded.insert(number)
         }
         let archived = ArchivedLayouts(sharded: sharded)
         let layout = try await transfer.persist { _ throws(CommandFailure) in

@@ -158,6 +158,7 @@ final class RepairHistory {
     private func beginShortLife() throws {
         try write(0, "short", ttl: Self.shortLife)
         expiry = cluster.now + UInt64(Self.shortLife / .milliseconds(1))
+        try takeRound()
     }
 
     private func takeRound() throws {
