@@ -176,7 +176,7 @@ def test_a_database_that_was_sharded_in_a_gap_is_repaired(site: Cluster, tmp_pat
     roll_back(site)
     repair(site, tmp_path)
     client = connect(site, db=1)
-    assert {key: client.get(key) for key in client.keys()} == lost
+    assert {key: client.get(key) for key in client.scan_iter()} == lost
 
 
 def test_a_disk_with_lost_writes_adds_them_until_they_are_repaired(site: Cluster, tmp_path: Path) -> None:
