@@ -28,6 +28,8 @@ final class RepairHistory {
     private var mayHaveHole = false
     /// Whether a full backup was taken after the short life of key 0 began.
     private var hasLateBase = false
+    /// Whether a repair has listed key 0 instead of restoring it.
+    private var isRenewalNamed = false
     private var lossCount = 0
     /// When the short life of key 0 has ended.
     private var expiry: UInt64 = 0
@@ -216,7 +218,10 @@ final class RepairHistory {
                 continue
             }
             // Key 0 has a tombstone, and only unbroken backups from before the range prove that it is an expiry.
-            if number == 0, outcome.isNamed, !outcome.isRewritten, mayHaveHole || hasLateBase { continue }
+            if number == 0, !outcome.isRewritten, isRenewalNamed || outcome.isNamed && (mayHaveHole || hasLateBase) {
+                isRenewalNamed = true
+                continue
+            }
             if hasFailed { report(.lostWriteNotRestored, "\(failures)") }
             if let (symptom, text) = model.objection(to: outcome, of: number, hasHole: hasHole) {
                 report(symptom, "\(key.name): \(text)")
