@@ -228,7 +228,7 @@ final class RepairHistory {
             }
         }
         for (number, (outcome, hasFailed)) in outcomes.enumerated() {
-            model.noteRepair(of: number, outcome, hasFailed: hasFailed)
+            model.noteRepair(of: number, outcome, hasFailed: hasFailed, hasHole: hasHole)
         }
         repairCount += 1
         try repeatRepair(deleting: outcomes.indices.dropFirst().first { outcomes[$0].0.isRewritten })

@@ -77,10 +77,11 @@ struct RepairModel {
     }
 
     /// - Parameter hasFailed: whether the repair has said that it cannot restore the key.
-    mutating func noteRepair(of key: Int, _ outcome: Outcome, hasFailed: Bool) {
+    mutating func noteRepair(of key: Int, _ outcome: Outcome, hasFailed: Bool, hasHole: Bool) {
         if hasFailed { events[key]?.removeAll(where: \.isLost) }
         for index in events[key]?.indices ?? 0..<0 where events[key]![index].isLost {
             events[key]![index].repairedAt = events[key]![index].repairedAt ?? step
+            if hasHole { events[key]![index].precedesBackup = false }
             if outcome.isNamed { events[key]![index].wasNamed = true }
         }
         if outcome.isRewritten { note(outcome.after, of: key) } else { step += 1 }
