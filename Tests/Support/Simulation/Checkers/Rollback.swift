@@ -14,11 +14,12 @@ struct Rollback {
     /// The absent nodes' disks, with their positions.
     private let absent: [String: (disk: SimulatedDisk, position: Version)]
 
-    /// Returns nil unless the recovery that `author` begins after the view `old` is such a one.
+    /// Returns nil unless the recovery that `author` begins after the view `old`, from the copy of `winner`, is one.
     /// - Parameter heard: the last members that may have answered.
     init?(
         after old: ShardView,
         by author: String,
+        from winner: String?,
         heard: [String],
         _ disks: HolderChecker,
         _ cluster: SimulatedCluster,
@@ -30,7 +31,7 @@ struct Rollback {
         let positions = cluster.disks.filter { !$0.value.hasFlippedBits }.mapValues(disks.position)
         let since = cluster.awake - 2 * cluster.times.lease
         let absent = positions.filter { name, _ in
-            name != author
+            name != author && name != winner
                 && (cluster.processes[name]?.isHung != false || !ledger.areConnected(author, name, since: since))
         }
         self.erased = erased

@@ -100,7 +100,15 @@ final class ShardChecker {
             pending.forbidsLoss = ledger.isDurable && !isGivenUp
             pending.isTolerated = ledger.promisesDurability
             if let name = author.flatMap(cluster.living)?.name ?? view.primary?.node, pending.rollback == nil {
-                pending.rollback = Rollback(after: old, by: name, heard: heardMembers, holderChecker, cluster, ledger)
+                pending.rollback = Rollback(
+                    after: old,
+                    by: name,
+                    from: view.primary?.node,
+                    heard: heardMembers,
+                    holderChecker,
+                    cluster,
+                    ledger
+                )
             }
             if pending.forbidsLoss, old.durableCopies > 0 { checkSilentMembers(of: old) }
             if mustRecover { verdict.count(.recovery) }
@@ -164,7 +172,15 @@ final class ShardChecker {
     func noteRebuild(_ view: ShardView) {
         guard let old = newestView else { return }
         if let name = view.primary?.node,
-            let rollback = Rollback(after: old, by: name, heard: heardMembers, holderChecker, cluster, ledger)
+            let rollback = Rollback(
+                after: old,
+                by: name,
+                from: name,
+                heard: heardMembers,
+                holderChecker,
+                cluster,
+                ledger
+            )
         {
             rebuildRollbacks.append(rollback)
         }
