@@ -34,6 +34,7 @@ while [ $# -gt 0 ] && [ "$1" != -- ]; do
     --release) wants_release=true ;;
     --data-dir)
         [ -n "${2:-}" ] || fail "--data-dir needs a directory"
+        [[ $2 != [~]* && ${2%%/*} != *: ]] || fail "--data-dir must be a local directory; if you mean $2, begin with ./"
         mkdir -p "$2"
         data=$(realpath "$2")
         shift
@@ -46,6 +47,8 @@ done
 [[ " $* " != *" --data-dir"[\ =]* ]] || fail "give --data-dir before --, so that each node gets a directory of its own"
 # A shell that is set up for another cluster must not make these servers join it, or use its files.
 unset SHARDKV_SERVER_{DATA_DIR,REGISTRY,ETCD_CA,ETCD_CERTIFICATE,ETCD_KEY,CLUSTER_SECRET_FILE}
+
+quoted() { printf %q "$1"; }
 
 has_current_release() {
     local program=$repository/.build/release/shardkv
@@ -68,7 +71,7 @@ else
         swift build --package-path "$repository" --product shardkv "${compiler_options[@]}" >&2
         build_note="
 This is a debug build, which is many times slower than a release build. For full speed, run:
-  $0 $map --release
+  $(quoted "$0") $(quoted "$map") --release
 "
     fi
     shardkv=$repository/.build/bin/shardkv
@@ -78,6 +81,7 @@ fi
 
 names=$("$shardkv" shardmap show --names "$map")
 [ -n "$names" ] || fail "$map has no nodes"
+description=$("$shardkv" shardmap show --json "$map")
 logs=$(mktemp -d "${TMPDIR:-/tmp}/shardkv-cluster.XXXXXX")
 
 # The signal handler only sets this flag, which the loops below poll.
@@ -151,7 +155,7 @@ await_ready() { # SERVER-OPTION…
         if ! $has_advised && grep -qs 'the start waits: ' "$logs"/*.log; then
             has_advised=true
             echo "The registry of $data is missing or stale. While this script waits, run in another terminal:" >&3
-            echo "  $shardkv registry rebuild --shardmap $(realpath "$map")" >&3
+            echo "  $(quoted "$shardkv") registry rebuild --shardmap $(quoted "$(realpath "$map")")" >&3
         fi
         pause 0.1
     done
@@ -186,7 +190,7 @@ stop_servers() {
 # The ports that the shard map or the options name, or that an open socket of this machine has. Closed connections of
 # the previous run linger for a minute with inode 0, but do not prevent a server from listening.
 taken=" $({
-    { cat "$map" && echo "$*"; } | grep -oE '[0-9]+'
+    grep -oE ':[0-9]+' <<<"$description $*" | tr -d :
     cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | while read -r _ address _ _ _ _ _ _ _ inode _; do
         [[ $address != *:* || $inode == 0 ]] || echo $((16#${address##*:}))
     done
@@ -226,7 +230,7 @@ while IFS= read -r name; do
     addresses+=$'\n'"  $name${address:+  dashboard http://$address}"
     open_port --grpc-listen 9200
     addresses+=${address:+  gRPC $address}
-    if grep -qE '"hashTags" *: *true' "$map"; then
+    if [[ $description == *'"hashTags":true'* ]]; then
         open_port --redis-listen 9300
         addresses+=${address:+  Redis redis://$address}
         open_port --redis-cluster-listen 9400
@@ -252,11 +256,11 @@ $addresses
 
 The servers' logs are in $logs. Try, in another terminal:
 
-  export SHARDKV_SHARDMAP=$(realpath "$map")
-  $shardkv set greeting hello
-  $shardkv get greeting
-  $shardkv status
-  $shardkv stress --duration 10s
+  export SHARDKV_SHARDMAP=$(quoted "$(realpath "$map")")
+  $(quoted "$shardkv") set greeting hello
+  $(quoted "$shardkv") get greeting
+  $(quoted "$shardkv") status
+  $(quoted "$shardkv") stress --duration 10s
 $build_note
 Ctrl-C stops the cluster. $kept
 END

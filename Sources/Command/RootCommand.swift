@@ -85,6 +85,8 @@ struct RootCommand: AsyncParsableCommand {
         ServerCommand.becomeScriptWorker(ifAskedBy: words)
         let variables = words.first == ServerCommand.configuration.commandName ? ServerVariables() : nil
         if let variables { words.insert(contentsOf: variables.options, at: 1) }
+        VariableAdvice.warnings(about: ServerVariables.environment, isServer: variables != nil)
+            .forEach(StandardStream.note)
         do {
             if words.first == LockSupervisor.word { try LockSupervisor.run(Array(words.dropFirst())) }
             if let fault = UsageAdvice.unknownCommand(in: words) {
@@ -113,7 +115,7 @@ struct RootCommand: AsyncParsableCommand {
             Glibc.exit(2)
         case .validationFailure:
             let message = fullMessage(for: error)
-            let advice = UsageAdvice.dash(in: words)
+            let advice = UsageAdvice.takeExpectedForm() ?? UsageAdvice.dash(in: words)
             StandardStream.note([message, advice, variables?.advice].compactMap(\.self).joined(separator: "\n"))
             Glibc.exit(ExitCode.validationFailure.rawValue)
         default:

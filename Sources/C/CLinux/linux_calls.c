@@ -7,6 +7,7 @@
 #include <netinet/tcp.h>
 #include <stdint.h>
 #include <sys/ioctl.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -80,6 +81,12 @@ void linux_populate(void *address, size_t bytes) {
 }
 
 void linux_trim_heap(void) { malloc_trim(0); }
+
+const char *linux_strptime(const char *text, const char *format, struct tm *parts) {
+    return strptime(text, format, parts);
+}
+
+void linux_disable_huge_pages(void) { prctl(PR_SET_THP_DISABLE, 1L, 0L, 0L, 0L); }
 
 void linux_unmap_large_buffers(void) {
     mallopt(M_MMAP_THRESHOLD, 1 << 20);

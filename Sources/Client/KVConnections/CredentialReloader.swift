@@ -62,8 +62,7 @@ package final class CredentialReloader: Sendable {
     /// A file without a token is reported only at the second check, because it may be in the middle of a change.
     private func reloadToken(_ failedReads: inout Int) -> Event? {
         guard let tokenPath else { return nil }
-        let content = (try? FileSnapshot(path: tokenPath))?.content ?? []
-        guard let read = AccessToken(String(decoding: content, as: UTF8.self)) else {
+        guard let read = try? AccessToken(TextFile.read(tokenPath)) else {
             failedReads += 1
             return failedReads == 2 ? .refused("\(tokenPath) cannot be read, or holds no token") : nil
         }

@@ -1,3 +1,4 @@
+internal import KVCore
 internal import KVShardMap
 
 #if canImport(Glibc)
@@ -16,8 +17,8 @@ package struct ClientVariables: Sendable {
 
     package init(_ read: @escaping @Sendable (String) -> String?) { self.read = read }
 
-    /// The variable's value, or nil if it is unset or empty.
-    private subscript(name: String) -> String? { read(name).flatMap { $0.isEmpty ? nil : $0 } }
+    /// The variable's value, or nil if it is unset or empty. A file of variables may leave a space or a CR in it.
+    private subscript(name: String) -> String? { read(name).map(\.trimmed).flatMap { $0.isEmpty ? nil : $0 } }
 
     package func source() throws(ShardKVError) -> ShardMapSource? {
         guard let url = self["SHARDKV_URL"] else { return self["SHARDKV_SHARDMAP"].map { .file(path: $0) } }

@@ -69,11 +69,11 @@ extension ShardKVClient {
         /// open connections.
         /// - Throws: INVALID_ARGUMENT if the file cannot be read, or holds no token.
         public init(file path: String) throws(ShardKVError) {
-            let content: [UInt8]
-            do throws(ShardMapError) { content = try FileSnapshot(path: path).content } catch {
+            let text: String
+            do throws(ShardMapError) { text = try TextFile.read(path) } catch {
                 throw ShardKVError(.invalidArgument, error.summary)
             }
-            do throws(ShardKVError) { try self.init(String(decoding: content, as: UTF8.self)) } catch {
+            do throws(ShardKVError) { try self.init(text) } catch {
                 throw ShardKVError(.invalidArgument, "\(path): \(error.message)")
             }
             self.path = path

@@ -1,8 +1,9 @@
 import ArgumentParser
+import KVCore
 import KVOperations
 
-/// A number of bytes as users write it: `4096`, `512MiB`, `1.5g`. K, M, G, T with or without `iB` are powers of 1024,
-/// with `B` alone powers of 1000; case does not matter.
+/// A number of bytes as users write it: `4096`, `512MiB`, `1.5 GiB`, `8Gi`. K, M, G, T alone or with `i` or `iB` are
+/// powers of 1024, with `B` alone powers of 1000; case does not matter.
 struct ByteSize: Hashable, Sendable, ExpressibleByArgument, CustomStringConvertible {
     let bytes: Int
 
@@ -12,20 +13,24 @@ struct ByteSize: Hashable, Sendable, ExpressibleByArgument, CustomStringConverti
 
     /// Parses a size, and warns on standard error if its unit is ambiguous.
     init?(argument: String) {
-        self.init(parsing: argument, warn: StandardStream.note)
+        let form = "Write a size as a number of bytes, or with the unit KiB, MiB, GiB or TiB, such as 1.5GiB"
+        let size = ByteSize(parsing: argument, warn: StandardStream.note) ?? UsageAdvice.refuseValue(expecting: form)
+        guard let size else { return nil }
+        self = size
     }
 
     /// - Parameter warn: receives one line if the unit has the form `G` or `GB`, which redis.conf reads the other way.
     init?(parsing argument: String, warn: (String) -> Void) {
-        var rest = argument[...]
+        let text = argument.trimmed
+        var rest = text[...]
         guard let number = DecimalNumber(consuming: &rest),
             let unitBytes = Self.unitBytes(rest.lowercased()),
-            let bytes = number.multiplied(by: unitBytes)
+            let bytes = Int(exactly: number.multiplied(by: unitBytes))
         else { return nil }
-        self.bytes = Int(bytes)
+        self.bytes = bytes
 
-        guard bytes > 0, unitBytes > 1, !rest.lowercased().hasSuffix("ib") else { return }
-        let binary = "\(argument.dropLast(rest.count))\(rest.prefix(1).uppercased())iB"
+        guard bytes > 0, unitBytes > 1, !rest.lowercased().contains("i") else { return }
+        let binary = "\(text.dropLast(rest.count).trimmed)\(rest.prefix(1).uppercased())iB"
         let advice =
             rest.count == 1
             ? "powers of 1024, unlike in redis.conf); write \(binary)"
@@ -57,13 +62,13 @@ struct ByteSize: Hashable, Sendable, ExpressibleByArgument, CustomStringConverti
 
     private static let unitNames = ["B", "KiB", "MiB", "GiB", "TiB"]
 
-    private static func unitBytes(_ unit: String) -> Int64? {
+    private static func unitBytes(_ unit: String) -> Int128? {
         switch unit {
-        case "", "b": 1
-        case "k", "kib": 1 << 10
-        case "m", "mib": 1 << 20
-        case "g", "gib": 1 << 30
-        case "t", "tib": 1 << 40
+        case "", "b", "byte", "bytes": 1
+        case "k", "ki", "kib": 1 << 10
+        case "m", "mi", "mib": 1 << 20
+        case "g", "gi", "gib": 1 << 30
+        case "t", "ti", "tib": 1 << 40
         case "kb": 1000
         case "mb": 1_000_000
         case "gb": 1_000_000_000

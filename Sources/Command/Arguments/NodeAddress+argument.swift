@@ -2,6 +2,11 @@ import ArgumentParser
 import KVShardMap
 
 extension NodeAddress: ExpressibleByArgument {
-    /// Parses `HOST:PORT`. An IPv6 address must be in brackets, as in `[::1]:9000`.
-    package init?(argument: String) { self.init(parsing: argument) }
+    package init?(argument: String) {
+        let form = "Write an address as HOST:PORT, such as 10.0.0.1:9000 or [::1]:9000"
+        guard let address = NodeAddress(parsing: argument) ?? UsageAdvice.refuseValue(expecting: form) else {
+            return nil
+        }
+        self = address
+    }
 }

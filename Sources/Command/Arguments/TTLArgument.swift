@@ -12,9 +12,15 @@ struct TTLArgument: Hashable, Sendable, ExpressibleByArgument, CustomStringConve
     }
 
     init?(argument: String) {
-        if argument == Self.forEver {
+        let form = "\(Duration.form), or write \(Self.forEver)"
+        guard let ttl = TTLArgument(parsing: argument) ?? UsageAdvice.refuseValue(expecting: form) else { return nil }
+        self = ttl
+    }
+
+    init?(parsing text: String) {
+        if text == Self.forEver {
             self.init(nil)
-        } else if let duration = Duration(parsing: argument) {
+        } else if let duration = Duration(parsing: text) {
             self.init(duration)
         } else {
             return nil

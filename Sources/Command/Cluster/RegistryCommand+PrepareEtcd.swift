@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import KVCore
 import KVOperations
 import KVRegistry
 import KVRegistryBackends
@@ -163,7 +164,7 @@ extension RegistryCommand {
         /// The file is read for each attempt, because the number of nodes may be corrected during a first start.
         private static func addresses(in path: String) throws -> [NodeAddress] {
             try TokenFile.read(path).split(whereSeparator: \.isNewline).map { line in
-                guard let address = NodeAddress(parsing: line) else {
+                guard let address = NodeAddress(parsing: line.trimmed) else {
                     throw CommandFailure("\(path): \(line) is not HOST:PORT")
                 }
                 return address

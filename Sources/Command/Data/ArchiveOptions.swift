@@ -1,5 +1,6 @@
 import ArgumentParser
 import KVBackup
+import KVCore
 import KVOperations
 import KVWire
 
@@ -41,8 +42,12 @@ struct ArchiveOptions: ParsableArguments {
     var selection: KeySelection { KeySelection(prefixes: prefixes.map(RawArgument.bytes), inDatabases: databases) }
 
     func validate() throws {
-        if at != nil, time == nil {
-            throw ValidationError("--at must be a time with its zone, such as 2027-03-01T14:02:00Z")
+        if let at, time == nil {
+            let cause = CalendarTime(parsing: at + "Z") == nil ? "is not a valid date and time" : "has no time zone"
+            throw ValidationError(
+                "--at \(at.quotedForShell) \(cause); write 2027-03-01T14:02:00Z, 2027-03-01T15:02:00+01:00 or "
+                    + "'2027-03-01 14:02 UTC'"
+            )
         }
         if prefixes.contains("") { throw ValidationError("The prefix is empty; for all keys, leave out --prefix") }
         guard databases.allSatisfy((0..<RedisPartition.databaseCount).contains) else {

@@ -95,7 +95,7 @@ struct RecoverCommand: AsyncParsableCommand {
     /// Prints each command that would give up something that the shards wait for, with its outcome.
     private func showChoices(_ recovery: Recovery) async throws {
         let choices = try await recovery.choices().map { loss, steps in
-            let option = loss == .disks ? "--without-disks" : "--without \(loss)"
+            let option = loss == .disks ? "--without-disks" : "--without \(loss.description.quotedForShell)"
             return "shardkv recover \(option)\n\(RecoverOutput(steps: steps).preview(on: Screen(isLimited: !all)))"
         }
         try say(choices.isEmpty ? "no shard waits for a lost node or disk\n" : choices.joined(separator: "\n"))

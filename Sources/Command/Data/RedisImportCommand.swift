@@ -106,11 +106,10 @@ struct RedisImportCommand: AsyncParsableCommand {
     func run() async throws {
         let redisImport = try makeImport()
         let isTerminal = StandardStream.error.isTerminal
-        let clearLine = isTerminal ? "\r\u{1b}[K" : ""
         let request = (StandardStream.input.isTerminal ? "type switch, or run" : "run") + " kill -USR1 \(getpid())"
         let monitor = ImportMonitor { [json = json.isOn] event, message in
             let message = message.onOneLine + (event == .ready ? "; stop the writers, then \(request)" : "")
-            try? StandardStream.error.write(clearLine)
+            StandardStream.error.clearLine()
             let document = Document(event: event.rawValue, message: message)
             try? StandardStream.output.write(json ? document.jsonLine : Array("\(message)\n".utf8))
         }
@@ -120,13 +119,14 @@ struct RedisImportCommand: AsyncParsableCommand {
             while (try? await Task.sleep(for: isTerminal ? .seconds(1) : .seconds(5))) != nil {
                 // The lag is that of the last finished round, so it says nothing while the cluster fails.
                 let line = (transfer.progress.failure.map { "waiting: \($0)" } ?? monitor.progress).onOneLine
-                try? StandardStream.error.write(isTerminal ? clearLine + line.prefix(70) + " " : line + "\n")
+                StandardStream.error.clearLine()
+                try? StandardStream.error.write(isTerminal ? line.prefix(70) + " " : line + "\n")
             }
         }
         defer {
             display.cancel()
             signals.cancel()
-            try? StandardStream.error.write(clearLine)
+            StandardStream.error.clearLine()
         }
         if dryRun {
             guard try await redisImport.dryRun(monitor) else { throw CommandFailure("", exitCode: 1) }

@@ -22,15 +22,15 @@ struct TransferOptions: ParsableArguments {
 
     private static func show(_ transfer: Transfer) async {
         let isTerminal = StandardStream.error.isTerminal
-        let clearLine = "\r\u{1b}[K"
         let began = ContinuousClock.now
         while (try? await Task.sleep(for: isTerminal ? .milliseconds(250) : .seconds(5))) != nil {
             let state = transfer.progress
             let rate = ByteSize(bytes: Int(Double(state.bytes) / (began.duration(to: .now) / .seconds(1))))
             var line = "\(Int(100 * state.fraction))%, \(state.recordCount) records, \(ByteSize(bytes: state.bytes))"
             line += state.failure.map { ", waiting: \($0)" } ?? ", \(rate)/s"
-            try? StandardStream.error.write(isTerminal ? clearLine + line.prefix(79) : line + "\n")
+            StandardStream.error.clearLine()
+            try? StandardStream.error.write(isTerminal ? String(line.prefix(79)) : line + "\n")
         }
-        if isTerminal { try? StandardStream.error.write(clearLine) }
+        StandardStream.error.clearLine()
     }
 }

@@ -1,5 +1,6 @@
 import Glibc
 import KVOperations
+import KVStatus
 
 /// Unbuffered access to standard input, output and error.
 enum StandardStream: Int32 {
@@ -67,8 +68,19 @@ enum StandardStream: Int32 {
         }
     }
 
+    /// Writes text, which may contain names that others have chosen. They cannot control a terminal.
     func write(_ text: String) throws(CommandFailure) {
-        try write(Array(text.utf8))
+        try write(Array(text.withVisibleControls.utf8))
+    }
+
+    /// On a terminal, erases the screen.
+    func clearScreen() {
+        if isTerminal { try? write(Array("\u{1b}[H\u{1b}[2J".utf8)) }
+    }
+
+    /// On a terminal, erases the line of the cursor.
+    func clearLine() {
+        if isTerminal { try? write(Array("\r\u{1b}[K".utf8)) }
     }
 
     /// Like `note`, for advice that scripts do not need. It is written only if standard error is a terminal.

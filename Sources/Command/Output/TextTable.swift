@@ -1,4 +1,5 @@
 import KVOperations
+import KVStatus
 
 /// Rows of cells printed in columns that are as wide as their widest cell, two spaces apart.
 struct TextTable {
@@ -9,7 +10,7 @@ struct TextTable {
     }
 
     mutating func append(_ row: [String]) {
-        rows.append(row)
+        rows.append(row.map(\.onOneLine))
     }
 
     /// The table with one line per row, without trailing spaces.

@@ -29,6 +29,7 @@ extension ShardMapCommand {
         }
 
         private struct Document: Encodable {
+            let hashTags: Bool
             let nodes: [Node]
             /// The members of each shard, beginning with shard 1.
             let shards: [[String]]
@@ -42,7 +43,7 @@ extension ShardMapCommand {
                 Node(name: $0, address: map.nodes[$0]?.description, zone: map.zones[$0], shards: hosted[$0] ?? [])
             }
             try json.print(
-                Document(nodes: list, shards: map.shards.map { map.members(of: $0) }),
+                Document(hashTags: map.hashTags, nodes: list, shards: map.shards.map { map.members(of: $0) }),
                 or: names ? map.nodeNames.map { $0 + "\n" }.joined() : ShardMapReport(map).text
             )
         }

@@ -31,7 +31,7 @@ struct ShardMapCommand: ParsableCommand {
         func text() throws -> String {
             var content: [UInt8] = []
             _ = try ShardMapCommand.orFaults { () throws(ShardMapError) in try read(into: &content) }
-            return String(decoding: content, as: UTF8.self)
+            return try TextFile.decode(content)
         }
 
         /// Reads the map, and leaves the file's bytes in `content` even if they are not valid.

@@ -1,3 +1,4 @@
+import KVCore
 package import KVMetadata
 package import KVShardMap
 import KVWire
@@ -79,7 +80,7 @@ extension Plan.Reason {
             (
                 "the planner replaces \(nodes.listed) after \(Self.text(policy.replaceAfterMilliseconds)) without a "
                     + "response",
-                "to do it now, run shardkv node remove \(nodes.joined(separator: " "))"
+                "to do it now, run shardkv node remove \(nodes.quotedForShell)"
             )
         case .noSpare(let nodes, let others):
             (
@@ -98,14 +99,14 @@ extension Plan.Reason {
             (
                 "\(nodes.listed) cannot hold all shards, and the planner gives those to nodes with room after "
                     + Self.text(policy.replaceAfterMilliseconds),
-                "to do it now, run shardkv node remove \(nodes.joined(separator: " "))"
+                "to do it now, run shardkv node remove \(nodes.quotedForShell)"
             )
         case .diskFailed(let nodes):
             ("the planner is moving all shards off \(nodes.listed), because of a failing disk", "repair it")
         case .removedRuns(let nodes):
             (
                 "\(nodes.listed) \(nodes.count == 1 ? "runs, but was" : "run, but were") removed, and will get no shards",
-                "stop \(nodes.listed), or run shardkv node add \(nodes.joined(separator: " "))"
+                "stop \(nodes.listed), or run shardkv node add \(nodes.quotedForShell)"
             )
         case .tooManySilent(let nodes, let count):
             (
@@ -136,7 +137,7 @@ extension Plan.Reason {
 
     /// Advises removing nodes. The command is refused unless the remaining nodes can hold all replicas.
     static func removalAdvice(_ nodes: [String], remaining: Int, _ policy: ClusterPolicy) -> String {
-        let advice = "run shardkv node remove \(nodes.joined(separator: " "))"
+        let advice = "run shardkv node remove \(nodes.quotedForShell)"
         return remaining >= policy.replicas ? advice : "once \(policy.replicas) other nodes are running, \(advice)"
     }
 

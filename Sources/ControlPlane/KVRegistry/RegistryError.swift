@@ -8,6 +8,8 @@ package struct RegistryError: Error, Sendable, Hashable, CustomStringConvertible
         case wentBack
         /// Another living process has the same node name.
         case nodeIsRunning
+        /// The registry takes no value of this size.
+        case tooLarge
         /// A permanent failure: a wrong address, a missing permission, or damaged files.
         case unusable
     }

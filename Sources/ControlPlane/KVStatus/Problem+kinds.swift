@@ -1,3 +1,4 @@
+import KVCore
 package import KVMembership
 import KVMetadata
 import KVShardMap
@@ -84,7 +85,7 @@ extension Problem {
         backupPath: String?
     ) -> Problem {
         let restore = backupPath.map {
-            "run shardkv restore \($0.quotedForShellIfNeeded) --if-older --list-newer on the host that has the backups"
+            "run shardkv restore \($0.quotedForShell) --if-older --list-newer on the host that has the backups"
         }
         let isMild = loss.kind == .recentWrites
         let repair =
@@ -154,7 +155,7 @@ extension Problem {
             shards: shards,
             "\(node) has quarantined records that the cluster may lack",
             remedy:
-                "to restore the records (including deleted ones), run shardkv restore --if-older \(path)/set-aside-* "
+                "to restore the records (including deleted ones), run shardkv restore --if-older \(path.quotedForShell)/set-aside-* "
                 + "on its machine; review the newer keys that it skips, and then remove those directories"
         )
     }
@@ -169,7 +170,7 @@ extension Problem {
             "\(node) has saved the last writes on its disk, which were left out when the shards recovered without "
                 + "this node",
             remedy:
-                "if you need these writes, run shardkv restore --if-older \(path)/set-aside-*-after-* on its machine; "
+                "if you need these writes, run shardkv restore --if-older \(path.quotedForShell)/set-aside-*-after-* on its machine; "
                 + "review the newer keys that it skips, and then remove those directories"
         )
     }
@@ -476,8 +477,8 @@ extension Problem {
         let first = hasEnded ? "start it, or" : "check the node's host and network; if the node is permanently lost,"
         let then =
             shardCount > 0
-            ? "replace it: shardkv node replace \(node) NEW --address HOST:PORT"
-            : "remove it: shardkv node remove \(node)"
+            ? "replace it: shardkv node replace \(node.quotedForShell) NEW --address HOST:PORT"
+            : "remove it: shardkv node remove \(node.quotedForShell)"
         return Problem(
             .nodeDown,
             .warning,
@@ -659,7 +660,7 @@ extension Problem {
             "waiting for \(nodes.listed), which may have writes that no other node has",
             remedy: haveEnded
                 ? "start \(nodes.listed); only if the data of \(nodes[0]) is permanently lost, continue without it: "
-                    + "shardkv recover --without \(nodes[0])"
+                    + "shardkv recover --without \(nodes[0].quotedForShell)"
                 : "an unresponsive node may still be running, so check its machine and the network; for a machine "
                     + "that is permanently lost, see \"When a shard waits\" in docs/guides/troubleshooting.md"
         )

@@ -48,4 +48,9 @@ extension Problem {
             remedy: "stop that node, and correct its options"
         )
     }
+
+    /// - Parameter reason: the registry's error message.
+    package static func plannedMapRefused(_ reason: String) -> Problem {
+        Problem(.plannerWaits, .critical, "the planner cannot store the next shard map", remedy: reason)
+    }
 }

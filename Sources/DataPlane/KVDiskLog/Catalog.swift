@@ -86,7 +86,8 @@ struct Catalog: Sendable {
                     var window = try? FileWindow(file, bytes: expected.count)
                 else { continue }
                 file.evict(expected.indices)
-                if window.bytes(at: 0, count: window.size)?.elementsEqual(expected) == true { continue }
+                let content = window.size == expected.count ? window.bytes(at: 0, count: window.size) : nil
+                if content?.elementsEqual(expected) == true { continue }
             }
             isCommitted = false
             return .damaged(file: name, bytes: expected.indices)

@@ -79,11 +79,7 @@ package final class FileDisk: Disk {
         let descriptor = openat(directory, name, mode | O_CLOEXEC, 0o600)
         if descriptor < 0 { throw DiskError(errno, "open \(name)") }
         let file = SystemFile(name: name, descriptor: descriptor)
-        if let room, room > 0 {
-            var code: Int32
-            repeat { code = posix_fallocate(descriptor, 0, off_t(room)) } while code == EINTR
-            if code != 0 { throw DiskError(code, "make room for \(name)") }
-        }
+        if let room, room > 0 { try file.allocate(room) }
         return file
     }
 
@@ -110,6 +106,19 @@ private final class SystemFile: DiskFile {
     }
 
     deinit { close(descriptor) }
+
+    /// Reserves the disk space for the first `room` bytes. It asks only for the part that is missing, because XFS wants
+    /// free space for the whole range, even if the file has it already.
+    func allocate(_ room: Int) throws(DiskError) {
+        var status = stat()
+        if fstat(descriptor, &status) != 0 { throw DiskError(errno, "read \(name)") }
+        let hasHoles = status.st_blocks * 512 < status.st_size
+        let start = hasHoles ? 0 : Int(status.st_size)
+        guard start < room else { return }
+        var code: Int32
+        repeat { code = posix_fallocate(descriptor, off_t(start), off_t(room - start)) } while code == EINTR
+        if code != 0 { throw DiskError(code, "make room for \(name)") }
+    }
 
     func size() throws(DiskError) -> Int {
         let end = lseek(descriptor, 0, SEEK_END)

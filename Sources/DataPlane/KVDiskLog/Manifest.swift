@@ -39,6 +39,8 @@ struct Manifest: Sendable {
 
     /// Two files with the same content, so that damage to one of them does no harm.
     static let names = ["manifest", "manifest.copy"]
+    /// A larger copy is damaged. This size has room for the files of more than 10 TiB.
+    static let maxBytes = 16 << 20
 
     init(identity: LogIdentity) {
         self.identity = identity
@@ -146,6 +148,7 @@ extension Manifest {
         do {
             var window = try FileWindow(disk.open(name, room: nil))
             let size = window.size
+            if size > maxBytes { return "" }
             let text = window.bytes(at: 0, count: size).map { String(decoding: $0, as: UTF8.self) }
             if let text, !window.hasFailed(in: 0..<size) { return text }
             reason = window.outage?.reason ?? reason

@@ -1,3 +1,5 @@
+import KVWire
+
 /// Why a request is refused. The value is small, because it is created on the hot path. The error message is built only
 /// when the response is written.
 package enum Refusal: Error {
@@ -16,6 +18,7 @@ package enum Refusal: Error {
         package static var wrongSlot: Mistake {
             "the key's tag has another hash slot than its Redis name: select the database in the client"
         }
+        package static var splitField: Mistake { Mistake(stringLiteral: SplitFields.refusal) }
         static var olderSharding: Mistake { "this command is too old to shard a Redis database: upgrade it" }
         package static var longTransaction: Mistake {
             "too many checks or operations (limit 128 for each list): split the transaction"

@@ -10,6 +10,7 @@ package final class RequestDecoder {
     /// The allocator to unpack with. An unpack fails if the payload is malformed, or the arena is full (`isFull`).
     package let allocator = UnsafeMutablePointer<ProtobufCAllocator>.allocate(capacity: 1)
     private let usualBytes: Int
+    private var hasSplitField = false
 
     package init(arenaBytes: Int = 256 << 10) {
         usualBytes = arenaBytes
@@ -44,6 +45,18 @@ package final class RequestDecoder {
     /// Whether the last unpack failed because the arena was full. If so, start a new batch with that request. A request
     /// that does not fit even as the first of a batch counts as malformed.
     package var isFull: Bool { arena.pointee.isOverflown }
+
+    /// Returns false if the request that was just unpacked from `payload` has `SplitFields`.
+    @inline(__always)
+    package func accepts(_ message: ProtobufCMessage, from payload: UnsafeRawBufferPointer) -> Bool {
+        guard arena.pointee.hasFreed else { return true }
+        arena.pointee.hasFreed = false
+        hasSplitField = SplitFields.occur(in: payload, of: message.descriptor)
+        return !hasSplitField
+    }
+
+    /// Whether the last request was refused by `accepts`. It answers true only once.
+    package func takeSplitField() -> Bool { exchange(&hasSplitField, with: false) }
 
     @inline(never)
     private func resize(to byteCount: Int) {

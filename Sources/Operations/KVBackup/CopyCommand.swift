@@ -1,4 +1,5 @@
 import Glibc
+import KVCore
 import KVOperations
 import KVStatus
 

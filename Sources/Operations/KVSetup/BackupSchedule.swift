@@ -1,4 +1,5 @@
 import Glibc
+import KVCore
 import KVMetadata
 import KVOperations
 import KVStatus

@@ -1,5 +1,6 @@
 import CLinux
 import Glibc
+import KVCore
 package import KVMetadata
 import KVOperations
 import KVStatus
@@ -15,9 +16,8 @@ import KVWire
 ///
 /// `packaging/shardkv-install` copies a host's folder to /etc/shardkv.
 package final class ClusterFolder {
-    /// Returns why a server would not start with these environment files, or nil if it would. Each file is a list of
-    /// `NAME=VALUE` entries, and later files override earlier ones.
-    package typealias ServerCheck = (_ files: [[String]]) -> String?
+    /// Returns why a server would not start with these environment variables, or nil if it would.
+    package typealias ServerCheck = (_ variables: [String: String]) -> String?
 
     /// What a renewal has done about one client's certificate.
     package enum ClientRenewal {
@@ -174,11 +174,18 @@ package final class ClusterFolder {
     private func checkEditedFiles() throws {
         let tokens = try own.read("tokens")
         do { _ = try AccessList(tokens) } catch { throw CommandFailure("\(own["tokens"]): \(error)") }
-        let files = try [nodeSettings(of: inventory.hosts[0]), own.read("server.env")].map { text in
-            let unquoted: String = text.filter { $0 != "\"" && $0 != "'" }
-            return unquoted.split(whereSeparator: \.isNewline).map { String($0) }
+        let generated = try ServerOptionsFile(nodeSettings(of: inventory.hosts[0]), path: own[Self.inventoryFile])
+        let edited = try serverOptions().entries
+        func fault(with entries: [ServerOptionsFile.Entry]) -> String? {
+            serverCheck(Dictionary((generated.entries + entries).map { ($0.name, $0.value) }) { _, later in later })
         }
-        if let fault = serverCheck(files) { throw CommandFailure("\(own["server.env"]): \(fault)") }
+        guard let found = fault(with: edited) else { return }
+        let cause = edited.first { entry in fault(with: edited.filter { $0.line != entry.line }) != found }
+        throw CommandFailure("\(own["server.env"]): \(cause.map { "line \($0.line): " } ?? "")\(found)")
+    }
+
+    private func serverOptions() throws(CommandFailure) -> ServerOptionsFile {
+        try ServerOptionsFile(own.read("server.env"), path: own["server.env"])
     }
 
     private func createSecrets() throws {
@@ -253,7 +260,7 @@ package final class ClusterFolder {
         try folder.link(FolderHistory.file, to: "../../operator/\(FolderHistory.file)")
         try issue("node", by: "ca", to: host.node, hosts: [host.address] + inventory.sharedNames)
         try issue("etcd-client", by: "etcd-ca", to: host.node, hosts: [])
-        try folder.write("\(host.node).env", nodeSettings(of: host) + own.read("server.env"))
+        try folder.write("\(host.node).env", nodeSettings(of: host) + serverOptions().text)
         guard let number = host.member, let name = host.memberName else { return }
         try issue("etcd-member", by: "etcd-ca", to: name, hosts: [host.address])
         try folder.write("etcd-member.conf", etcdSettings(of: host, name, number))
@@ -262,9 +269,8 @@ package final class ClusterFolder {
     /// The Cluster port stays closed if the operator has moved or narrowed the Redis port, or uses its number.
     private func redisClusterListener(of host: Inventory.Host) throws -> String {
         let signs = ["SHARDKV_SERVER_REDIS_LISTEN", "--redis-listen", ":\(Inventory.Port.redisCluster)"]
-        let isLeftToOperator = try own.read("server.env").split(separator: "\n").contains { line in
-            line.drop(while: \.isWhitespace).first != "#" && signs.contains { line.firstRange(of: $0) != nil }
-        }
+        let text = try serverOptions().text
+        let isLeftToOperator = signs.contains { text.firstRange(of: $0) != nil }
         return isLeftToOperator ? "" : "\(host.address.listener(Inventory.Port.redisCluster))"
     }
 

@@ -1,4 +1,5 @@
 import KVMetadata
+import KVShardMap
 import KVStatus
 
 #if canImport(FoundationEssentials)
@@ -19,21 +20,21 @@ enum FolderHistory {
     static func record(_ hosts: [PrivateFolder], in own: PrivateFolder) throws {
         var content = ""
         for host in hosts {
-            for name in try host.names() where name != file { content += try "\(name) \(hash(host.read(name)))\n" }
+            for name in try host.names() where name != file { content += try "\(name) \(hash(FileSnapshot(path: host[name]).content))\n" }
         }
         let lines = own.has(file) ? try own.read(file).split(whereSeparator: \.isNewline).map(String.init) : []
         let ids = lines.map { String($0.prefix { !$0.isWhitespace }) }
-        func id(after previous: String?) -> String { hash("\(previous ?? "")\n\(content)") }
+        func id(after previous: String?) -> String { hash("\(previous ?? "")\n\(content)".utf8) }
         if ids.last == id(after: ids.dropLast().last) { return }
         let author = "\(ProcessInfo.processInfo.environment["USER"] ?? "")@\(ProcessInfo.processInfo.hostName)"
         // The hosts' tokens file is a link. Its hash lets a host notice an edit that no revision has recorded.
-        let tokens = hash(try own.read("tokens"))
+        let tokens = hash(try FileSnapshot(path: own["tokens"]).content)
         let line = "\(id(after: ids.last)) \(Date().ISO8601Format()) \(author.onOneLine) tokens=\(tokens)"
         try own.write(file, (lines + [line]).joined(separator: "\n") + "\n")
     }
 
     /// The first 16 digits that `sha256sum` prints.
-    private static func hash(_ text: String) -> String {
-        String(TokenDigest(of: Array(text.utf8)).description.prefix(16))
+    private static func hash(_ bytes: some Sequence<UInt8>) -> String {
+        String(TokenDigest(of: Array(bytes)).description.prefix(16))
     }
 }

@@ -23,7 +23,7 @@ struct FollowedRules {
     init(path: String) throws(StartFailure) {
         self.path = path
         seen = FileSnapshot.Identity(path: path)
-        rules = AccessRules(try Self.parse(Self.read(path), of: path))
+        rules = AccessRules(try Self.read(path))
         fingerprint = rules.listed.fingerprint
     }
 
@@ -34,10 +34,8 @@ struct FollowedRules {
         let identity = FileSnapshot.Identity(path: path)
         if identity == seen { return .none }
         seen = identity
-        let text: String
-        do throws(StartFailure) { text = try Self.read(path) } catch { return .refused(error.message, changes: []) }
         do throws(StartFailure) {
-            let list = try Self.parse(text, of: path)
+            let list = try Self.read(path)
             let old = rules.listed
             if list.isEmpty, !old.isEmpty { throw StartFailure("\(path) lists no token") }
             // A revocation does not wait for the comparison of two long lists.
@@ -49,7 +47,9 @@ struct FollowedRules {
             }
             return .loaded(changes: changes)
         } catch {
-            let before = rules.revoke(AccessList.revocations(in: text))
+            // Neither a bad line nor a bad byte elsewhere in the file may void a revocation.
+            let content = TextFile.droppingMark(from: (try? FileSnapshot(path: path))?.content ?? [])
+            let before = rules.revoke(AccessList.revocations(in: String(decoding: content, as: UTF8.self)))
             return .refused(error.message, changes: before.map(rules.current.changes) ?? [])
         }
     }
@@ -57,14 +57,9 @@ struct FollowedRules {
     /// Makes the next `poll` read the file even if it seems unchanged.
     mutating func forgetFile() { seen = nil }
 
-    private static func read(_ path: String) throws(StartFailure) -> String {
-        do throws(ShardMapError) { return String(decoding: try FileSnapshot(path: path).content, as: UTF8.self) } catch
-        {
-            throw StartFailure(error.summary)
-        }
-    }
-
-    private static func parse(_ text: String, of path: String) throws(StartFailure) -> AccessList {
+    private static func read(_ path: String) throws(StartFailure) -> AccessList {
+        let text: String
+        do throws(ShardMapError) { text = try TextFile.read(path) } catch { throw StartFailure(error.summary) }
         do throws(AccessList.Fault) { return try AccessList(text) } catch { throw StartFailure("\(path): \(error)") }
     }
 }

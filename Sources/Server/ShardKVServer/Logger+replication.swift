@@ -1,3 +1,4 @@
+import KVCore
 import KVMembership
 import KVMetadata
 import KVNode
@@ -47,7 +48,7 @@ extension Logger {
         case .lost(let shards, let loss): warning("\(shards.listedShards): \(loss.text)")
         case .quarantine(let shard, let records, let path):
             let outcome =
-                path.map { "to restore them, run shardkv restore --if-older \($0)" }
+                path.map { "to restore them, run shardkv restore --if-older \($0.quotedForShell)" }
                 ?? "without --data-dir they are lost"
             warning(
                 "shard \(shard) continued without this node's \(records) records, which are quarantined: \(outcome)"

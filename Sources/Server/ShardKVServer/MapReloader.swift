@@ -38,6 +38,13 @@ final class MapReloader: Sendable {
         self.file = Mutex(file)
         self.path = path ?? ""
         self.logger = logger
+        if initialMap != nil { warnOfUnknownFields() }
+    }
+
+    private func warnOfUnknownFields() {
+        guard let content = try? FileSnapshot(path: path).content else { return }
+        let faults = ShardMap.unknownFields(in: content)
+        if !faults.isEmpty { logger.warning("\(path): \(ShardMapError(faults: faults).summary)") }
     }
 
     /// Throws unless the file, the registry or the planner provides a map to start with.
@@ -88,12 +95,14 @@ final class MapReloader: Sendable {
         case .restored:
             node.setMapError("")
             logger.info("the shard map file is valid again")
-        case .changed(let map, _): await publish(map, for: node, with: publisher)
+        case .changed(let map, _):
+            warnOfUnknownFields()
+            await publish(map, for: node, with: publisher)
         case .refused(let error): refuse(error.summary, at: node)
         }
     }
 
-    /// Publishes a changed map, and retries for as long as the registry fails.
+    /// Publishes a changed map, and retries for as long as the registry fails for a reason other than the map.
     private func publish(_ map: ShardMap, for node: Node, with publisher: MapPublisher) async {
         while !Task.isCancelled {
             do throws(RegistryError) {
@@ -110,6 +119,10 @@ final class MapReloader: Sendable {
                 }
                 return
             } catch {
+                if error.reason == .tooLarge {
+                    file.withLock { $0?.follower.forgetMap() }
+                    return refuse(error.message, at: node)
+                }
                 logger.error("the new shard map is waiting for the registry: \(error.message)")
                 try? await Task.sleep(for: .seconds(1))
             }

@@ -12,6 +12,7 @@ import KVServerProtocol
 import KVShardMap
 import KVTLS
 import KVWire
+import Logging
 import NIOCore
 import Synchronization
 
@@ -26,6 +27,8 @@ final class ServerEnvironment: NodeEnvironment {
     private let registry: GenerationalRegistry
     private let introducer: PeerAuthenticator
     private let credentials: TLSCredentials?
+    private let logger: Logger
+    private let loggedRefusals = Mutex<Set<String>>([])
     /// Sends requests to other nodes. Its connections live in the server's event loops.
     let dialer: Dialer
 
@@ -36,8 +39,10 @@ final class ServerEnvironment: NodeEnvironment {
         times: ReplicationTimes,
         introducer: PeerAuthenticator,
         credentials: TLSCredentials?,
-        eventLoopGroup: any EventLoopGroup
+        eventLoopGroup: any EventLoopGroup,
+        logger: Logger
     ) {
+        self.logger = logger
         self.eventLoopGroup = eventLoopGroup
         self.registry = registry
         self.introducer = introducer
@@ -113,9 +118,17 @@ final class ServerEnvironment: NodeEnvironment {
     ) {
         Task {
             do throws(RegistryError) { completion(.success(try await registry.replace(changes))) } catch {
+                report(error, ofWriteTo: changes.first?.key ?? "")
                 completion(.failure(error))
             }
         }
+    }
+
+    /// Logs a refusal once, although the write is repeated. An outage is reported by the registry's health check.
+    private func report(_ error: RegistryError, ofWriteTo key: String) {
+        guard [.tooLarge, .unusable].contains(error.reason) else { return }
+        let line = "the registry refuses a write to its key \(key.prefix { $0 != "/" }): \(error.message)"
+        if loggedRefusals.withLock({ $0.insert(line).inserted }) { logger.error("\(line)") }
     }
 
     func readRegistry(_ completion: @escaping @Sendable ([RegistryEntry]) -> Void) {

@@ -1,5 +1,6 @@
 import KVAdmin
 import KVConnections
+import KVCore
 import KVDiskLog
 import KVEventLoop
 import KVGRPC
@@ -172,8 +173,8 @@ struct Startup {
         try await enrollment.awaitCluster(remembered, hasMapFile: configuration.shardMapPath != nil) {
             logger.notice(
                 """
-                the registry has no cluster yet: waiting for shardkv init --registry \(registry.location) --nodes 3, \
-                or for shardkv registry rebuild if it has lost its cluster
+                the registry has no cluster yet: waiting for shardkv init --registry \(registry.location.quotedForShell) \
+                --nodes 3, or for shardkv registry rebuild if it has lost its cluster
                 """
             )
         }
@@ -236,7 +237,7 @@ struct Startup {
             if let address = filed ?? inForce { return (address, address) }
             throw StartFailure(
                 "the shard map has no node \(node), only \((record.map?.nodeNames ?? []).listed): add the node first, "
-                    + "with shardkv node add \(node) --address HOST:PORT"
+                    + "with shardkv node add \(node.quotedForShell) --address HOST:PORT"
             )
         }
         let ownHost = isOneMachine ? "127.0.0.1" : NodeServer.Configuration.hostName
@@ -255,7 +256,7 @@ struct Startup {
             _ = try ShardMap(numShards: 1, nodes: [node: address], zones: zone.map { [node: $0] } ?? [:], members: [:])
         } catch { throw StartFailure("correct --node, --zone or --address: \(error.summary)") }
         if record.policy?.removed.contains(node) == true {
-            logger.warning("this node was removed, and gets no shards: shardkv node add \(node)")
+            logger.warning("this node was removed, and gets no shards: shardkv node add \(node.quotedForShell)")
         }
         // Listen on all interfaces if the address is this host's name. A host often resolves its own name to a loopback
         // address, which other nodes cannot reach.
@@ -308,7 +309,8 @@ struct Startup {
             times: ReplicationTimes(),
             introducer: PeerAuthenticator(memberOf: identity, node: configuration.node, process: membership.process),
             credentials: peerTLS?.credentials,
-            eventLoopGroup: MultiThreadedEventLoopGroup.singleton
+            eventLoopGroup: MultiThreadedEventLoopGroup.singleton,
+            logger: logger
         )
     }
 

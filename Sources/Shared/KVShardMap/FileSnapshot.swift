@@ -39,6 +39,7 @@ package struct FileSnapshot: Sendable {
         repeat {
             identity = Self.identity(descriptor: descriptor)
             guard identity != nil else { throw ShardMapError(place: path, message: "not a regular file") }
+            guard lseek(descriptor, 0, SEEK_END) <= Self.maxBytes else { throw Self.tooLarge(path) }
             lseek(descriptor, 0, SEEK_SET)
             content = try Self.readAll(descriptor: descriptor, name: path)
             attempt += 1
@@ -71,10 +72,12 @@ package struct FileSnapshot: Sendable {
                 throw unreadable(name)
             }
             content.append(contentsOf: chunk[..<count])
-            guard content.count <= maxBytes else {
-                throw ShardMapError(place: name, message: "larger than \(maxBytes >> 20) MiB")
-            }
+            guard content.count <= maxBytes else { throw tooLarge(name) }
         }
+    }
+
+    private static func tooLarge(_ name: String) -> ShardMapError {
+        ShardMapError(place: name, message: "larger than \(maxBytes >> 20) MiB")
     }
 
     private static func unreadable(_ name: String) -> ShardMapError {

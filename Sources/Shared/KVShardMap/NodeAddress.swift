@@ -17,6 +17,7 @@ package struct NodeAddress: Sendable, Hashable, CustomStringConvertible {
             return nil
         }
         let host = text[..<colon]
+        guard !host.contains(where: { $0.isWhitespace || "/@,\"'".contains($0) }) else { return nil }
         guard !host.isEmpty, !host.contains(":") || (host.hasPrefix("[") && host.hasSuffix("]")) else { return nil }
         self.init(host: String(host), port: Int(port))
         if self.host.isEmpty || self.host == "[]" { return nil }

@@ -3,18 +3,21 @@ internal import KVCore
 extension ShardMap {
     /// Reads a shard map file's content.
     package init(json: [UInt8]) throws(ShardMapError) {
-        let document: JSONValue
+        self = try ShardMapReader.read(Self.document(in: json))
+    }
+
+    /// Lists the fields of a shard map file that this release ignores.
+    package static func unknownFields(in json: [UInt8]) -> [Fault] {
+        (try? document(in: json)).map(ShardMapReader.unknownFields) ?? []
+    }
+
+    private static func document(in json: [UInt8]) throws(ShardMapError) -> JSONValue {
+        let text = try TextFile.decode(json)
         do throws(JSONError) {
-            document = try JSONParser.parse(json)
+            return try JSONParser.parse(Array(text.utf8))
         } catch {
             throw ShardMapError(place: "line \(error.line), column \(error.column)", message: error.message)
         }
-        self = try ShardMapReader.read(document)
-    }
-
-    /// Lists the fields of a shard map file that this release ignores. They may be misspelled.
-    package static func unknownFields(in json: [UInt8]) -> [Fault] {
-        (try? JSONParser.parse(json)).map(ShardMapReader.unknownFields) ?? []
     }
 
     /// Builds a map by passing it through the JSON reader, so that the validation rules exist in one place.

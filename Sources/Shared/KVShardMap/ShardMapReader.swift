@@ -9,7 +9,8 @@ struct ShardMapReader {
     private var unknownFields: [ShardMap.Fault] = []
     private var zones: [String: String] = [:]
 
-    /// Validates a document and returns its map. Unknown fields are ignored, so that a later release may add some.
+    /// Validates a document and returns its map. Unknown fields are ignored, so that a later release may add some,
+    /// unless they misspell a known one.
     static func read(_ document: JSONValue) throws(ShardMapError) -> ShardMap {
         var reader = ShardMapReader()
         let map = reader.map(document)
@@ -190,14 +191,26 @@ extension ShardMapReader {
         at prefix: String
     ) -> [String: JSONValue] {
         var fields: [String: JSONValue] = [:]
+        var unknown: [JSONValue.Member] = []
         for member in members {
-            if !names.contains(member.name) {
-                let message = "unknown field, which is ignored; the known ones are \(names.joined(separator: ", "))"
-                unknownFields.append(
-                    ShardMap.Fault(place: prefix + JSONText.quotedShort(member.name), message: message)
-                )
-            } else if fields.updateValue(member.value, forKey: member.name) != nil {
+            guard names.contains(member.name) else {
+                unknown.append(member)
+                continue
+            }
+            if fields.updateValue(member.value, forKey: member.name) != nil {
                 fault(prefix + member.name, "appears twice")
+            }
+        }
+        for member in unknown {
+            let place = prefix + JSONText.quotedShort(member.name)
+            // Beside "nodes", a field "notes" is no typo.
+            let meant = names.first { Spelling.differences(member.name, $0) <= (fields[$0] == nil ? 1 : 0) }
+            if let meant {
+                fault(place, "the field is spelled \"\(meant)\"")
+                fields[meant] = fields[meant] ?? member.value
+            } else {
+                let message = "unknown field, which is ignored; the known ones are \(names.joined(separator: ", "))"
+                unknownFields.append(ShardMap.Fault(place: place, message: message))
             }
         }
         return fields

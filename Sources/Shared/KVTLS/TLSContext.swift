@@ -1,5 +1,11 @@
 internal import COpenSSL
 
+#if canImport(Glibc)
+    internal import Glibc
+#else
+    internal import Darwin
+#endif
+
 /// The paths of the PEM files that configure TLS for a client or a server.
 package struct TLSFiles: Sendable, Hashable {
     /// The local certificate, followed by any intermediate certificates. Only a client may leave it nil.
@@ -35,6 +41,7 @@ package final class TLSContext: Sendable {
     private static let ciphersuites = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
     /// The size limit of a client's certificate chain.
     static let maxChainBytes = 16 << 10
+    private static let maxFileBytes = 16 << 20
 
     package let role: Role
     /// This side's certificate, its chain, and the CAs.
@@ -74,6 +81,7 @@ package final class TLSContext: Sendable {
     deinit { SSL_CTX_free(pointer) }
 
     private func load(_ files: TLSFiles) throws(TLSError) {
+        for case let path? in [files.certificate, files.key, files.authorities] { try Self.requireBounded(path) }
         if let certificate = files.certificate {
             try check(SSL_CTX_use_certificate_chain_file(pointer, certificate), "the certificate \(certificate)")
             let key = files.key ?? certificate
@@ -108,7 +116,18 @@ package final class TLSContext: Sendable {
     }
 
     private func check(_ result: Int32, _ what: String) throws(TLSError) {
-        if result != 1 { throw TLSError("\(what) cannot be used: \(TLSError.takeReason().text)") }
+        if result == 1 { return }
+        let reason = TLSError.takeReason()
+        let isAboutContent = ![0, X509_R_KEY_VALUES_MISMATCH, X509_R_KEY_TYPE_MISMATCH].contains(reason.number)
+        throw TLSError("\(what) cannot be used: \(reason.text)\(isAboutContent ? " (expected PEM, in UTF-8)" : "")")
+    }
+
+    /// OpenSSL would search a file of any length for a certificate.
+    private static func requireBounded(_ path: String) throws(TLSError) {
+        var file = stat()
+        guard stat(path, &file) == 0 else { return }
+        if file.st_mode & S_IFMT == S_IFCHR { throw TLSError("\(path) is a device, and not a PEM file") }
+        if file.st_size > maxFileBytes { throw TLSError("\(path) is larger than \(maxFileBytes >> 20) MiB") }
     }
 
     /// Whether this side's certificate is for a DNS name or an IP address.

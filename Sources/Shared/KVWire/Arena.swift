@@ -17,6 +17,8 @@ package struct Arena {
     @usableFromInline var heapBlock: UnsafeMutableRawPointer?
     @usableFromInline var heapBlockBytes = 4096
     @usableFromInline package internal(set) var isOverflown = false
+    /// Whether protobuf-c has freed anything, as it does when a field replaces an earlier one. See `SplitFields`.
+    @usableFromInline package var hasFreed = false
 
     @inlinable static var alignment: Int { 8 }
 
@@ -33,9 +35,15 @@ package struct Arena {
     package static func allocator(of arena: UnsafeMutablePointer<Arena>) -> ProtobufCAllocator {
         ProtobufCAllocator(
             alloc: { $0.unsafelyUnwrapped.assumingMemoryBound(to: Arena.self).pointee.allocate($1) },
-            free: { _, _ in },
+            free: { arena, _ in arena.unsafelyUnwrapped.assumingMemoryBound(to: Arena.self).pointee.hasFreed = true },
             allocator_data: arena
         )
+    }
+
+    /// The arena behind an allocator that `allocator(of:)` has returned.
+    @inlinable @inline(__always)
+    static func behind(_ allocator: UnsafeMutablePointer<ProtobufCAllocator>) -> UnsafeMutablePointer<Arena> {
+        allocator.pointee.allocator_data.assumingMemoryBound(to: Arena.self)
     }
 
     /// Calls `body` with an allocator whose limit suits a payload of this size. A small message is unpacked on the

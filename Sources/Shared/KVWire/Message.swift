@@ -9,6 +9,8 @@ package protocol Message: Sendable {
     func encode(to bytes: UnsafeMutableRawPointer) -> Int
     /// The maximum memory that decoding may allocate in addition to the size of the encoded message.
     static var maxDecodingBytes: Int { get }
+    /// Whether programs other than ShardKV encode it.
+    static var isRequest: Bool { get }
     /// Decodes a message.
     /// - Throws: an `RPCError` with INVALID_ARGUMENT if the bytes are malformed.
     init(decoding bytes: UnsafeRawBufferPointer) throws(RPCError)
@@ -35,10 +37,12 @@ package protocol Introduction: Sendable {
 
 extension RequestMessage {
     package static var maxDecodingBytes: Int { RequestCost.maxDecodingBytes }
+    package static var isRequest: Bool { true }
 }
 
 extension Message {
     @inlinable package static var maxDecodingBytes: Int { 128 * 1024 * 1024 }
+    @inlinable package static var isRequest: Bool { false }
 
     package func append(to output: OutputBuffer) {
         let bytes = output.reserve(maxEncodedBytes)
@@ -85,16 +89,20 @@ extension GeneratedMessage {
 
     @inlinable
     static func unpack(_ bytes: UnsafeRawBufferPointer) throws(RPCError) -> Self {
+        var hasFreed = false
         let message = Arena.withAllocator(payloadBytes: bytes.count, extraBytes: maxDecodingBytes) { allocator in
-            protobuf_c_message_unpack(descriptor, allocator, bytes.count, bytes.start).map {
+            defer { hasFreed = Arena.behind(allocator).pointee.hasFreed }
+            return protobuf_c_message_unpack(descriptor, allocator, bytes.count, bytes.start).map {
                 Self(UnsafeRawPointer($0).assumingMemoryBound(to: CMessage.self).pointee)
             }
         }
         guard let message else { throw malformed }
+        if hasFreed, isRequest, SplitFields.occur(in: bytes, of: descriptor) { throw split }
         return message
     }
 
     @usableFromInline static var malformed: RPCError { RPCError(.invalidArgument, "the payload is not a \(Self.self)") }
+    @usableFromInline static var split: RPCError { RPCError(.invalidArgument, "\(SplitFields.refusal)") }
 
     @inlinable
     package func encode(to bytes: UnsafeMutableRawPointer) -> Int { pack(to: bytes) }

@@ -100,10 +100,13 @@ def borrowed(statement, calls, types):
     ]
     if any(call.request is statement for call in calls):
         unpack = f"{c_function(statement.path, 'unpack')}(decoder.allocator, payload.count, payload.start)"
+        steps = [f"guard let message = {unpack} else {{ return nil }}"]
+        if any(f.kind.message for f in fields_of(statement, types)):
+            steps.append("guard decoder.accepts(message.pointee.base, from: payload) else { return nil }")
         lines += member(
             "Returns nil if the payload is malformed, or the decoder is full.",
             "@inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder)",
-            [f"guard let message = {unpack} else {{ return nil }}", "self.init(message)"],
+            [*steps, "self.init(message)"],
         )
     lines += ["", *(line for m in members for line in borrowed_property(m))]
     lines += ["", f"package func copied() -> {swift} {{ {swift}(pointer.pointee) }}"]

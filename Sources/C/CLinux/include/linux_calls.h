@@ -11,6 +11,7 @@
 #include <sys/socket.h>
 #include <sys/vfs.h>
 #include <sys/xattr.h>
+#include <time.h>
 
 int linux_accept4(int listener, int flags);
 
@@ -36,6 +37,8 @@ bool linux_is_removed(int file);
 // As sem_timedwait, but the deadline is in nanoseconds of CLOCK_MONOTONIC. Returns whether it took the semaphore.
 bool linux_take_semaphore(sem_t *semaphore, unsigned long long deadline);
 
+const char *linux_strptime(const char *text, const char *format, struct tm *parts);
+
 // Names a thread for ps and top; at most 15 bytes.
 void linux_name_thread(pthread_t thread, const char *name);
 
@@ -51,6 +54,10 @@ void linux_trim_heap(void);
 
 /// From now on, a large buffer goes back to the system as soon as it is freed. By default the heap learns to keep them.
 void linux_unmap_large_buffers(void);
+
+/// Keeps the kernel from giving this process transparent huge pages. It would fill the gaps that were given back to it,
+/// and the process would outgrow its memory limit.
+void linux_disable_huge_pages(void);
 
 // Starts loading the cache line of an address that is read soon. Any address is allowed.
 static inline void linux_prefetch(const void *address) { __builtin_prefetch(address, 0, 3); }

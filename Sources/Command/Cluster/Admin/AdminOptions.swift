@@ -1,5 +1,6 @@
 import ArgumentParser
 import KVAdmin
+import KVCore
 import KVMetadata
 import KVOperations
 import KVRegistry
@@ -38,7 +39,7 @@ struct AdminOptions: ParsableArguments {
         var words = ["shardkv"] + arguments
         for case (let name, let value?) in options { words += [name, value] }
         if security.tls { words.append("--tls") }
-        return words.map(\.quotedForShellIfNeeded).joined(separator: " ")
+        return words.quotedForShell
     }
 
     /// Writes the shard map in force to the file of `--shardmap`, if there is one. Servers never write their files.

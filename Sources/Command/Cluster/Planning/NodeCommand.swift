@@ -1,5 +1,6 @@
 import ArgumentParser
 import KVAdmin
+import KVCore
 import KVMetadata
 import KVOperations
 import KVShardMap
@@ -184,7 +185,7 @@ struct NodeCommand: ParsableCommand {
                 mayHoldReplicas = removal.replicasLeft > 0 || !removal.lastCopies.isEmpty
             }
             isDone = !mayHoldReplicas && names.allSatisfy { result.map.nodes[$0] == nil }
-            text = result.text + (isDone ? "" : "to finish: shardkv node remove \(names.joined(separator: " "))\n")
+            text = result.text + (isDone ? "" : "to finish: shardkv node remove \(names.quotedForShell)\n")
         } else {
             let removal = NodeRemoval(request, wait: options.wait, admin)
             try await removal.addSuccessors()

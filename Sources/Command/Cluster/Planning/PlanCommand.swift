@@ -70,7 +70,8 @@ struct PlanCommand: AsyncParsableCommand {
         guard plan.awaitedNodes == 0 else {
             let wait = "the first shard map waits until \(plan.awaitedNodes) nodes run and reach each other"
             let registered = plan.nodes.isEmpty ? "none" : plan.nodes.joined(separator: ", ")
-            return try json.print(document, or: "\(wait); registered: \(registered)\n")
+            let advice = plan.nodes.count < plan.awaitedNodes ? "" : "; if they all run, read their logs"
+            return try json.print(document, or: "\(wait); registered: \(registered)\(advice)\n")
         }
         if plan.silent == plan.nodes { throw CommandFailure("no node answers: see shardkv status") }
         var lines = plan.isPlanned ? [] : ["the cluster follows a map file; if it were planned:"]

@@ -76,9 +76,7 @@ struct InitCommand: AsyncParsableCommand {
         if let replicas = values.replicas, replicas > nodes {
             throw ValidationError("--replicas \(replicas) needs at least --nodes \(replicas)")
         }
-        if let shards, !(1...ShardMap.maxShards).contains(shards) {
-            throw ValidationError("--shards must be 1…\(ShardMap.maxShards)")
-        }
+        if let shards, shards < 1 { throw ValidationError("--shards must be 1…\(ClusterPolicy.maxNewShards)") }
     }
 
     func run() async throws {

@@ -31,6 +31,14 @@ struct RegistryOptions: ParsableArguments {
     var etcdKey: String?
 
     func validate() throws {
+        if let location, !location.hasPrefix(EtcdAddress.scheme) {
+            if location.prefix(while: { $0 != "/" }).contains(":") {
+                throw ValidationError(
+                    "--registry must be a directory, or etcd://HOST:PORT,HOST:PORT. For https, add --etcd-ca"
+                )
+            }
+            try LocalPath.require(location, for: "--registry")
+        }
         if etcdKey != nil && etcdCertificate == nil { throw ValidationError("--etcd-key needs --etcd-certificate") }
         if etcdCertificate != nil && etcdCa == nil { throw ValidationError("--etcd-certificate needs --etcd-ca") }
     }

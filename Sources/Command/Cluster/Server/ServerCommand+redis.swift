@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import KVCore
 import KVShardMap
 import ShardKVServer
 
@@ -24,7 +25,7 @@ extension ServerCommand {
     /// Reads the variable that `shardkv setup` and the Helm chart set. `--redis-cluster-listen` overrides it.
     private static func defaultRedisClusterListen() throws -> NodeAddress? {
         let name = "SHARDKV_REDIS_CLUSTER_LISTEN"
-        guard let text = getenv(name).map({ String(cString: $0) }), !text.isEmpty else { return nil }
+        guard let text = getenv(name).map({ String(cString: $0).trimmed }), !text.isEmpty else { return nil }
         guard let address = NodeAddress(parsing: text) else {
             throw ValidationError("\(name) must be HOST:PORT, and not '\(text)'")
         }

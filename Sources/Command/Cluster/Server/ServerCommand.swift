@@ -1,4 +1,5 @@
 public import ArgumentParser
+import CLinux
 import Glibc
 import KVCore
 import KVEventLoop
@@ -193,6 +194,7 @@ struct ServerCommand: AsyncParsableCommand {
             throw ValidationError("Give --registry to join a planned cluster, or --shardmap FILE")
         }
         if !(1...Self.maxThreads).contains(threads) { throw ValidationError("--threads must be 1…\(Self.maxThreads)") }
+        if let dataDir { try LocalPath.require(dataDir, for: "--data-dir") }
         if maxWait < .zero { throw ValidationError("--max-wait must not be negative") }
         if let maxConnections, maxConnections < 1 { throw ValidationError("--max-connections must be above 0") }
         if let maxConnectionMemory, maxMemory.bytes > 0, maxConnectionMemory.bytes >= maxMemory.bytes {
@@ -219,6 +221,7 @@ struct ServerCommand: AsyncParsableCommand {
         var logger = Logger(label: node) { StreamLogHandler(label: $0, stream: log) }
         logger.logLevel = logLevel
         OpenFileLimit.raise()
+        linux_disable_huge_pages()
         warnAboutExposedSecrets(logger)
         var admin: AdminServer?
         if let adminListen {

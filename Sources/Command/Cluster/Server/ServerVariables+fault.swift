@@ -1,11 +1,17 @@
 import ArgumentParser
+import KVRedisCommands
 
 extension ServerVariables {
-    /// Returns why a server would refuse the options in an operator's environment files, or nil if it accepts them.
-    /// - Parameter files: the `NAME=VALUE` entries of each file. Later files override earlier ones.
-    static func fault(in files: [[String]]) -> String? {
-        let options = files.flatMap { ServerVariables($0).options }
-        do { _ = try ServerCommand.parse(options) } catch { return ServerCommand.message(for: error) }
+    /// Returns why a server would refuse the variables of its systemd unit, or nil if it accepts them.
+    static func fault(in variables: [String: String]) -> String? {
+        guard let words = InlineCommand.words(of: Array((variables["SHARDKV_OPTIONS"] ?? "").utf8)) else {
+            return "SHARDKV_OPTIONS has a quote that is not closed"
+        }
+        let options = ServerVariables(variables.map { "\($0)=\($1)" }).options + words.map(RawArgument.text)
+        do { _ = try ServerCommand.parse(options) } catch {
+            return [ServerCommand.message(for: error), UsageAdvice.takeExpectedForm()].compactMap(\.self)
+                .joined(separator: ". ")
+        }
         return nil
     }
 }

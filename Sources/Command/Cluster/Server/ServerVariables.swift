@@ -1,10 +1,11 @@
 import Glibc
+import KVCore
 
 /// The server's options from the environment: `SHARDKV_SERVER_MAX_MEMORY=4GiB` is `--max-memory=4GiB`.
 ///
 /// The prefix keeps them apart from the variables of the client commands, such as a client's certificate.
 struct ServerVariables {
-    private static let prefix = "SHARDKV_SERVER_"
+    static let prefix = "SHARDKV_SERVER_"
 
     /// The sorted names of the variables that produced an option.
     private(set) var names: [String] = []
@@ -16,7 +17,7 @@ struct ServerVariables {
     init(_ environment: [String] = Self.environment) {
         for entry in environment.sorted() where entry.hasPrefix(Self.prefix) {
             let name = entry.prefix { $0 != "=" }
-            let value = entry.dropFirst(name.count + 1)
+            let value = entry.dropFirst(name.count + 1).trimmed
             if value.isEmpty || value == "false" { continue }
             let option = "--" + name.dropFirst(Self.prefix.count).lowercased().map { $0 == "_" ? "-" : $0 }
             names.append(String(name))

@@ -1,4 +1,5 @@
 import ArgumentParser
+import KVCore
 import KVMetadata
 import KVOperations
 import KVSetup
@@ -49,7 +50,7 @@ struct SetupCommand: ParsableCommand {
             try StandardStream.output.write(table.text + notes.map { $0 + "\n" }.joined() + nextStep)
         }
 
-        var nextStep: String { "next: shardkv setup install \(folder)\n" }
+        var nextStep: String { "next: shardkv setup install \(folder.quotedForShell)\n" }
     }
 
     struct Lifetime: ParsableArguments {
@@ -108,9 +109,10 @@ struct SetupCommand: ParsableCommand {
 
         func validate() throws {
             if etcdMembers != 3, etcdMembers != 5 { throw ValidationError("--etcd-members must be 3 or 5") }
-            guard (1...ShardMap.maxShards).contains(shards) else {
-                throw ValidationError("--shards must be 1…\(ShardMap.maxShards)")
+            guard (1...ClusterPolicy.maxNewShards).contains(shards) else {
+                throw ValidationError("--shards must be 1…\(ClusterPolicy.maxNewShards)")
             }
+            try LocalPath.require(target.folder, for: "The cluster folder")
         }
 
         func run() throws {
@@ -270,7 +272,7 @@ struct SetupCommand: ParsableCommand {
                 case .revoked: "not renewed: \(name), which is revoked"
                 case .missing:
                     "not renewed: \(name), which has no certificate in clients/. To issue one, run "
-                        + "shardkv setup client \(target.folder) \(name)"
+                        + "shardkv setup client \([target.folder, name].quotedForShell)"
                 }
             }
             let nothing = "nothing to hand out: no client has a certificate"

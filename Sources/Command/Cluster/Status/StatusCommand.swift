@@ -80,7 +80,8 @@ struct StatusCommand: AsyncParsableCommand {
             last = status
             let text = json ? status.document.jsonText : StatusReport(status, showsAll: all).text
             // On a terminal, clear the screen so that only the newest status is visible.
-            try StandardStream.output.write(StandardStream.output.isTerminal ? "\u{1b}[H\u{1b}[2J\(text)" : text + "\n")
+            StandardStream.output.clearScreen()
+            try StandardStream.output.write(StandardStream.output.isTerminal ? text : text + "\n")
             try? await Task.sleep(for: StatusReader.settlingTime)
         }
     }
@@ -91,7 +92,7 @@ struct WaitSeconds {
     let duration: Duration
 
     init(_ text: String) throws {
-        guard let duration = Duration(parsing: text) ?? Duration(parsing: text + "s") else {
+        guard let duration = Duration(argument: Duration(parsing: text) == nil ? text + "s" : text) else {
             throw ValidationError("give a duration such as 30s or 2m")
         }
         guard duration >= .zero else { throw ValidationError("it must not be negative") }

@@ -62,8 +62,8 @@ struct TokenCreateCommand: ParsableCommand {
 
     func validate() throws {
         if allKeys, !prefix.isEmpty { throw ValidationError("Give either --prefix or --all-keys") }
-        if name.isEmpty || name.contains(where: { $0.isWhitespace || $0 == "#" }) {
-            throw ValidationError("a name must not contain spaces or #")
+        if name.isEmpty || name.contains(where: { $0.isWhitespace || $0 == "#" }) || !AccessList.isValid(name: name) {
+            throw ValidationError("a name must not contain spaces, control characters or #")
         }
     }
 
@@ -138,5 +138,9 @@ private struct RightsChange {
 }
 
 extension Permissions: ExpressibleByArgument {
-    package init?(argument: String) { self.init(argument) }
+    package init?(argument: String) {
+        let form = "Write read, write, administer or backup, or several of them with commas, such as read,write"
+        guard let permissions = Permissions(argument) ?? UsageAdvice.refuseValue(expecting: form) else { return nil }
+        self = permissions
+    }
 }

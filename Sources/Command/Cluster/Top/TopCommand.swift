@@ -48,8 +48,8 @@ struct TopCommand: AsyncParsableCommand {
                 if report.failures.count == answers.count, let failure = report.failures.first {
                     throw CommandFailure("\(failure.node): \(failure.error)")
                 }
-                let clearing = isScreen && isLive ? "\u{1b}[H\u{1b}[2J" : ""
-                try json.print(report, or: clearing + report.text)
+                if isScreen, isLive { StandardStream.output.clearScreen() }
+                try json.print(report, or: report.text)
                 guard isLive else { return }
                 try? await Task.sleep(for: .seconds(2))
                 map = (try? await session.shardMap()) ?? map

@@ -57,13 +57,13 @@ final class LineEditor: LineSource, @unchecked Sendable {
         history_end(history)
     }
 
-    func next() async -> LineSplitter.Line? {
+    func next() async -> [UInt8]? {
         await withCheckedContinuation { continuation in
             queue.async { continuation.resume(returning: self.read()) }
         }
     }
 
-    private func read() -> LineSplitter.Line? {
+    private func read() -> [UInt8]? {
         var count: Int32 = 0
         guard let text = el_gets(editor, &count), count > 0 else {
             try? screen.write("\n")
@@ -74,7 +74,7 @@ final class LineEditor: LineSource, @unchecked Sendable {
             if let historyFile { history_do(history, H_SAVE, historyFile) }
         }
         let line = UnsafeRawBufferPointer(start: text, count: Int(count))
-        return .text(Array(line.last == UInt8(ascii: "\n") ? line.dropLast() : line[...]))
+        return Array(line.last == UInt8(ascii: "\n") ? line.dropLast() : line[...])
     }
 
     /// The path in SHARDKV_HISTORY, or else ~/.shardkv_history. It is nil if the history is not saved.

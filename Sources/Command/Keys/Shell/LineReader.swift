@@ -1,12 +1,13 @@
 import Dispatch
 import Glibc
+import KVCore
 import KVOperations
 
 /// A source of the shell's input lines. Implementations read on their own dispatch queue, so that a blocking read does
 /// not occupy one of the few threads that run the client.
 protocol LineSource {
     /// Returns the next line, or nil at the end of the input.
-    func next() async throws(CommandFailure) -> LineSplitter.Line?
+    func next() async throws(CommandFailure) -> [UInt8]?
 }
 
 /// The lines of a file or a pipe at standard input.
@@ -17,10 +18,10 @@ final class LineReader: LineSource {
     private var splitter = LineSplitter()
     private var hasEnded = false
 
-    func next() async throws(CommandFailure) -> LineSplitter.Line? {
+    func next() async throws(CommandFailure) -> [UInt8]? {
         while true {
-            if let line = splitter.next() { return line }
-            if hasEnded { return splitter.finish() }
+            if let line = try splitter.next() { return line }
+            if hasEnded { return try splitter.finish() }
             let chunk = try await withCheckedContinuation { continuation in
                 queue.async { continuation.resume(returning: StandardStream.readChunk(maxBytes: Self.chunkBytes)) }
             }.get()
@@ -61,13 +62,16 @@ extension StandardStream {
         }
     }
 
-    /// All of standard input.
+    /// All of standard input, up to the size of the largest request.
     static func readInput() throws(CommandFailure) -> [UInt8] {
         var bytes: [UInt8] = []
         while true {
             let chunk = try readChunk(maxBytes: 64 << 10).get()
             if chunk.isEmpty { return bytes }
             bytes += chunk
+            guard bytes.count <= Limits.largestPayloadBytes else {
+                throw CommandFailure("standard input is larger than \(Limits.largestPayloadBytes >> 20) MiB")
+            }
         }
     }
 }

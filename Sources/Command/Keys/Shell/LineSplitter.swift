@@ -1,11 +1,7 @@
+import KVOperations
+
 /// Cuts a stream of bytes into lines, without their newline; a carriage return before it is dropped too.
 struct LineSplitter {
-    enum Line: Equatable {
-        case text([UInt8])
-        /// A line that exceeded the limit. Its bytes were discarded as they arrived, so memory stays bounded.
-        case tooLong
-    }
-
     static let defaultMaxLineBytes = 100 << 20
 
     private let maxLineBytes: Int
@@ -14,7 +10,7 @@ struct LineSplitter {
     private var start = 0
     /// The offset up to which `buffer` has been searched for a newline, so that no byte is scanned twice.
     private var scanned = 0
-    private var isDiscarding = false
+    private var lineCount = 0
 
     init(maxLineBytes: Int = defaultMaxLineBytes) {
         self.maxLineBytes = maxLineBytes
@@ -34,39 +30,30 @@ struct LineSplitter {
     }
 
     /// The next whole line, or nil if more bytes are needed.
-    mutating func next() -> Line? {
-        if let newline = buffer[scanned...].firstIndex(of: UInt8(ascii: "\n")) {
-            defer {
-                start = newline + 1
-                scanned = newline + 1
-                isDiscarding = false
-            }
-            return line(upTo: newline)
-        }
+    /// - Throws: as soon as a line exceeds the limit, because it may never end.
+    mutating func next() throws(CommandFailure) -> [UInt8]? {
+        if let newline = buffer[scanned...].firstIndex(of: UInt8(ascii: "\n")) { return try takeLine(upTo: newline) }
         scanned = buffer.count
-        if buffer.count - start > maxLineBytes + 1 {
-            isDiscarding = true
-            buffer = []
-            start = 0
-            scanned = 0
-        }
+        if buffer.count - start > maxLineBytes + 1 { throw tooLong }
         return nil
     }
 
     /// Returns the unterminated last line at the end of the stream, if there is one.
-    mutating func finish() -> Line? {
-        guard start < buffer.count || isDiscarding else { return nil }
-        defer {
-            start = buffer.count
-            scanned = buffer.count
-            isDiscarding = false
-        }
-        return line(upTo: buffer.count)
+    mutating func finish() throws(CommandFailure) -> [UInt8]? {
+        start < buffer.count ? try takeLine(upTo: buffer.count) : nil
     }
 
-    private func line(upTo end: Int) -> Line {
-        var end = end
-        if end > start, buffer[end - 1] == UInt8(ascii: "\r") { end -= 1 }
-        return isDiscarding || end - start > maxLineBytes ? .tooLong : .text(Array(buffer[start..<end]))
+    private var tooLong: CommandFailure {
+        CommandFailure("line \(lineCount + 1) is longer than \(ByteSize(bytes: maxLineBytes).defaultValueDescription)")
+    }
+
+    private mutating func takeLine(upTo end: Int) throws(CommandFailure) -> [UInt8] {
+        var line = buffer[start..<end]
+        if line.last == UInt8(ascii: "\r") { line.removeLast() }
+        guard line.count <= maxLineBytes else { throw tooLong }
+        start = min(end + 1, buffer.count)
+        scanned = start
+        lineCount += 1
+        return Array(line)
     }
 }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import KVOperations
+import KVShardMap
 import KVStatus
 import ShardKV
 
@@ -17,9 +18,9 @@ struct ShellCommand: AsyncParsableCommand {
             took (then or else), and one result per executed command. To renew a lock, use 'touch KEY TTL if value \
             OWNER'. To release it, use 'delete KEY if value OWNER'.
 
-            You can put a KEY or VALUE in double quotes, and use the escapes \\n \\" \\\\ and \\xNN (any byte). Values \
-            are printed in quotes if they would otherwise be ambiguous. After an error, the shell prints 'ERROR CODE \
-            message' and continues. The maximum line length is 100 MiB.
+            Quotes work as in redis-cli: put a KEY or VALUE in single quotes, or in double quotes with escapes such as \
+            \\n \\" \\\\ and \\xNN (any byte). Values are printed in quotes if they would otherwise be ambiguous. After an \
+            error, the shell prints 'ERROR CODE message' and continues. A line longer than 100 MiB ends the shell.
 
             On a terminal, the shell supports line editing, which you can configure in ~/.editrc. The last 1000 lines \
             are saved in ~/.shardkv_history. Set SHARDKV_HISTORY to use another file, or to an empty value to disable \
@@ -51,20 +52,26 @@ struct ShellCommand: AsyncParsableCommand {
         defer { editor?.close() }
         let input: any LineSource = editor ?? LineReader()
         try await options.withSession(replicate.apply) { session throws(CommandFailure) in
+            var lineNumber = 0
             var failures = 0
+            var firstFailedLine: Int?
             reading: while let line = try await input.next() {
-                switch await perform(line, session) {
+                lineNumber += 1
+                switch await perform(lineNumber == 1 ? Array(TextFile.droppingMark(from: line)) : line, session) {
                 case .reply(let bytes):
                     try StandardStream.output.writeReply(bytes)
                 case .failure(let code, let message):
                     failures += 1
+                    firstFailedLine = firstFailedLine ?? lineNumber
                     try StandardStream.output.writeReply(Array("ERROR \(code) \(message.onOneLine)\n".utf8))
                 case .quit:
                     break reading
                 }
             }
             // Fail only if the input is not interactive. On a terminal, the user has already seen the failures.
-            if editor == nil, failures > 0 { throw CommandFailure("commands that failed: \(failures)") }
+            if editor == nil, let firstFailedLine {
+                throw CommandFailure("commands that failed: \(failures), the first in line \(firstFailedLine)")
+            }
         }
     }
 
@@ -76,12 +83,9 @@ struct ShellCommand: AsyncParsableCommand {
         static func line(_ words: [[UInt8]]) -> Outcome { .reply(Quoting.line(words)) }
     }
 
-    private func perform(_ line: LineSplitter.Line, _ session: ClusterSession) async -> Outcome {
-        guard case .text(let bytes) = line else {
-            return .failure(code: "INVALID_ARGUMENT", message: "the line is longer than 100 MiB")
-        }
+    private func perform(_ line: [UInt8], _ session: ClusterSession) async -> Outcome {
         do {
-            let request = try ShellRequest(line: bytes) { hint in
+            let request = try ShellRequest(line: line) { hint in
                 // Piped input, such as the output of `shardkv contents`, would get a hint for every line.
                 if StandardStream.input.isTerminal { StandardStream.hint(hint) }
             }

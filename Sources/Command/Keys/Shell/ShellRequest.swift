@@ -1,4 +1,5 @@
 import KVOperations
+import KVRedisCommands
 import ShardKV
 
 /// A parsed line of shell input.
@@ -17,7 +18,12 @@ enum ShellRequest: Equatable {
     /// Parses a line. Command names are case-insensitive.
     /// - Parameter hint: receives a hint if a TTL has no unit.
     init(line: [UInt8], hint: (String) -> Void = { _ in }) throws(ShellSyntaxError) {
-        var words = ShellWords(try ShellTokenizer.tokens(line))
+        guard let tokens = InlineCommand.words(of: line) else {
+            throw ShellSyntaxError(
+                message: #"a quote is not closed, or text follows it; quote the whole word, as in '{"a":1}' or "it's""#
+            )
+        }
+        var words = ShellWords(tokens)
         guard let command = words.command() else {
             self = .nothing
             return
@@ -60,7 +66,7 @@ enum ShellRequest: Equatable {
         commands.map { "\($0.usage)\(String(repeating: " ", count: 45 - $0.usage.count))\($0.effect)\n" }.joined() + """
             A TTL is 250ms, 60s, 7d, a number of milliseconds, or none. A TEST is absent, present, value VALUE, or version
             NUMBER. If a test or a limit does not allow a write, the reply is (refused), or an error for a transaction.
-            A KEY or VALUE with spaces goes in "…", with \\n \\" \\\\ and \\xNN for a newline, a quote, a backslash, any byte.
+            As in redis-cli, a KEY or VALUE with spaces or quotes goes in '…', or in "…" with \\n \\" \\\\ and \\xNN (any byte).
 
             """
 }

@@ -1,4 +1,10 @@
+import KVCore
 import ShardKV
+
+/// A syntax error in a line of shell input. The user sees it as `ERROR INVALID_ARGUMENT message`.
+struct ShellSyntaxError: Error, Equatable {
+    let message: String
+}
 
 /// Reads operations and transactions from words: those of a line of the shell, or the arguments of `shardkv transact`.
 ///
@@ -103,7 +109,7 @@ struct ShellWords {
     }
 
     private mutating func optionalTTL() -> TTLArgument? {
-        guard let word = upcoming, let ttl = TTLArgument(milliseconds: word) ?? TTLArgument(argument: word) else {
+        guard let word = upcoming, let ttl = TTLArgument(milliseconds: word) ?? TTLArgument(parsing: word) else {
             return nil
         }
         rest.removeFirst()
@@ -134,7 +140,10 @@ struct ShellWords {
     private func unknown(_ command: String) -> ShellSyntaxError {
         let names = ShellRequest.commands.map { String($0.usage.prefix { $0 != " " }) } + ["exit"]
         if names.contains(command) { return ShellSyntaxError(message: "\(command) cannot be part of a transaction") }
-        let near = UsageAdvice.nearest(to: command, in: names)
+        if command.unicodeScalars.contains(where: { $0 == "\0" || $0 == "\u{fffd}" }) {
+            return ShellSyntaxError(message: "the line is UTF-16 or binary: save the file as UTF-8")
+        }
+        let near = Spelling.nearest(to: command, in: names)
         return ShellSyntaxError(message: "unknown command; \(near.map { "did you mean \($0)?" } ?? "try help")")
     }
 }

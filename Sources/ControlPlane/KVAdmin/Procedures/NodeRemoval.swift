@@ -1,3 +1,4 @@
+import KVCore
 package import KVMetadata
 import KVWire
 
@@ -32,7 +33,7 @@ package struct NodeRemoval {
         let (plan, removal) = try await look()
         guard plan.isPlanned else {
             throw AdminFailure(
-                "the cluster follows a map file: run shardkv node remove \(names.joined(separator: " "))"
+                "the cluster follows a map file: run shardkv node remove \(names.quotedForShell)"
             )
         }
         guard removal.refusal.isEmpty else { throw AdminFailure(removal.refusal) }
@@ -92,7 +93,7 @@ package struct NodeRemoval {
                 throw AdminFailure(
                     "the removal is in effect, but \(silent.listed) may have the last copy of "
                         + "\(removal.lastCopies.listedShards): start \(silent.listed), or if that copy is permanently "
-                        + "lost, run shardkv recover --without \(silent[0])"
+                        + "lost, run shardkv recover --without \(silent[0].quotedForShell)"
                 )
             }
             guard removal.obstacles.isEmpty else {

@@ -69,6 +69,9 @@ package struct Bootstrap {
                 "the cluster has \(count) shards, and that number cannot be changed: omit --shards"
             )
         }
+        guard record.identity != nil || count <= ClusterPolicy.maxNewShards else {
+            throw RPCError(.invalidArgument, "too many shards: --shards must be 1…\(ClusterPolicy.maxNewShards)")
+        }
         let replicas = min(nodeCount, ClusterPolicy.defaultReplicas)
         let fresh = ClusterPolicy(nodeCount: nodeCount, shardCount: count, replicas: replicas)
         return try record.applying(policy, to: record.policyKeepingMap ?? fresh, at: wall)

@@ -104,7 +104,7 @@ package struct AccessList: Sendable, Hashable {
         let text = line.drop(while: \.isWhitespace)
         guard text.first == "#" else { return nil }
         let words = text.dropFirst().split(whereSeparator: \.isWhitespace)
-        guard words.count >= 2, words[0] == "revoked", words[1].count > 48, words[1].allSatisfy(\.isHexDigit) else {
+        guard words.count >= 2, words[0].lowercased() == "revoked", words[1].count > 48, words[1].allSatisfy(\.isHexDigit) else {
             return nil
         }
         guard let digest = TokenDigest(hexadecimal: words[1]) else {
@@ -135,6 +135,7 @@ package struct AccessList: Sendable, Hashable {
         if words.isEmpty { return nil }
         func fault(_ what: String) -> Fault { Fault(description: "line \(number): \(what)") }
         guard words.count >= 3 else { throw fault("expected 3 fields, found \(words.count): NAME PERMISSIONS SHA-256") }
+        guard isValid(name: words[0]) else { throw fault("the name has a control character or an invisible one") }
         guard let permissions = Permissions(words[1]) else {
             throw fault("unknown permission in the second field: use read, write, administer or backup")
         }
@@ -154,6 +155,11 @@ package struct AccessList: Sendable, Hashable {
             throw fault("the third field is neither a SHA-256 in 64 digits nor \"certificate\"")
         }
         return Credential(name: String(words[0]), permissions: permissions, proof: .token(digest), prefixes: prefixes)
+    }
+
+    /// Whether a name is what it looks like, so that an operator can revoke it by typing it.
+    package static func isValid(name: some StringProtocol) -> Bool {
+        !name.unicodeScalars.contains { [.control, .format].contains($0.properties.generalCategory) }
     }
 
     /// All entries, ordered by their lines.

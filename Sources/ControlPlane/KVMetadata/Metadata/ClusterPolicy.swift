@@ -5,6 +5,9 @@ package struct ClusterPolicy: Sendable, Hashable {
     package static let key = "policy"
     package static let defaultReplicas = 3
     package static let defaultShardCount = 256
+    /// The most shards of a new cluster. Its map is one value of etcd, which takes 1.5 MiB in a request: enough for
+    /// five replicas of each shard on nodes whose names have 63 characters.
+    package static let maxNewShards = 4096
 
     /// False if the cluster has switched back to map files. A flag is needed because the registry cannot delete a key.
     package var isPlanned = true

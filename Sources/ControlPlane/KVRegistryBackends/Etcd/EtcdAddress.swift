@@ -3,7 +3,7 @@ import KVShardMap
 
 /// `etcd://HOST:PORT,HOST:PORT/PREFIX`: the members of an etcd cluster, and the key prefix of one ShardKV cluster.
 package struct EtcdAddress: Sendable, Hashable, CustomStringConvertible {
-    static let scheme = "etcd://"
+    package static let scheme = "etcd://"
 
     let endpoints: [NodeAddress]
     let prefix: String

@@ -20,6 +20,8 @@ struct EtcdCall {
         case unsent(String)
         /// This member may have executed the request.
         case lost(String)
+        /// Like `lost`, but the member has kept the connection open until the timeout.
+        case unanswered(String)
         /// Like `lost`, but the member is running and a retry may succeed soon, for example after a change of leader.
         case interrupted(String)
     }
@@ -41,7 +43,14 @@ struct EtcdCall {
         /// Whether a probe has failed since the member last got the request. If so, that copy is probably stuck too.
         var wasAway = false
         var failure = "no answer"
+        /// Whether it took the last copy of the request, and neither executed it in time nor ended the connection.
+        var isRunning = false
     }
+
+    /// Why running members of etcd may have no quorum.
+    static let peerAdvice =
+        "check that they reach each other's peer ports, and that each connects from an address in its certificate "
+        + "(otherwise the others log \"rejected connection\")"
 
     private let endpoints: [NodeAddress]
     private var members: [Member]
@@ -86,6 +95,7 @@ struct EtcdCall {
 
     mutating func replied(_ member: Int, _ reply: Reply) -> [Step] {
         openCount -= 1
+        members[member].isRunning = false
         switch reply {
         case .answer(let answer): return [.succeed(member: member, answer, wasRepeated: isInDoubt || openCount > 0)]
         case .invalid(let error): return [.fail(error, isAway: false)]
@@ -96,8 +106,13 @@ struct EtcdCall {
         case .lost(let message):
             members[member].failure = message
             isInDoubt = true
+        case .unanswered(let message):
+            members[member].failure = message
+            members[member].isRunning = true
+            isInDoubt = true
         case .interrupted(let message):
             members[member].failure = message
+            members[member].isRunning = true
             isInDoubt = true
             members[member].term = nil
         }
@@ -113,7 +128,10 @@ struct EtcdCall {
     private func failIfOver() -> [Step] {
         guard openCount == 0, isLate || members.allSatisfy({ $0.term != nil }) else { return [] }
         let failures = zip(endpoints, members).map { "\($0): \($1.failure)" }.joined(separator: "; ")
-        let error = RegistryError(.unavailable, "etcd does not answer (\(failures))", isInDoubt: isInDoubt)
+        // A member that has no quorum takes requests, and does not answer them.
+        let areRunning = members.count > 1 && members.allSatisfy(\.isRunning)
+        let advice = areRunning ? "; all members run, so \(Self.peerAdvice)" : ""
+        let error = RegistryError(.unavailable, "etcd does not answer (\(failures))\(advice)", isInDoubt: isInDoubt)
         return [.fail(error, isAway: true)]
     }
 }

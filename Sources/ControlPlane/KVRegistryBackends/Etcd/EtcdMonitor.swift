@@ -73,13 +73,14 @@ package struct EtcdMonitor: Sendable {
     private static func failure(of voter: EtcdAnswer.Member, _ replies: Replies) -> String? {
         if let status = replies.values.compactMap(\.answer).first(where: { $0.memberID == voter.id }) {
             return status.leader == nil
-                ? "it is running, but has no leader until it reaches a majority of the members" : nil
+                ? "it is running, but has no leader until it reaches a majority of the members; \(EtcdCall.peerAdvice)"
+                : nil
         }
         guard let reply = voter.endpoints.compactMap({ replies[$0] }).first else { return "it has never started" }
         switch reply {
         case .answer: return "another member answers at its address"
         case .invalid(let error), .refused(let error): return error.message
-        case .unsent(let message), .lost(let message), .interrupted(let message): return message
+        case .unsent(let message), .lost(let message), .unanswered(let message), .interrupted(let message): return message
         }
     }
 

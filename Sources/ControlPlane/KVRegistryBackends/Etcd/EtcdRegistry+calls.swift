@@ -114,32 +114,10 @@ extension EtcdRegistry {
             switch error {
             case .unreachable(let message): return .unsent(message)
             case .lost(let message): return .lost(message)
+            case .timedOut(let message): return .unanswered(message)
             }
         }
-        guard let answer = EtcdAnswer.decoding(content.readableBytesView) else {
-            // A proxy in front of etcd returns these status codes.
-            if status >= 500 { return .lost("HTTP status \(status)") }
-            return .refused(
-                RegistryError(
-                    .unusable,
-                    "\(endpoint) is not etcd 3.4 or later: it answers \(path) with HTTP status \(status)"
-                )
-            )
-        }
-        if status == 200 { return .answer(answer) }
-        let message = answer.message ?? "HTTP status \(status)"
-        // etcd reports errors with gRPC status codes.
-        switch answer.code {
-        case 8:
-            // Omit the member's address, so that all nodes report the same text and the status lists the problem once.
-            let advice = " (if it is out of space, see docs/guides/troubleshooting.md, \"When etcd is full\")"
-            return .refused(RegistryError(.unavailable, "etcd is not accepting writes: \(message)\(advice)"))
-        case 3: return .invalid(RegistryError(.unusable, "etcd at \(endpoint) refused the request: \(message)"))
-        case 7, 9, 11, 12, 16:
-            return .refused(RegistryError(.unusable, "etcd at \(endpoint) refused the request: \(message)"))
-        case 14: return .interrupted(message)
-        default: return .lost(message)
-        }
+        return EtcdCall.Reply(status: status, body: Array(content.readableBytesView), from: endpoint, path: path)
     }
 
     var wentBack: RegistryError {

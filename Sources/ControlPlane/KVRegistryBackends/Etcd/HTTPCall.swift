@@ -11,6 +11,8 @@ struct HTTPCall {
         case unreachable(String)
         /// The request may have been sent, but the response is missing or incomplete.
         case lost(String)
+        /// The connection stayed open, but no whole response arrived in time.
+        case timedOut(String)
     }
 
     var endpoint: NodeAddress
@@ -60,9 +62,11 @@ struct HTTPCall {
         } catch {
             failure = Self.describe(error)
         }
-        failure += tls == nil ? " (if etcd uses TLS, add --etcd-ca)" : " (check --etcd-ca and --etcd-certificate)"
+        // A port that serves only gRPC ends an HTTP/1.1 request just as a port with other TLS settings does.
+        let aboutTLS = tls == nil ? "if etcd uses TLS, add --etcd-ca" : "check --etcd-ca and --etcd-certificate"
+        failure += " (\(aboutTLS); if etcd has --listen-client-http-urls, use that port)"
         if let timeout, NIODeadline.now() >= start + timeout {
-            failure = "no answer in \(timeout.nanoseconds / 1_000_000_000) s"
+            throw .timedOut("no answer in \(timeout.nanoseconds / 1_000_000_000) s")
         }
         throw .lost(failure)
     }

@@ -1,4 +1,5 @@
 internal import Glibc
+internal import KVCore
 package import KVRegistry
 
 /// Chooses the registry for servers on one machine that were given no `--registry`.
@@ -127,7 +128,8 @@ package struct RegistryLocation: Sendable {
             else { return }
             throw RegistryError(
                 .unusable,
-                "it has its data in \(directory): give --data-dir \(directory), or rename that directory to start empty"
+                "it has its data in \(directory): give --data-dir \(directory.quotedForShell), or rename that "
+                    + "directory to start empty"
             )
         }
         let cluster = server.cluster ?? server.clusterOfNeighbors(nodes)
@@ -290,8 +292,8 @@ package struct RegistryLocation: Sendable {
         close(file)
         throw RegistryError(
             .unavailable,
-            "another server has been starting for 10 s and holds \(path); stop it if it hangs (`fuser \(path)` shows "
-                + "it)"
+            "another server has been starting for 10 s and holds \(path); stop it if it hangs "
+                + "(`fuser \(path.quotedForShell)` shows it)"
         )
     }
 }

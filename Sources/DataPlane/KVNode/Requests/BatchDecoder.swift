@@ -118,6 +118,7 @@ final class BatchDecoder {
         of request: inout NodeRequest
     ) -> DecodedRequest {
         guard let mutation = Mutation.decode(method, payload, decoder) else {
+            if decoder.takeSplitField() { return .refused(.invalid(.splitField)) }
             return .refused(method == .transact && decoder.isFull ? .invalid(.longTransaction) : .malformed)
         }
         request.hasCallID = mutation.options.hasID

@@ -98,6 +98,7 @@ extension SetRequest {
         /// Returns nil if the payload is malformed, or the decoder is full.
         @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__set_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
+            guard decoder.accepts(message.pointee.base, from: payload) else { return nil }
             self.init(message)
         }
 
@@ -169,6 +170,7 @@ extension DeleteRequest {
         /// Returns nil if the payload is malformed, or the decoder is full.
         @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__delete_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
+            guard decoder.accepts(message.pointee.base, from: payload) else { return nil }
             self.init(message)
         }
 
@@ -265,6 +267,7 @@ extension TouchRequest {
         /// Returns nil if the payload is malformed, or the decoder is full.
         @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__touch_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
+            guard decoder.accepts(message.pointee.base, from: payload) else { return nil }
             self.init(message)
         }
 
@@ -313,6 +316,7 @@ extension TransactRequest {
         /// Returns nil if the payload is malformed, or the decoder is full.
         @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__transact_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
+            guard decoder.accepts(message.pointee.base, from: payload) else { return nil }
             self.init(message)
         }
 
@@ -481,6 +485,7 @@ extension RunRequest {
         /// Returns nil if the payload is malformed, or the decoder is full.
         @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__run_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
+            guard decoder.accepts(message.pointee.base, from: payload) else { return nil }
             self.init(message)
         }
 
@@ -577,6 +582,7 @@ extension AppendEntriesRequest {
         /// Returns nil if the payload is malformed, or the decoder is full.
         @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__store_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
+            guard decoder.accepts(message.pointee.base, from: payload) else { return nil }
             self.init(message)
         }
 

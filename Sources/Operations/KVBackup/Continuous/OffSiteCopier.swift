@@ -19,6 +19,7 @@ final class OffSiteCopier: Sendable {
     }
 
     private static let fileName = "copied"
+    private static let maxFileBytes = 1 << 20
     private static let incrementalTimeoutSeconds = 15 * 60
     private static let fullTimeoutSeconds = 12 * 3600
 
@@ -35,7 +36,7 @@ final class OffSiteCopier: Sendable {
         self.cluster = cluster
         fingerprint = Array("\(cluster) \(command.text)".utf8).withUnsafeBytes(RoutingHash.fingerprint)
         let file = try? series.folder.open(Self.fileName, room: nil)
-        var bytes = [UInt8](repeating: 0, count: max(24, (try? file?.size()) ?? 0))
+        var bytes = [UInt8](repeating: 0, count: min(max(24, (try? file?.size()) ?? 0), Self.maxFileBytes))
         _ = bytes.withUnsafeMutableBytes { try? file?.read(into: $0, at: 0) }
         let saved = NodeLogMetadata.numbers(bytes)
         var progress = Progress()

@@ -92,7 +92,7 @@ struct RestorePoint {
             return
         }
         let cause = damaged.first?.message ?? skipped ?? "no full backup in \(path) had ended by that time"
-        throw CommandFailure("\(cause); shardkv log check \(path) shows what can be restored")
+        throw CommandFailure("\(cause); shardkv log check \(path.quotedForShell) shows what can be restored")
     }
 
     /// The option that selects the latest state without a fault.

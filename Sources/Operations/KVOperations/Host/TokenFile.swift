@@ -1,4 +1,5 @@
 import Glibc
+import KVCore
 package import KVMetadata
 import KVShardMap
 import KVTLS
@@ -11,24 +12,23 @@ package struct TokenFile {
     /// Reads the file. A missing file is treated as empty.
     package init(path: String) throws(CommandFailure) {
         self.path = path
-        guard access(path, F_OK) == 0 else {
-            lines = []
-            return
-        }
-        lines = try Self.read(path).split(whereSeparator: \.isNewline)
+        lines = access(path, F_OK) == 0 ? try Self.lines(of: path) : []
     }
 
     /// Reads a file that must exist.
     package init(existing path: String) throws(CommandFailure) {
         self.path = path
-        lines = try Self.read(path).split(whereSeparator: \.isNewline)
+        lines = try Self.lines(of: path)
+    }
+
+    /// Keeps the empty lines, so that a message has the right line number.
+    private static func lines(of path: String) throws(CommandFailure) -> [Substring] {
+        let lines = try read(path).split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+        return lines.last == "" ? lines.dropLast() : lines
     }
 
     package static func read(_ path: String) throws(CommandFailure) -> String {
-        do throws(ShardMapError) { return String(decoding: try FileSnapshot(path: path).content, as: UTF8.self) } catch
-        {
-            throw CommandFailure(error.summary)
-        }
+        do throws(ShardMapError) { return try TextFile.read(path) } catch { throw CommandFailure(error.summary) }
     }
 
     /// Adds a token for `name`, and revokes the oldest one if the name already has two.
@@ -93,7 +93,11 @@ package struct TokenFile {
     /// - Throws: if there is none, or if no administrator or no entry would be left.
     package mutating func revoke(_ name: String, onlyOlder: Bool) throws(CommandFailure) {
         let own = indices(of: name)
-        if own.isEmpty { throw CommandFailure("\(path) does not list \(name): see shardkv token list --file \(path)") }
+        if own.isEmpty {
+            // A line that cannot be read may be the one that is meant.
+            _ = try accessList()
+            throw CommandFailure("\(path) does not list \(name): see shardkv token list --file \(path.quotedForShell)")
+        }
         let tokens = own.filter { Self.entry(lines[$0])?.proof != .certificate }
         if onlyOlder, tokens.count < 2 { throw CommandFailure("nothing was changed: \(name) has no older token") }
         let revoked = onlyOlder ? copies(of: [tokens[0]]) : own + copies(of: tokens)

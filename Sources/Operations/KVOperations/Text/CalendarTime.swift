@@ -1,3 +1,4 @@
+import CLinux
 import Glibc
 import KVCore
 import KVMetadata
@@ -25,40 +26,33 @@ package struct CalendarTime: Sendable {
     /// The time as in RFC 3339, such as `2026-12-29T06:00:00.250Z`.
     package var text: String { "\(formatted("%Y-%m-%dT%H:%M:%S")).\(String(1000 + milliseconds % 1000).dropFirst())Z" }
 
-    /// Parses a time as in RFC 3339, which must name its zone. As in the names of backups, hyphens may stand for the
-    /// colons of the time of day.
+    /// The forms of a date and a time of day, for `strptime`. The names of backups have hyphens instead of colons.
+    private static let formats = ["T%H:%M:%S", " %H:%M:%S", "T%H-%M-%S", "T%H:%M", " %H:%M"].map { "%Y-%m-%d" + $0 }
+
+    /// Parses a time that names its zone, such as `2027-03-01T14:02:00.250Z`, `2027-03-01T15:02:00+0100` or
+    /// `2027-03-01 14:02 UTC`.
     package init?(parsing text: some StringProtocol) {
-        var rest = Array(text.utf8)[...]
-        func number(_ count: Int, after separators: String = "", in range: ClosedRange<Int32>) -> Int32? {
-            if !separators.isEmpty, rest.popFirst().map(separators.utf8.contains) != true { return nil }
-            let digits = rest.prefix(count).prefix { isdigit(Int32($0)) != 0 }
-            rest = rest.dropFirst(digits.count)
-            let value = digits.reduce(Int32(0)) { 10 * $0 + Int32($1 - UInt8(ascii: "0")) }
-            return digits.count == count && range.contains(value) ? value : nil
+        let text = text.trimmed.uppercased()
+        guard let (parts, afterTime) = Self.formats.lazy.compactMap({ Self.scan(text, as: $0) }).first else {
+            return nil
         }
-        guard let year = number(4, in: 1970...9999), let month = number(2, after: "-", in: 1...12),
-            let day = number(2, after: "-", in: 1...31), let hour = number(2, after: "T ", in: 0...23),
-            let minute = number(2, after: ":-", in: 0...59), let second = number(2, after: ":-", in: 0...59)
+        let fraction = afterTime.first == "." ? afterTime.dropFirst().prefix { ("0"..."9").contains($0) } : ""
+        let zone = afterTime.dropFirst(fraction.isEmpty ? 0 : fraction.count + 1).trimmed
+        guard let (offset, rest) = Self.scan(["UTC", "GMT"].contains(zone) ? "Z" : zone, as: "%z"),
+            rest.isEmpty || rest == " UTC" && offset.tm_gmtoff == 0, abs(offset.tm_gmtoff) < 86_400
         else { return nil }
-        var parts = tm()
-        (parts.tm_year, parts.tm_mon, parts.tm_mday) = (year - 1900, month - 1, day)
-        (parts.tm_hour, parts.tm_min, parts.tm_sec) = (hour, minute, second)
-        var total = 1000 * Int(timegm(&parts))
-        if rest.first == UInt8(ascii: ".") {
-            rest.removeFirst()
-            var unit = 100
-            while let digit = number(1, in: 0...9) { total += Int(digit) * exchange(&unit, with: unit / 10) }
-        }
-        if !rest.elementsEqual("Z".utf8), !rest.elementsEqual(" UTC".utf8) {
-            let sign = rest.first == UInt8(ascii: "-") ? -1 : 1
-            guard let hours = number(2, after: "+-", in: 0...23), let minutes = number(2, after: ":", in: 0...59),
-                rest.isEmpty
-            else { return nil }
-            total -= sign * 60_000 * Int(60 * hours + minutes)
-        }
-        // `timegm` moves a day that its month lacks.
-        guard parts.tm_mday == day, total >= 0 else { return nil }
+        var normalized = parts
+        let total = 1000 * (timegm(&normalized) - offset.tm_gmtoff) + Int((fraction + "000").prefix(3))!
+        // `timegm` moves a day that its month lacks, and a 61st second.
+        guard normalized.tm_mday == parts.tm_mday, normalized.tm_sec == parts.tm_sec, total >= 0 else { return nil }
         milliseconds = UInt64(total)
+    }
+
+    /// Returns the fields at the beginning of the text, and the text after them.
+    private static func scan(_ text: String, as format: String) -> (tm, rest: String)? {
+        var parts = tm()
+        let rest = text.withCString { linux_strptime($0, format, &parts).map { String(cString: $0) } }
+        return rest.map { (parts, $0) }
     }
 
     /// The date and the age, such as `2026-12-29 06:00:00 UTC, 7 h ago`.

@@ -52,11 +52,13 @@ package enum Quoting {
     }
 
     private static func isPlain(_ bytes: [UInt8]) -> Bool {
-        guard !bytes.isEmpty, bytes.allSatisfy({ $0 > 0x20 && $0 != 0x7f && $0 != UInt8(ascii: "\"") }),
+        guard !bytes.isEmpty, bytes.allSatisfy({ $0 > 0x20 && $0 != 0x7f && !isQuote($0) }),
             readableText(bytes)
         else { return false }
         return bytes != Array("(nil)".utf8) && bytes != Array("OK".utf8) && !bytes.starts(with: "ERROR".utf8)
     }
+
+    private static func isQuote(_ byte: UInt8) -> Bool { byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "'") }
 
     /// Whether the bytes are valid UTF-8 without invisible or line-breaking characters beyond ASCII.
     private static func readableText(_ bytes: [UInt8]) -> Bool {

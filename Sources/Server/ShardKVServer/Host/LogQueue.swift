@@ -1,5 +1,6 @@
 import Dispatch
 import Glibc
+import KVStatus
 import Synchronization
 
 /// Queues log lines for a writer thread, so that logging never blocks the server.
@@ -64,7 +65,7 @@ package final class LogQueue: TextOutputStream, Sendable {
 
     /// Blocks until the text is written. False if the write failed.
     private func send(_ text: String) -> Bool {
-        var rest = Array(text.utf8)[...]
+        var rest = Array(text.withVisibleControls.utf8)[...]
         while !rest.isEmpty {
             let count = rest.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
             if count >= 0 {

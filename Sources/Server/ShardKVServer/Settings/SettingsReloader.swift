@@ -125,7 +125,8 @@ final class SettingsReloader: Sendable {
         }
         guard let objection = settings.objection(to: capacity) else { return }
         let mayChange = exist && settings.limits.maxPayloadBytes > capacity.requestBytes
-        let change = mayChange ? ", or change the settings with shardkv settings --registry \(registry.location)" : ""
+        let command = "shardkv settings --registry \(registry.location.quotedForShell)"
+        let change = mayChange ? ", or change the settings with \(command)" : ""
         throw StartFailure("\(capacity.node) cannot meet the cluster's settings: \(objection)\(change)")
     }
 

@@ -1,5 +1,5 @@
-/// Reads one JSON document (RFC 8259, strictly; a leading byte order mark is skipped) and stops at the first
-/// syntax error, which carries its line and column.
+/// Reads one JSON document (RFC 8259, strictly) and stops at the first syntax error, which carries its line and
+/// column.
 package struct JSONParser {
     /// Deep nesting is refused before it can exhaust the stack.
     static let maxDepth = 64
@@ -9,7 +9,6 @@ package struct JSONParser {
 
     package static func parse(_ bytes: [UInt8]) throws(JSONError) -> JSONValue {
         var parser = JSONParser(bytes: bytes)
-        if bytes.starts(with: [0xef, 0xbb, 0xbf]) { parser.offset = 3 }
         parser.skipSpace()
         guard parser.peek != nil else { throw parser.error("the file is empty") }
         let value = try parser.value(depth: 0)

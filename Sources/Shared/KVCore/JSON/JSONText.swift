@@ -10,8 +10,7 @@ package enum JSONText {
                 result += "\\"
                 result.unicodeScalars.append(scalar)
             case _ where isControl(scalar):
-                let digits = String(scalar.value, radix: 16)
-                result += "\\u" + String(repeating: "0", count: 4 - digits.count) + digits
+                result += escaped(scalar)
             default:
                 result.unicodeScalars.append(scalar)
             }
@@ -26,6 +25,12 @@ package enum JSONText {
 
     package static func shortened(_ text: String) -> String {
         text.unicodeScalars.count <= 64 ? text : String(String.UnicodeScalarView(text.unicodeScalars.prefix(64))) + "…"
+    }
+
+    /// Returns a control character in the form `\u001b`.
+    package static func escaped(_ control: Unicode.Scalar) -> String {
+        let digits = String(control.value, radix: 16)
+        return "\\u" + String(repeating: "0", count: 4 - digits.count) + digits
     }
 
     package static func isControl(_ scalar: Unicode.Scalar) -> Bool {

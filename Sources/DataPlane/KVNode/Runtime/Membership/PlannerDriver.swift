@@ -42,6 +42,9 @@ package struct PlannerDriver: Sendable {
         guard let map = plan.map, round.mayWrite else { return end() }
         let change = RegistryChange(key: "map", expected: round.epoch, value: Array(map.json().utf8))
         membership.replace([change]) { [self] result in
+            if case .failure(let error) = result, error.reason == .tooLarge {
+                return endRound(round, wantsChange: true, outcome: .refused(error.message))
+            }
             // Apply the map locally only if this node's write won. After a conflict, wait for the registry to deliver
             // the winning map, because a new policy may come with it.
             if case .written(let revision)? = try? result.get().first {

@@ -1,17 +1,18 @@
-internal import KVRedisCommands
-
 /// A command as a person types it: words on a line, with the quoting rules of Redis.
-enum InlineCommand {
-    static let maxBytes = 64 << 10
+package enum InlineCommand {
+    package static let maxBytes = 64 << 10
 
     /// Returns nil if a quote is not closed, or is closed in the middle of a word.
-    static func words(of line: Slice<Bytes>) -> [[UInt8]]? {
+    package static func words(of line: [UInt8]) -> [[UInt8]]? { line.withUnsafeBytes { words(of: $0[...]) } }
+
+    /// Like the function for an array.
+    package static func words(of line: Slice<Bytes>) -> [[UInt8]]? {
         var rest = line.drop(while: isSpace)
         var words = [[UInt8]]()
         while !rest.isEmpty {
             var word: [UInt8] = []
             while let byte = rest.popFirst(), !isSpace(byte) {
-                if "\"'".utf8.contains(byte) {
+                if byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "'") {
                     guard let text = readQuoted(&rest, until: byte), rest.first.map(isSpace) ?? true else { return nil }
                     word += text
                 } else {
