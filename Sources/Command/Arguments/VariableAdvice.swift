@@ -18,7 +18,9 @@ enum VariableAdvice {
         return unknown.sorted().compactMap { name in
             let rest = String(name.uppercased().dropFirst(prefix.count))
             let option = options.first { [$0, "server" + $0].contains { Spelling.differences(rest, $0) == 0 } }
-            let variable = option.map { ServerVariables.prefix + $0.dropFirst(2).uppercased().replacing("-", with: "_") }
+            let variable = option.map {
+                ServerVariables.prefix + $0.dropFirst(2).uppercased().replacing("-", with: "_")
+            }
             let meant = variable ?? known.first { Spelling.differences(name, $0) <= 1 }
             return meant.map { "warning: the variable \(name) is ignored; did you mean \($0)?" }
         }

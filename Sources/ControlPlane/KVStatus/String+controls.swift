@@ -8,7 +8,9 @@ extension String {
 
     /// The text with its lines and tabs, and with other control characters escaped as in JSON.
     package var withVisibleControls: String {
-        func isEscaped(_ scalar: Unicode.Scalar) -> Bool { JSONText.isControl(scalar) && scalar != "\n" && scalar != "\t" }
+        func isEscaped(_ scalar: Unicode.Scalar) -> Bool {
+            JSONText.isControl(scalar) && scalar != "\n" && scalar != "\t"
+        }
         guard unicodeScalars.contains(where: isEscaped) else { return self }
         return unicodeScalars.map { isEscaped($0) ? JSONText.escaped($0) : String($0) }.joined()
     }

@@ -20,7 +20,9 @@ enum FolderHistory {
     static func record(_ hosts: [PrivateFolder], in own: PrivateFolder) throws {
         var content = ""
         for host in hosts {
-            for name in try host.names() where name != file { content += try "\(name) \(hash(FileSnapshot(path: host[name]).content))\n" }
+            for name in try host.names() where name != file {
+                content += try "\(name) \(hash(FileSnapshot(path: host[name]).content))\n"
+            }
         }
         let lines = own.has(file) ? try own.read(file).split(whereSeparator: \.isNewline).map(String.init) : []
         let ids = lines.map { String($0.prefix { !$0.isWhitespace }) }

@@ -250,14 +250,15 @@ import Testing
         #expect(try await server.registry("ab").values() == ["key": "ab"])
     }
 
-    @Test func whatIsTooLargeIsRefusedForGood() async throws {
+    /// The larger size also exceeds the limit of gRPC, which reports it like a full disk.
+    @Test(arguments: [2_000_000, 3_000_000]) func whatIsTooLargeIsRefusedForGood(bytes: Int) async throws {
         let server = try await Etcd.quick()
         let registry = try server.registry()
         let error = await #expect(throws: RegistryError.self) {
-            try await registry.replace([change("map", 0, String(repeating: "x", count: 2_000_000))])
+            try await registry.replace([change("map", 0, String(repeating: "x", count: bytes))])
         }
         #expect(error?.isRetryable == false && error?.isInDoubt == false)
-        #expect(error?.message.hasSuffix("refused the request: etcdserver: request is too large") == true)
+        #expect(error?.reason == .tooLarge && error?.message.contains("--max-request-bytes") == true)
     }
 
     @Test(arguments: [
@@ -269,6 +270,7 @@ import Testing
 
     @Test(arguments: [
         "etcd://", "etcd:///x", "etcd://a", "etcd://a:0", "etcd://a:1,", "etcd://::1:7", "etcd://a:99999", "http://a:1",
+        "etcd://a:1, b:2",
     ])
     func otherAddressesAreRefused(text: String) {
         let error = #expect(throws: RegistryError.self) { try EtcdAddress(text) }

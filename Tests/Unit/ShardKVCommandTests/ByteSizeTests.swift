@@ -7,13 +7,14 @@ import Testing
     @Test(arguments: [
         ("0", 0), ("4096", 4096), ("17B", 17), ("64KiB", 65_536), ("64k", 65_536), ("512MiB", 512 << 20),
         ("1.5g", 3 << 29),
-        ("2T", 2 << 40), ("64KB", 64_000), ("3mb", 3_000_000), ("1GB", 1_000_000_000),
+        ("2T", 2 << 40), ("64KB", 64_000), ("3mb", 3_000_000), ("1GB", 1_000_000_000), ("8Gi", 8 << 30),
+        ("2.0 GiB", 2 << 30), ("17 bytes\r", 17),
     ])
     func reads(_ text: String, _ bytes: Int) {
         #expect(ByteSize(argument: text)?.bytes == bytes)
     }
 
-    @Test(arguments: ["", "-1", "k", "1x", "1 KiB", "1KiBB", "9999999999T", "1e6"])
+    @Test(arguments: ["", "-1", "k", "1x", "1,5GiB", "1 000", "1KiBB", "9999999999T", "1e6"])
     func refuses(_ text: String) {
         #expect(ByteSize(argument: text) == nil)
     }

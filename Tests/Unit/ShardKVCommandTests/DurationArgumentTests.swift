@@ -9,14 +9,15 @@ import Testing
         ("1.5s", .milliseconds(1500)), ("1m30s", .seconds(90)), ("10us", .microseconds(10)),
         ("10µs", .microseconds(10)),
         ("7ns", .nanoseconds(7)), (".5s", .milliseconds(500)), ("0", .zero), ("0s", .zero), ("-5s", .seconds(-5)),
-        ("+5s", .seconds(5)), ("0.1ms", .microseconds(100)), ("1d12h", .seconds(129_600)),
+        ("+5s", .seconds(5)), ("0.1ms", .microseconds(100)), ("1d12h", .seconds(129_600)), ("5 s", .seconds(5)),
+        ("1 h 30 min", .seconds(5400)),
     ])
     func reads(_ text: String, _ expected: Duration) {
         #expect(Duration(argument: text) == expected)
     }
 
     @Test(arguments: [
-        "", "5", "s", "5 s", "5S", "5w", "1.2.3s", "--5s", "5s1", "1e3s", "99999999999h", "0x5s", "٣s", "-", ".",
+        "", "5", "s", "1 5s", "5S", "5w", "1.2.3s", "--5s", "5s1", "1e3s", "99999999999h", "0x5s", "٣s", "-", ".",
     ])
     func refuses(_ text: String) {
         #expect(Duration(argument: text) == nil)

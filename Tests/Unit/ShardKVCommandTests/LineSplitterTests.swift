@@ -1,44 +1,47 @@
+import KVOperations
 import KVShardMap
 import Testing
 
 @testable import ShardKVCommand
 
 @Suite struct LineSplitterTests {
-    private func lines(_ chunks: [[UInt8]], maxLineBytes: Int) -> [LineSplitter.Line] {
+    private func lines(_ chunks: [[UInt8]], maxLineBytes: Int) throws -> [[UInt8]] {
         var splitter = LineSplitter(maxLineBytes: maxLineBytes)
-        var lines: [LineSplitter.Line] = []
+        var lines: [[UInt8]] = []
         for chunk in chunks {
             splitter.append(chunk)
-            while let line = splitter.next() { lines.append(line) }
+            while let line = try splitter.next() { lines.append(line) }
         }
-        if let line = splitter.finish() { lines.append(line) }
+        if let line = try splitter.finish() { lines.append(line) }
         return lines
     }
 
-    @Test func splits() {
+    @Test func splits() throws {
         let input = Array("a\n\nb\r\nlast".utf8)
-        let expected = ["a", "", "b", "last"].map { LineSplitter.Line.text(Array($0.utf8)) }
-        #expect(lines([input], maxLineBytes: 100) == expected)
-        #expect(lines([], maxLineBytes: 100) == [])
-        #expect(lines([Array("a\n".utf8)], maxLineBytes: 100) == [.text([0x61])])
+        #expect(try lines([input], maxLineBytes: 4) == ["a", "", "b", "last"].map { Array($0.utf8) })
+        #expect(try lines([], maxLineBytes: 100) == [])
+        #expect(try lines([Array("a\n".utf8)], maxLineBytes: 100) == [[0x61]])
     }
 
-    @Test func aLineAtTheLimitPassesAndOneBeyondIsSkipped() {
-        let input = Array("1234\n12345\n12345678901234567890\nok\n".utf8)
-        #expect(
-            lines([input], maxLineBytes: 4) == [.text(Array("1234".utf8)), .tooLong, .tooLong, .text(Array("ok".utf8))]
-        )
-        #expect(lines([Array("123456".utf8)], maxLineBytes: 4) == [.tooLong])
+    @Test(arguments: ["1234\r\n12345\nok\n", "1234\n12345"])
+    func aLineBeyondTheLimitEndsTheInput(input: String) {
+        let error = #expect(throws: CommandFailure.self) { try lines([Array(input.utf8)], maxLineBytes: 4) }
+        #expect(error?.message == "line 2 is longer than 4")
+    }
+
+    @Test func anEndlessLineIsRefusedBeforeItEnds() {
+        var splitter = LineSplitter(maxLineBytes: 4)
+        splitter.append(Array("123456".utf8))
+        #expect(throws: CommandFailure.self) { try splitter.next() }
     }
 
     /// However the stream is cut, the lines are those of the whole.
     @Test(arguments: 0..<50 as Range<UInt64>)
-    func cutsDoNotMatter(seed: UInt64) {
+    func cutsDoNotMatter(seed: UInt64) throws {
         var random = SeededRandom(seed: seed)
         let input = (0..<400).map { _ in Array("ab\n\r".utf8).randomElement(using: &random)! }
         let model = input.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false).map { piece in
-            let line = piece.last == UInt8(ascii: "\r") ? piece.dropLast() : piece
-            return line.count > 6 ? LineSplitter.Line.tooLong : .text(Array(line))
+            Array(piece.last == UInt8(ascii: "\r") ? piece.dropLast() : piece)
         }
         let expected = input.last == UInt8(ascii: "\n") ? Array(model.dropLast()) : model
         var chunks: [[UInt8]] = []
@@ -48,8 +51,8 @@ import Testing
             chunks.append(Array(rest.prefix(count)))
             rest = rest.dropFirst(count)
         }
-        #expect(lines(chunks, maxLineBytes: 6) == expected)
-        #expect(lines(input.map { [$0] }, maxLineBytes: 6) == expected)
-        #expect(lines([input], maxLineBytes: 6) == expected)
+        #expect(try lines(chunks, maxLineBytes: 400) == expected)
+        #expect(try lines(input.map { [$0] }, maxLineBytes: 400) == expected)
+        #expect(try lines([input], maxLineBytes: 400) == expected)
     }
 }

@@ -117,6 +117,36 @@ final class SetupTests: Sendable {
         #expect(try await shell(listener).text == "\n")
     }
 
+    @Test func serverOptionsReachTheNodesOrAreRefusedWithTheirLine() async throws {
+        try await setup("create", hosts)
+        func renew(with text: String) async throws -> Finished {
+            try Data(text.utf8).write(to: URL(filePath: "\(folder)/operator/server.env"))
+            return try await setup("renew")
+        }
+        let name = "SHARDKV_SERVER_MAX_MEMORY"
+        for text in ["export \(name)=8GiB", "\u{feff}\(name) = 8GiB \r\n", "# a path: c:\\\n\(name)=8GiB\n"] {
+            #expect(try await renew(with: text).exitCode == 0)
+            #expect(try await shell("tail -n 1 hosts/n1/n1.env").text == "\(name)=8GiB\n")
+        }
+        for (line, cause) in [
+            ("\(name): 8GiB", "expected NAME=VALUE"), ("--max-memory=8GiB", "no server option"),
+            ("SHARDKV_MAX_MEMORY=8GiB", "no server option"), ("\(name)=8 gigs", "KiB, MiB, GiB"),
+            ("SHARDKV_SERVER_ZONE=a # rack", "its own line"), ("\(name)='8GiB", "closing quote"),
+            ("SHARDKV_OPTIONS='--max-memroy 8GiB'", "Unknown option"), ("SHARDKV_SERVER_DATA_DIR=~/kv", "no shell"),
+        ] {
+            let errors = try await renew(with: "# options\n\n\(line)\n").errors
+            #expect(errors.contains("server.env: line 3: ") && errors.contains(cause), "\(line): \(errors)")
+        }
+    }
+
+    @Test func theHistoryHasTheHashOfTheTokensFileAsItIsSaved() async throws {
+        try await setup("create", hosts)
+        _ = try await shell(#"sed -i '1s/^/\xef\xbb\xbf/' operator/tokens"#)
+        try await setup("renew")
+        let sum = try await shell("sha256sum operator/tokens").text.prefix(16)
+        #expect(try await shell("tail -n 1 operator/history").text.hasSuffix("tokens=\(sum)\n"))
+    }
+
     @Test func wrongInputChangesNothing() async throws {
         #expect(try await setup("renew").errors.contains("specify the output folder of shardkv setup create"))
         try await setup("create", hosts)
@@ -136,6 +166,6 @@ final class SetupTests: Sendable {
         }
         #expect(try await shell(content).text == before)
         _ = try await shell("echo SHARDKV_SERVER_MAX_MEMROY=1GiB >>operator/server.env")
-        #expect(try await setup("install", "--ssh false").errors.contains("server.env: Unknown option"))
+        #expect(try await setup("install", "--ssh false").errors.contains("server.env: line 3: Unknown option"))
     }
 }

@@ -1,4 +1,5 @@
 import KVOperations
+import KVRedisCommands
 import KVShardMap
 import ShardKV
 import Testing
@@ -28,23 +29,24 @@ private func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8
 
     /// Whatever a value holds, its reply is one token of one line that reads back, and is no other reply.
     @Test(arguments: 0..<20 as Range<UInt64>)
-    func everyReplyReadsBack(seed: UInt64) throws {
+    func everyReplyReadsBack(seed: UInt64) {
         var random = SeededRandom(seed: seed)
         for _ in 0..<500 {
             let value = Self.bytes(&random)
             let reply = Quoting.reply(value)
-            #expect(try ShellTokenizer.tokens(reply) == [value])
+            #expect(InlineCommand.words(of: reply) == [value])
             #expect(!reply.contains(UInt8(ascii: "\n")))
             #expect(String(validating: reply, as: UTF8.self) != nil)
             #expect(!["OK", "(nil)"].contains(text(reply)) && !text(reply).hasPrefix("ERROR"))
-            #expect(try ShellTokenizer.tokens(Quoting.quoted(value)) == [value])
+            #expect(InlineCommand.words(of: Quoting.quoted(value)) == [value])
         }
     }
 
     /// Drawn from what is special, from text, and from anything.
     static func bytes(_ random: inout SeededRandom) -> [UInt8] {
         let pieces = [
-            "\"", "\\", "\n", "\r", " ", "\t", "\0", "\\x", "\\n", "OK", "(nil)", "ERROR", "é", "\u{2028}", "a", "9",
+            "\"", "'", "\\", "\n", "\r", " ", "\t", "\0", "\\x", "\\n", "OK", "(nil)", "ERROR", "é", "\u{2028}", "a",
+            "9",
             "",
         ]
         return (0..<Int.random(in: 0...6, using: &random)).flatMap { _ -> [UInt8] in
@@ -54,37 +56,25 @@ private func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8
     }
 }
 
-@Suite struct ShellTokenizerTests {
-    @Test(
-        arguments: [
-            ("", []), ("   \t ", []), ("get k", ["get", "k"]), ("  a\tb  ", ["a", "b"]), (#"a"b c"#, [#"a"b"#, "c"]),
-            (#"{"a":1}"#, [#"{"a":1}"#]),
-            (#""two words" x"#, ["two words", "x"]), (#""""#, [""]), (#""\n\"\\\x41""#, ["\n\"\\A"]),
-            (#"a\nb"#, [#"a\nb"#]),
-            (#""\x4a\x4A""#, ["JJ"]),
-        ] as [(String, [String])]
-    )
-    func splits(_ line: String, _ tokens: [String]) throws {
-        #expect(try ShellTokenizer.tokens(Array(line.utf8)).map(text) == tokens)
+@Suite struct ShellQuoteTests {
+    @Test(arguments: [
+        ("'session:1'", "session:1"), (#"'{"items":2}'"#, #"{"items":2}"#), (#""it's""#, "it's"),
+        (#"'a\nb'"#, #"a\nb"#),
+        (#""\n\"\\\x41""#, "\n\"\\A"), (#"a\nb"#, #"a\nb"#), ("''", ""),
+    ])
+    func quotesWorkAsInRedis(_ word: String, _ key: String) throws {
+        #expect(try ShellRequest(line: "ttl \(word)".bytes) == .ttl(key: key.bytes))
     }
 
-    @Test(arguments: [#"""#, #""open"#, #""a"b"#, #""\q""#, #""\x4""#, #""\xg0""#, #""\"#, #""\x"#])
-    func refuses(_ line: String) {
-        #expect(throws: ShellSyntaxError.self) { try ShellTokenizer.tokens(Array(line.utf8)) }
+    @Test(arguments: [#"""#, #""open"#, #""a"b"#, "it's", #"{"a":1}"#])
+    func aStrayQuoteIsRefused(_ word: String) {
+        let error = #expect(throws: ShellSyntaxError.self) { try ShellRequest(line: "get \(word)".bytes) }
+        #expect(error?.message.contains("quote the whole word") == true)
     }
 
-    @Test(arguments: 0..<20 as Range<UInt64>)
-    func anyLineIsTokensOrAnError(seed: UInt64) throws {
-        var random = SeededRandom(seed: seed)
-        var tokenCount = 0
-        for _ in 0..<500 {
-            let line = QuotingTests.bytes(&random)
-            guard let tokens = try? ShellTokenizer.tokens(line) else { continue }
-            tokenCount += tokens.count
-            let again = Array(tokens.map(Quoting.quoted).joined(separator: [UInt8(ascii: " ")]))
-            #expect(try ShellTokenizer.tokens(again) == tokens)
-        }
-        #expect(tokenCount > 0)
+    @Test func aLineInUTF16IsNamed() {
+        let error = #expect(throws: ShellSyntaxError.self) { try ShellRequest(line: [0xff, 0xfe, 0x67, 0]) }
+        #expect(error?.message.contains("UTF-16") == true)
     }
 }
 

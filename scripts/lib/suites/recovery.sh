@@ -1,12 +1,12 @@
 # Crashes, power cuts and failed disks of real servers, each with a schedule that has once lost data or stopped a shard.
-# Also `shardkv top`, the limits of tokens, and the deadlines and metrics of calls, which need such clusters too.
+# Also `shardkv top`, the limits of tokens, the deadlines and metrics of calls, typed input, and unusual hosts.
 #
 #   scripts/test.sh recovery [OPTION OF PYTEST…]
 #
-# CI runs it with `-m "not long" --numprocesses 6`. The tests that cut the network are skipped without root.
+# CI runs it with `-m "not long" --numprocesses 6`. The tests that cut the network or mount XFS are skipped without root.
 
 export PATH=$PATH:/usr/sbin
-install_missing cc:gcc openssl:openssl ip:iproute2 nft:nftables redis-cli:redis-tools
+install_missing cc:gcc openssl:openssl ip:iproute2 nft:nftables redis-cli:redis-tools mkfs.xfs:xfsprogs
 provide_etcd
 provide_python
 provide_server

@@ -63,7 +63,10 @@ struct InitCommand: AsyncParsableCommand {
     )
     var nodes: Int
 
-    @Option(parsing: .unconditional, help: "The number of shards. It cannot be changed later. (default: 256)")
+    @Option(
+        parsing: .unconditional,
+        help: "The number of shards, at most \(ClusterPolicy.maxNewShards). It cannot be changed later. (default: 256)"
+    )
     var shards: Int?
 
     @OptionGroup var values: PolicyValues

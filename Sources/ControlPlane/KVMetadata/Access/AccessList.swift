@@ -104,7 +104,9 @@ package struct AccessList: Sendable, Hashable {
         let text = line.drop(while: \.isWhitespace)
         guard text.first == "#" else { return nil }
         let words = text.dropFirst().split(whereSeparator: \.isWhitespace)
-        guard words.count >= 2, words[0].lowercased() == "revoked", words[1].count > 48, words[1].allSatisfy(\.isHexDigit) else {
+        guard words.count >= 2, words[0].lowercased() == "revoked", words[1].count > 48,
+            words[1].allSatisfy(\.isHexDigit)
+        else {
             return nil
         }
         guard let digest = TokenDigest(hexadecimal: words[1]) else {

@@ -10,7 +10,9 @@ extension EtcdCall.Reply {
         guard let answer = EtcdAnswer.decoding(body) else {
             // A proxy in front of etcd returns the status codes from 500.
             let cause = Self.cause(ofPage: body, status: status, path: path)
-            self = status >= 500 ? .lost("HTTP status \(status)") : .refused(RegistryError(.unusable, "\(endpoint) \(cause)"))
+            self =
+                status >= 500
+                ? .lost("HTTP status \(status)") : .refused(RegistryError(.unusable, "\(endpoint) \(cause)"))
             return
         }
         self =

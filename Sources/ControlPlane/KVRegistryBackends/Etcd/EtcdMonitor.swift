@@ -80,7 +80,8 @@ package struct EtcdMonitor: Sendable {
         switch reply {
         case .answer: return "another member answers at its address"
         case .invalid(let error), .refused(let error): return error.message
-        case .unsent(let message), .lost(let message), .unanswered(let message), .interrupted(let message): return message
+        case .unsent(let message), .lost(let message), .unanswered(let message), .interrupted(let message):
+            return message
         }
     }
 

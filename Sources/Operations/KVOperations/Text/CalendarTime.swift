@@ -33,10 +33,11 @@ package struct CalendarTime: Sendable {
     /// `2027-03-01 14:02 UTC`.
     package init?(parsing text: some StringProtocol) {
         let text = text.trimmed.uppercased()
-        guard let (parts, afterTime) = Self.formats.lazy.compactMap({ Self.scan(text, as: $0) }).first else {
-            return nil
-        }
-        let fraction = afterTime.first == "." ? afterTime.dropFirst().prefix { ("0"..."9").contains($0) } : ""
+        guard let format = Self.formats.first(where: { Self.scan(text, as: $0) != nil }),
+            let (parts, afterTime) = Self.scan(text, as: format)
+        else { return nil }
+        let hasFraction = format.hasSuffix("%S") && afterTime.first == "."
+        let fraction = hasFraction ? afterTime.dropFirst().prefix { ("0"..."9").contains($0) } : ""
         let zone = afterTime.dropFirst(fraction.isEmpty ? 0 : fraction.count + 1).trimmed
         guard let (offset, rest) = Self.scan(["UTC", "GMT"].contains(zone) ? "Z" : zone, as: "%z"),
             rest.isEmpty || rest == " UTC" && offset.tm_gmtoff == 0, abs(offset.tm_gmtoff) < 86_400

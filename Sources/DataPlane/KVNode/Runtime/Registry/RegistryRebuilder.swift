@@ -277,7 +277,9 @@ final class RegistryRebuilder: Sendable {
                 throw refusal("\(name) is responding: omit --without \(name)")
             }
         }
-        func options(_ nodes: [String]) -> String { nodes.map { "--without \($0.quotedForShell)" }.joined(separator: " ") }
+        func options(_ nodes: [String]) -> String {
+            nodes.map { "--without \($0.quotedForShell)" }.joined(separator: " ")
+        }
         let silent = plan.silentNodes.filter { !without.contains($0) }
         if !silent.isEmpty {
             // Where some nodes have moved, the others probably have too, so the refusal offers no shortcut.

@@ -60,7 +60,8 @@ final class ReadinessProbe: Sendable {
                 switch share {
                 case .coming: "the node is new, and is waiting for the planner to assign its shards"
                 case .plannerIsPaused: "the node is new, and gets no shards until shardkv policy --resume"
-                case .nodeIsRemoved: "the node was removed, and gets no shards until shardkv node add \(node.name.quotedForShell)"
+                case .nodeIsRemoved:
+                    "the node was removed, and gets no shards until shardkv node add \(node.name.quotedForShell)"
                 }
             return Readiness(obstacles: [obstacle])
         }
