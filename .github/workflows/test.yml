@@ -26,6 +26,7 @@ jobs:
       - name: Read the revision
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE" && git rev-parse --verify HEAD
       - run: apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv python3-dev openssl procps
+      - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run
 
   client-on-macos:

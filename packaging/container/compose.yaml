@@ -23,7 +23,7 @@ x-node: &node
 
 services:
   etcd:
-    image: quay.io/coreos/etcd:v3.5.21
+    image: quay.io/coreos/etcd:v3.5.36
     command:
       - etcd
       - --data-dir=/data

@@ -156,6 +156,16 @@ provide_haproxy() {
     [ -x .build/tools/usr/bin/haproxy ] || ln -sf ../sbin/haproxy .build/tools/usr/bin/haproxy
 }
 
+# provide_helm takes Helm from conda-forge, because Debian lacks it. Without micromamba, the chart's tests need a Helm
+# on the PATH.
+provide_helm() {
+    local tools=$repository/.build/tools
+    [ ! -x "$tools/usr/bin/helm" ] && command -v micromamba >/dev/null || return 0
+    micromamba create --quiet --yes --prefix "$tools/helm" --channel conda-forge kubernetes-helm=4.2 >&2
+    mkdir -p "$tools/usr/bin"
+    ln -sf ../../helm/bin/helm "$tools/usr/bin/helm"
+}
+
 # install_python sets base_python. It prefers the system's interpreter, which is usually better optimized than one that
 # a version manager has compiled.
 install_python() {

@@ -24,6 +24,7 @@ PAGE = guide("kubernetes")
 DOCKER_PAGE = guide("docker")
 CHART = "packaging/helm/shardkv"
 ETCD_IMAGE = re.search(r"image: (\S+etcd\S+)", (ROOT / CHART / "values.yaml").read_text())[1]
+OLDER_ETCD_IMAGE = "quay.io/coreos/etcd:v3.5.21"
 INSTALLED_IMAGE = re.search(r"helm install .* image=([^\s,]+)", PAGE)[1]
 NEXT_IMAGE = "registry.example/shardkv:next"
 OLDER_IMAGE = "registry.example/shardkv:older"
@@ -50,7 +51,7 @@ class Operator:
         self.run(f"umoci unpack --image layout:{self.image.split(':')[1]} bundle")
         os.environ["PATH"] = f"{self.folder}/bundle/rootfs/opt/shardkv/bin:{os.environ['PATH']}"
         kubernetes.load_image(archive, INSTALLED_IMAGE, NEXT_IMAGE)
-        kubernetes.make_image(ETCD_IMAGE, etcd_program(), ["etcd"])
+        kubernetes.make_image(ETCD_IMAGE, etcd_program(), ["etcd"], OLDER_ETCD_IMAGE)
 
     def run(self, script):
         """Returns the output. Each command must succeed."""
@@ -367,16 +368,9 @@ STEPS = {
 
 
 def try_chart(operator):
-    operator.run(f"helm lint --strict {CHART}")
-    for values in ("insecure=true,registry=etcd://etcd:2379", "backups.copy=true,backups.image=tools,backups.secret=s"):
+    for values in ("insecure=true,registry=etcd://etcd:2379", "backups.copy=sync,backups.image=tools,backups.secret=s"):
         operator.run(f"helm template kv {CHART} --set backups.every=6h,{values} | kubectl apply --dry-run=server -f -")
     operator.run(f"helm template no {CHART} | kubectl apply --dry-run=server -f -")
-    assert "--insecure" not in operator.run(f"helm template kv {CHART} --set-string insecure=false")
-    own_secrets = f"helm template kv {CHART} --set tlsSecret=a,tokensSecret=b"
-    assert "set etcd.tlsSecret" in operator.refusal(own_secrets)
-    assert "kind: Secret" not in operator.run(f"{own_secrets},etcd.tlsSecret=c")
-    assert "at most 47" in operator.refusal(f"helm template {'k' * 48} {CHART}")
-    assert "set replicas=1" in operator.refusal(f"helm template kv {CHART} --set nodes=1")
     install(operator)
 
     def secrets():
@@ -445,6 +439,7 @@ def try_upgrade(operator, older_tree, older_archive):
         assert "This upgrade is not complete" not in operator.follow("Complete an upgrade from 0.5.0")
         finish(part, newer)
         assert operator.members() == members
+        assert operator.get("pods", "kv-etcd-0")["spec"]["containers"][0]["image"] == ETCD_IMAGE
         operator.report(f"etcd after the {part}", require_certificates(operator, load))
 
     older, newer = re.search(r"shardkv_([\d.]+)_", older_archive.name)[1], operator.image.split(":")[1]

@@ -82,7 +82,7 @@ class Kubernetes(Resources):
         own = re.search(r"unpacking (\S+)", call(*images, "import", "--base-name=registry.example/loaded", archive))[1]
         call(*images, "tag", own, *names)
 
-    def make_image(self, name, program, command):
+    def make_image(self, name, program, command, *other_names):
         """Loads an image that has only one program, with its libraries. `command` names it in /bin."""
         folder = self.folder / f"image-{command[0]}"
         files = {program: f"bin/{command[0]}"}
@@ -98,7 +98,7 @@ class Kubernetes(Resources):
         call("umoci", "raw", "add-layer", image, folder / "layer.tar")
         call("umoci", "config", image, "--config.env=PATH=/bin", *(f"--config.cmd={word}" for word in command))
         call("tar", "-C", folder / "layout", "-cf", folder / "image.tar", "oci-layout", "index.json", "blobs")
-        self.load_image(folder / "image.tar", name)
+        self.load_image(folder / "image.tar", name, *other_names)
 
     def _describe_failure(self, failure, *_):
         for log in sorted(self.folder.glob("*.log")) if failure else []:

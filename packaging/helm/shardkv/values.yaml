@@ -1,3 +1,5 @@
+# values.schema.json has the type and the limits of each value.
+
 # Push the image of scripts/package.sh to a registry of your own, and name it here.
 image: shardkv:0.5.0
 # The pull secrets of all pods, such as [{name: my-registry}].
@@ -16,7 +18,7 @@ shards: 256
 tlsSecret: ""
 # A Secret with tokens, the file that shardkv token writes. For backups it also needs backup.token.
 tokensSecret: ""
-# Disables TLS and tokens, so that everyone in the network may read and write.
+# Disables TLS and tokens, so that everyone in the network may read and write. It excludes those Secrets.
 insecure: false
 
 # A node takes three quarters of the memory limit as its --max-memory.
@@ -64,7 +66,8 @@ backups:
 # etcd://HOST:PORT,… of your own etcd. If it is empty, the chart runs three members.
 registry: ""
 etcd:
-  image: quay.io/coreos/etcd:v3.5.21
+  # Before 3.5.23, a defragmentation can corrupt etcd's data.
+  image: quay.io/coreos/etcd:v3.5.36
   # A Secret with tls.crt, tls.key and ca.crt, from a CA that issues nothing else. The chart generates one for its own
   # etcd. With your own etcd, this is the nodes' client certificate, and turns TLS on.
   tlsSecret: ""

@@ -1,7 +1,7 @@
 # Checks the format of all code, the Python types, the shell scripts and the .proto files, and that the generated
-# sources are current. Also checks all links in the documents, all mentions of their pages, and the files of the
-# publishing checklist. A check reads every file of its language, except those that scripts/lib/unchecked.txt lists for
-# it.
+# sources are current. Also checks all links in the documents, all mentions of their pages, the files of the
+# publishing checklist, and the Helm chart's values. A check reads every file of its language, except those that
+# scripts/lib/unchecked.txt lists for it.
 #
 #   scripts/test.sh lint
 #
@@ -29,6 +29,10 @@ check scripts/generate.sh --check
 step "links"
 check "$tools/python" -m pytest --quiet -p no:asyncio -p no:cacheprovider scripts/lib/manual
 check "$tools/python" scripts/lib/manual/links.py
+
+step "Helm chart"
+provide_helm
+check "${pytest[@]}" Tests/Process/Hosts/test_chart.py
 
 step "Python format and types"
 check lint_python "$tools"

@@ -29,7 +29,7 @@ upgrades to get from "off" to "require", because each rolling update must work w
 {{- if .Values.registry }}
 {{- if .Values.etcd.tlsSecret }}require{{ else }}off{{ end }}
 {{- else if and (eq $now "off") (not (include "shardkv.isSecure" .)) }}off
-{{- else if or (eq (toString .Values.etcd.allowPlaintext) "true") (and $members (eq $now "off")) (and (eq $now "allow") $isRolling) }}allow
+{{- else if or .Values.etcd.allowPlaintext (and $members (eq $now "off")) (and (eq $now "allow") $isRolling) }}allow
 {{- else }}require
 {{- end }}
 {{- end }}
@@ -58,7 +58,7 @@ etcd://{{ range until 3 }}{{ if . }},{{ end }}{{ include "shardkv.etcdHost" (lis
 
 {{/* The entries of args with which a command reaches the registry. */}}
 {{- define "shardkv.registryOptions" -}}
-- --registry={{ include "shardkv.registry" . }}
+- {{ include "shardkv.registry" . | printf "--registry=%s" | quote }}
 {{- if ne (include "shardkv.etcdTLS" .) "off" }}
 - --etcd-ca=/etcd-tls/ca.crt
 - --etcd-certificate=/etcd-tls/tls.crt
@@ -68,7 +68,7 @@ etcd://{{ range until 3 }}{{ if . }},{{ end }}{{ include "shardkv.etcdHost" (lis
 
 {{/* Is empty if the cluster has neither TLS nor tokens. */}}
 {{- define "shardkv.isSecure" -}}
-{{ if or .Values.tlsSecret (ne (toString .Values.insecure) "true") }}true{{ end }}
+{{ if not .Values.insecure }}true{{ end }}
 {{- end }}
 
 {{- define "shardkv.tlsSecret" -}}

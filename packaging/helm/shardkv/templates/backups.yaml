@@ -4,16 +4,10 @@
 {{- fail "backups are continuous now: replace backups.schedule with the full backup interval, as in backups.every=6h" }}
 {{- end }}
 {{- if $backups.every }}
-{{- if not (regexMatch "^[1-9][0-9]*[mhd]$" (toString $backups.every)) }}
-{{- fail "backups.every must be a time such as 30m or 6h" }}
-{{- end }}
 {{- if and $backups.copy (not $backups.image) }}
 {{- fail "backups.copy needs a backups.image with shardkv, a shell and your copy tool (docs/guides/kubernetes.md)" }}
 {{- end }}
 {{- $keep := dig "keep" 7 $backups | int }}
-{{- if lt $keep 1 }}
-{{- fail "backups.keep must be 1 or more" }}
-{{- end }}
 {{- $labels := include "shardkv.labels" (list . "backup") }}
 {{- $name := .Release.Name }}
 {{- $domain := include "shardkv.domain" . }}

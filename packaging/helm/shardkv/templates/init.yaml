@@ -21,9 +21,9 @@ template:
         args:
           - init
           {{- include "shardkv.registryOptions" . | nindent 10 }}
-          - --nodes={{ .Values.nodes }}
-          - --replicas={{ .Values.replicas }}
-          - --shards={{ .Values.shards }}
+          - --nodes={{ int .Values.nodes }}
+          - --replicas={{ int .Values.replicas }}
+          - --shards={{ int .Values.shards }}
     {{- if ne (include "shardkv.etcdTLS" .) "off" }}
         volumeMounts: [{{ include "shardkv.etcdMount" . }}]
     volumes: [{{ include "shardkv.etcdVolume" . }}]

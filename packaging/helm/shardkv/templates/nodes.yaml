@@ -50,7 +50,7 @@ metadata:
   labels: {{ $labels }}
 spec:
   serviceName: {{ .Release.Name | quote }}
-  replicas: {{ .Values.nodes }}
+  replicas: {{ int .Values.nodes }}
   # After a stop of all nodes, each waits for the others.
   podManagementPolicy: Parallel
   selector: {matchLabels: {{ $labels }}}

@@ -14,6 +14,13 @@ metadata:
     helm.sh/resource-policy: keep
 {{- end }}
 
+{{- if and .Values.insecure (or .Values.tlsSecret .Values.tokensSecret) }}
+{{- fail "insecure=true disables TLS and tokens: set insecure=false, or remove tlsSecret and tokensSecret" }}
+{{- end }}
+{{- if and .Values.etcd.tlsSecret (eq (include "shardkv.etcdTLS" .) "off") }}
+{{- fail "insecure=true disables TLS for the chart's etcd: set insecure=false, or remove etcd.tlsSecret" }}
+{{- end }}
+
 {{- if include "shardkv.isSecure" . }}
 {{- $release := .Release.Name }}
 {{- $namespace := .Release.Namespace }}
