@@ -10,23 +10,28 @@
 #   shardkv-VERSION-py3-none-any.whl         the Python client
 #   SHA256SUMS
 #
+# The first three have the notices of the code that they contain in share/doc/shardkv/libraries.
+#
 # The image needs micromamba on the PATH.
 # --deb builds only the Debian package, and does not try it.
 # SHARDKV_BINARY=PROGRAM packages that program instead of building one.
 set -euo pipefail
 # shellcheck source=scripts/lib/requirements.sh
 source "$(dirname "$(realpath "$0")")/lib/requirements.sh"
+# shellcheck source=scripts/lib/notices.sh
+source "$repository/scripts/lib/notices.sh"
 help_if_asked "$0" "$@"
 only_deb=false
 if [ "${1:-}" = --deb ]; then
     only_deb=true
     shift
 fi
+[[ $# -le 1 && ${1:-} != -* ]] || fail "unknown arguments: $*; see --help"
 $only_deb || command -v micromamba >/dev/null || fail "micromamba is missing; the image takes Valkey from conda-forge"
 output=$(realpath -m "${1:-$repository/.build/package}")
 program=${SHARDKV_BINARY:+$(realpath "$SHARDKV_BINARY")}
 cd "$repository"
-install_missing dpkg-deb:dpkg ldd:libc-bin gzip:gzip patchelf:patchelf umoci:umoci python3:python3-venv
+install_missing git:git dpkg-deb:dpkg ldd:libc-bin gzip:gzip patchelf:patchelf umoci:umoci python3:python3-venv
 python3 -c 'import ensurepip' 2>/dev/null || fail "Python's module venv is missing; run apt-get install python3-venv"
 
 if [ -z "$program" ]; then
@@ -42,6 +47,7 @@ folder=$(mktemp -d "${TMPDIR:-/tmp}/shardkv-package.XXXXXX")
 trap 'rm -rf "$folder"' EXIT
 umask 022
 root=$folder/root
+notices=$root/usr/share/doc/shardkv/libraries
 mkdir -p "$output"
 name=shardkv_${version}_$architecture
 
@@ -53,15 +59,15 @@ install -D -s -m 755 "$program" "$home/shardkv"
 patchelf --force-rpath --set-rpath '$ORIGIN' "$home/shardkv"
 mkdir -p "$root/usr/bin"
 ln -s ../lib/shardkv/shardkv "$root/usr/bin/shardkv"
+add_swift_package_notices "$home/shardkv"
 # Library → the Debian package that has it.
 declare -A packaged=()
 while read -r library; do
-    # Debian's packages may name a library by its path before /lib became a link to /usr/lib.
-    if owner=$(dpkg -S "$library" 2>/dev/null || dpkg -S "/usr$library" 2>/dev/null || dpkg -S "${library#/usr}" 2>/dev/null)
-    then
-        [ "${owner%%:*}" = libc6 ] || packaged[$library]=${owner%%:*}
+    if owner=$(debian_owner "$library"); then
+        [ "$owner" = libc6 ] || packaged[$library]=$owner
     else
         install -s -m 644 "$library" "$home/"
+        add_swift_runtime_notices "$library"
     fi
 done < <(ldd "$program" | sed -n 's/.* => \(\/[^ ]*\) .*/\1/p')
 [ ${#packaged[@]} -gt 0 ] || fail "ldd names no library of $program"
@@ -115,8 +121,7 @@ step "tarball"
 # It needs only the C library from its host.
 for library in "${!packaged[@]}"; do
     install -m 644 "$library" "$home/"
-    install -D -m 644 "/usr/share/doc/${packaged[$library]}/copyright" \
-        "$root/usr/share/doc/shardkv/libraries/${packaged[$library]}.copyright"
+    add_debian_notices "$library"
 done
 echo "Run bin/shardkv. It needs Linux with glibc $(glibc "$home"/*) or later. The manual is in share/doc/shardkv/docs." \
     >"$root/usr/README"

@@ -3,7 +3,7 @@
 # packaging/container/Dockerfile gives the same settings to a Debian base.
 #
 # Its arguments are TARBALL and IMAGE.tar. The result is an OCI archive that also has Docker's manifest. Its name is
-# shardkv:VERSION.
+# shardkv:VERSION. It needs notices.sh.
 
 folder=$(mktemp -d "${TMPDIR:-/tmp}/shardkv-image.XXXXXX")
 trap 'rm -rf "$folder"' EXIT
@@ -16,26 +16,23 @@ program=$root/opt/shardkv/lib/shardkv/shardkv
 version=$("$program" --version)
 version=${version#shardkv }
 version=${version%%+*}
-for library in $(ldd "$program" | grep -o '/[^ ]*' | grep -vF "$root"); do install -D "$library" "$root$library"; done
-install -D -m 644 /usr/share/doc/libc6/copyright "$root/opt/shardkv/share/doc/shardkv/libraries/libc6.copyright"
-
-licenses=$root/opt/shardkv/share/doc/shardkv/libraries
+# shellcheck disable=SC2034
+notices=$root/opt/shardkv/share/doc/shardkv/libraries
 
 # add_file FILE PATH copies a file of Debian into the image, with its license.
 add_file() {
-    local owner
     install -D "$1" "$root$2"
-    owner=$(dpkg -S "$1" 2>/dev/null || dpkg -S "/usr$1" 2>/dev/null || dpkg -S "${1#/usr}")
-    owner=$(tail -n 1 <<<"$owner" | cut -d: -f1)
-    install -m 644 "/usr/share/doc/$owner/copyright" "$licenses/$owner.copyright"
+    add_debian_notices "$1" "$2"
 }
+for library in $(ldd "$program" | grep -o '/[^ ]*' | grep -vF "$root"); do add_file "$library" "$library"; done
 add_file /bin/dash /bin/sh
 add_file /bin/rm /opt/shardkv/bin/rm
 # Debian's servers are too old for the dumps of a current Valkey. This one also runs with Debian's libraries.
 CONDA_PKGS_DIRS=$folder/packages micromamba create --quiet --yes --no-deps --prefix "$folder/valkey" \
     --channel conda-forge valkey-server=9.1
 install "$folder/valkey/bin/valkey-server" "$root/opt/shardkv/bin"
-install -m 644 "$(find "$folder/packages" -path '*/valkey-server-*/licenses/COPYING')" "$licenses/valkey.copyright"
+add_notice valkey-server "$(find "$folder/packages" -path '*/valkey-server-*/licenses/COPYING')" valkey.copyright
+add_listed_notice valkey-server valkey.txt
 for helper in "$root"/{bin/sh,opt/shardkv/bin/{rm,valkey-server}}; do
     for library in $(ldd "$helper" | grep -o '/[^ ]*'); do add_file "$library" "$library"; done
 done
