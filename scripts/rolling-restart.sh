@@ -31,8 +31,9 @@ esac
 [ $# -ge 2 ] || fail "usage: rolling-restart.sh URL|SHARDMAP COMMAND…"
 shardkv=${SHARDKV_BINARY:-shardkv}
 patience=${SHARDKV_RESTART_SECONDS:-600}
-[[ $patience =~ ^[1-9][0-9]*$ ]] || fail "SHARDKV_RESTART_SECONDS must be a whole number above 0"
+[[ $patience =~ ^[1-9][0-9]{0,5}$ ]] || fail "SHARDKV_RESTART_SECONDS must be a whole number from 1 to 999999"
 case $1 in
+-*) fail "unknown option ${1@Q}; see --help" ;;
 *://*) cluster=(--url "$1") ;;
 *) cluster=(--shardmap "$1") ;;
 esac
@@ -141,7 +142,7 @@ for node in "${names[@]}"; do
     age=$(age_of "$node")
     began=$(now)
     echo "restarting $node"
-    "${@//\{\}/$node}" || fail "the command for $node has failed with code $?; no further node was restarted"
+    "${@//\{\}/"$node"}" || fail "the command for $node has failed with code $?; no further node was restarted"
     await_new_process "$node" "${age:-0}" "$began"
 done
 await_ready

@@ -52,10 +52,11 @@ check_python_types() {
 # A folder may have several programs, so each is checked together with the files that have no `main`. Call provide_go
 # first. With -race, as in the tests, gRPC is compiled only once.
 lint_go() {
-    local status=0 unformatted folder program programs shared
+    local status=0 unformatted files folder program programs shared
     unformatted=$(files_for go '*.go' | with_files gofmt -l) || status=1
     if [ -n "$unformatted" ]; then
-        echo "run: gofmt -w ${unformatted//$'\n'/ }" >&2
+        mapfile -t files <<<"$unformatted"
+        echo "run: gofmt -w ${files[*]@Q}" >&2
         status=1
     fi
     while IFS= read -r folder; do

@@ -60,6 +60,9 @@ fail() {
     exit 1
 }
 
+[[ ${SHARDKV_STRICT:-} =~ ^[01]?$ ]] || fail "SHARDKV_STRICT must be 0 or 1"
+[[ ${SHARDKV_ABLATIONS:-} =~ ^[01]?$ ]] || fail "SHARDKV_ABLATIONS must be 0 or 1"
+
 # install_missing COMMAND:PACKAGE… installs the Debian packages whose command is missing, and what every build needs.
 install_missing() {
     command -v swift >/dev/null || fail "Swift is missing; get 6.3 or later from https://www.swift.org/install/linux/"
@@ -114,7 +117,7 @@ as_root() {
     if [ "$(id -u)" -eq 0 ]; then
         "$@"
     else
-        command -v sudo >/dev/null || fail "sudo is not available; run this as root: $*"
+        command -v sudo >/dev/null || fail "sudo is not available; run this as root: ${*@Q}"
         sudo "$@"
     fi
 }

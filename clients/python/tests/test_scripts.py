@@ -117,6 +117,22 @@ def test_the_readme_links_only_to_targets_of_the_core_tier() -> None:
     assert targets <= set(re.findall(r"\w+Tests", (SUITES / "core.sh").read_text()))
 
 
+@pytest.mark.parametrize(
+    "command, cause",
+    [
+        ("scripts/package.sh out --deb", "unknown arguments: out --deb"),
+        ("SHARDKV_STRICT=true scripts/test.sh --help", "SHARDKV_STRICT must be 0 or 1"),
+        ("SHARDKV_RESTART_SECONDS=99999999999999999999 scripts/rolling-restart.sh map true", "from 1 to 999999"),
+        ("scripts/rolling-restart.sh --url true", "unknown option '--url'"),
+        ("packaging/shardkv-install --chek", "unknown option --chek"),
+        ("id() { echo 1; }; PATH=/none as_root touch 'a b'", "run this as root: 'touch' 'a b'"),
+    ],
+)
+def test_a_script_names_the_cause_of_a_refusal(command: str, cause: str) -> None:
+    ended = with_script_functions(command)
+    assert ended.returncode == 1 and cause in ended.stderr
+
+
 def test_an_unknown_target_is_refused() -> None:
     run = with_script_functions("scripts/test.sh NoSuchTests")
     assert run.returncode == 1
