@@ -8,6 +8,7 @@ import (
 	"context"
 	"crypto/tls"
 	"net"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -15,6 +16,8 @@ import (
 
 	"google.golang.org/grpc"
 )
+
+var hostPattern = regexp.MustCompile(`^[\w:.%-]{1,255}$`)
 
 // Config says how to reach a cluster. Each field overrides the environment variables that it names.
 type Config struct {
@@ -94,7 +97,7 @@ func (c Config) validate() error {
 	}
 	for _, endpoint := range c.Endpoints {
 		host, port, _ := net.SplitHostPort(endpoint)
-		if _, err := strconv.ParseUint(port, 10, 16); err != nil || host == "" {
+		if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 || !hostPattern.MatchString(host) {
 			return invalid("the endpoint %q must be one HOST:PORT, with the port of --grpc-listen", endpoint)
 		}
 		isLoopback := host == "localhost" || net.ParseIP(host).IsLoopback()
@@ -109,5 +112,5 @@ func (c Config) currentToken() string {
 	if c.TokenSource != nil {
 		return strings.TrimSpace(c.TokenSource())
 	}
-	return strings.TrimSpace(c.Token)
+	return c.Token
 }

@@ -55,7 +55,7 @@ func TestBadInput(t *testing.T) {
 	t.Setenv("SHARDKV_TLS_CA", "")
 	t.Setenv("SHARDKV_URL", "")
 	for _, endpoints := range [][]string{nil, {"localhost"}, {"shardkv://localhost:1"}, {"needs.tls:1"}} {
-		expectError(t, failure(New(Config{Endpoints: endpoints, Token: "secret"})), ErrInvalidArgument)
+		expectError(t, failure(New(Config{Endpoints: endpoints, Token: someToken})), ErrInvalidArgument)
 	}
 	client := newClient(t, Config{Endpoints: []string{"127.0.0.1:1"}})
 	for _, op := range []Op{

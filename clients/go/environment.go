@@ -1,14 +1,15 @@
 package shardkv
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/json"
+	"fmt"
+	"log"
 	"net"
 	"os"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -24,9 +25,13 @@ const portAdvice = "the Go client needs the ports of --grpc-listen, and derives 
 	"nodes use the standard ports (" + standardNativePort + ", and " + standardGRPCPort + " for gRPC); " +
 	"otherwise list the gRPC ports in SHARDKV_URL or Config.Endpoints"
 
+const tokenAdvice = "must contain only a token: shardkv_ and 64 hexadecimal digits"
+
 const tokenFileInterval = time.Second
 
 var urlPattern = regexp.MustCompile(`^(?i:shardkv)://([^/?@#\s]+)/?(\?routed=(true|false))?$`)
+
+var tokenPattern = regexp.MustCompile(`^shardkv_[0-9a-fA-F]{64}$`)
 
 // applyEnvironment fills in the endpoints and the token, unless the caller has set them.
 func (c *Config) applyEnvironment() (err error) {
@@ -34,14 +39,21 @@ func (c *Config) applyEnvironment() (err error) {
 		if c.Endpoints, err = endpointsOfURL(url); err != nil {
 			return err
 		}
-		if path := os.Getenv("SHARDKV_SHARDMAP"); path != "" && !mapHasAddressesOf(url, path) {
-			return invalid("SHARDKV_URL and SHARDKV_SHARDMAP are both set, and may name different clusters: " +
-				"unset one of them")
+		if path := os.Getenv("SHARDKV_SHARDMAP"); path != "" {
+			if err := checkMapListsURL(path, url); err != nil {
+				return invalid("SHARDKV_URL and SHARDKV_SHARDMAP are both set, and may name different clusters: "+
+					"unset one of them (%v)", err)
+			}
 		}
 		c.usesURL = true
 	}
+	origin := "Config.Token"
 	if c.Token == "" {
-		c.Token = os.Getenv("SHARDKV_TOKEN")
+		c.Token, origin = os.Getenv("SHARDKV_TOKEN"), "SHARDKV_TOKEN"
+	}
+	c.Token = strings.TrimSpace(c.Token)
+	if c.Token != "" && c.TokenSource == nil && !tokenPattern.MatchString(c.Token) {
+		return invalid("%s %s", origin, tokenAdvice)
 	}
 	if path := os.Getenv("SHARDKV_TOKEN_FILE"); path != "" && c.Token == "" && c.TokenSource == nil {
 		if absolute, err := filepath.Abs(path); err == nil {
@@ -59,7 +71,7 @@ func (c *Config) applyEnvironment() (err error) {
 func endpointsOfURL(url string) (endpoints []string, err error) {
 	match := urlPattern.FindStringSubmatch(url)
 	if match == nil {
-		return nil, invalid("SHARDKV_URL must have the form shardkv://HOST:PORT,HOST:PORT")
+		return nil, invalid("SHARDKV_URL must have the form shardkv://HOST:PORT,HOST:PORT, without spaces")
 	}
 	standardCount := 0
 	for _, address := range strings.Split(match[1], ",") {
@@ -70,57 +82,46 @@ func endpointsOfURL(url string) (endpoints []string, err error) {
 		endpoints = append(endpoints, address)
 	}
 	if standardCount > 0 && standardCount < len(endpoints) {
-		return nil, invalid("cannot use %s: %s", url, portAdvice)
+		return nil, invalid("cannot use %q: %s", url, portAdvice)
 	}
 	return endpoints, nil
 }
 
-// mapHasAddressesOf reports whether a shard map's file lists every address of a valid URL.
-func mapHasAddressesOf(url, path string) bool {
-	var shardMap struct {
-		Nodes map[string]struct {
-			Address string
-			Port    int
-		}
-	}
-	content, err := os.ReadFile(path)
-	if err != nil || json.Unmarshal(content, &shardMap) != nil {
-		return false
-	}
-	isListed := map[string]bool{}
-	for _, node := range shardMap.Nodes {
-		isListed[net.JoinHostPort(strings.Trim(node.Address, "[]"), strconv.Itoa(node.Port))] = true
+// checkMapListsURL fails unless a shard map's file lists every address of a valid URL.
+func checkMapListsURL(path, url string) error {
+	isListed, err := addressesInMap(path)
+	if err != nil {
+		return err
 	}
 	for _, address := range strings.Split(urlPattern.FindStringSubmatch(url)[1], ",") {
 		if !isListed[address] && !isListed[address+":"+standardNativePort] {
-			return false
+			return fmt.Errorf("%s: no node is at %q", path, address)
 		}
 	}
-	return true
+	return nil
 }
 
 // loadTLS returns Config.TLS, or else reads the files that the environment names. It returns nil if TLS is off.
-func (c Config) loadTLS() (*tls.Config, error) {
-	authority, certificate := os.Getenv("SHARDKV_TLS_CA"), os.Getenv("SHARDKV_TLS_CERTIFICATE")
-	if c.TLS != nil || authority == "" && certificate == "" {
+func (c Config) loadTLS() (config *tls.Config, err error) {
+	authority := os.Getenv("SHARDKV_TLS_CA")
+	certificate, key := os.Getenv("SHARDKV_TLS_CERTIFICATE"), os.Getenv("SHARDKV_TLS_KEY")
+	if c.TLS != nil || authority == "" && certificate == "" && key == "" {
 		return c.TLS, nil
 	}
-	config := &tls.Config{ServerName: os.Getenv("SHARDKV_TLS_SERVER_NAME")}
+	if key != "" && certificate == "" {
+		return nil, invalid("SHARDKV_TLS_KEY needs SHARDKV_TLS_CERTIFICATE")
+	}
+	config = &tls.Config{ServerName: os.Getenv("SHARDKV_TLS_SERVER_NAME")}
 	if authority != "" {
-		content, err := os.ReadFile(authority)
-		if err != nil {
+		if config.RootCAs, err = readAuthorities(authority); err != nil {
 			return nil, invalid("cannot read SHARDKV_TLS_CA: %v", err)
 		}
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(content) {
-			return nil, invalid("SHARDKV_TLS_CA must name a file of PEM certificates, but %s has none", authority)
-		}
 	}
-	if key := os.Getenv("SHARDKV_TLS_KEY"); certificate != "" || key != "" {
+	if certificate != "" {
 		if key == "" {
 			key = certificate // One file may contain both.
 		}
-		pair, err := tls.LoadX509KeyPair(certificate, key)
+		pair, err := readKeyPair(certificate, key)
 		if err != nil {
 			return nil, invalid("SHARDKV_TLS_CERTIFICATE and SHARDKV_TLS_KEY must name a matching PEM pair: %v", err)
 		}
@@ -129,34 +130,73 @@ func (c Config) loadTLS() (*tls.Config, error) {
 	return config, nil
 }
 
+// readAuthorities adds one certificate at a time, because a pool skips a damaged one without a word.
+func readAuthorities(path string) (*x509.CertPool, error) {
+	const header = "-----BEGIN CERTIFICATE-----"
+	content, err := readText(path, maxPEMFileBytes)
+	if err != nil {
+		return nil, err
+	}
+	bodies := bytes.Split(content, []byte(header))[1:]
+	if len(bodies) == 0 {
+		return nil, fmt.Errorf("%s has no PEM certificate", path)
+	}
+	pool := x509.NewCertPool()
+	for index, body := range bodies {
+		if !pool.AppendCertsFromPEM(append([]byte(header), body...)) {
+			return nil, fmt.Errorf("%s: certificate %d is damaged", path, index+1)
+		}
+	}
+	return pool, nil
+}
+
+func readKeyPair(certificatePath, keyPath string) (tls.Certificate, error) {
+	certificate, err := readText(certificatePath, maxPEMFileBytes)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := readText(keyPath, maxPEMFileBytes)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(certificate, key)
+}
+
 // A tokenFile follows the file that SHARDKV_TOKEN_FILE names.
 type tokenFile struct {
 	path string
 
-	mutex  sync.Mutex
-	token  string
-	readAt time.Time
+	mutex       sync.Mutex
+	token       string
+	readAt      time.Time
+	failedReads int // Since the last valid token.
 }
 
 func (f *tokenFile) current() string {
 	f.mutex.Lock()
 	defer f.mutex.Unlock()
-	if time.Since(f.readAt) >= tokenFileInterval {
-		_ = f.read() // The previous token stays in use while the file is being replaced.
+	if time.Since(f.readAt) < tokenFileInterval {
+		return f.token
+	}
+	if err := f.read(); err != nil {
+		f.failedReads++
+		if f.failedReads == 2 { // The first failure may have met a file that was being replaced.
+			log.Printf("shardkv: the previous token remains in use: %v", err)
+		}
 	}
 	return f.token
 }
 
 func (f *tokenFile) read() error {
 	f.readAt = time.Now()
-	content, err := os.ReadFile(f.path)
+	content, err := readText(f.path, maxTokenFileBytes)
 	if err != nil {
 		return invalid("cannot read SHARDKV_TOKEN_FILE: %v", err)
 	}
-	words := strings.Fields(string(content))
-	if len(words) != 1 {
-		return invalid("SHARDKV_TOKEN_FILE must name a file that contains only a token, but %s does not", f.path)
+	token := strings.TrimSpace(string(content))
+	if !tokenPattern.MatchString(token) {
+		return invalid("SHARDKV_TOKEN_FILE: %s %s", f.path, tokenAdvice)
 	}
-	f.token = words[0]
+	f.token, f.failedReads = token, 0
 	return nil
 }

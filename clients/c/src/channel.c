@@ -6,6 +6,8 @@
 #include <unistd.h>
 
 #include "frame.h"
+#include "map_file.h"
+#include "token.h"
 #include "transport.h"
 
 enum {
@@ -34,8 +36,8 @@ struct channel {
     bool has_heard;
     /* The node's HELLO has passed the checks. Until then only the preface is sent: no token, and no request. */
     bool is_verified;
-    /* NULL = none. */
-    char *token;
+    /* Empty = none. */
+    char token[TOKEN_LENGTH + 1];
     /* The cluster's identifier, from the first HELLO that had one. */
     char cluster[128];
     /* Not 0 if the cluster ends with its run. Its next run has the same number, and may take its place. */
@@ -56,12 +58,15 @@ static const char *option_or_variable(const char *option, const char *variable) 
 
 channel *channel_create(shardkv_options options, char *error, size_t error_size) {
     const char *url = option_or_variable(options.url, "SHARDKV_URL");
-    const char *token = option_or_variable(options.token, "SHARDKV_TOKEN");
     const char *ca = option_or_variable(options.tls_ca, "SHARDKV_TLS_CA");
     const char *certificate = option_or_variable(options.tls_certificate, "SHARDKV_TLS_CERTIFICATE");
     const char *key = option_or_variable(options.tls_key, "SHARDKV_TLS_KEY");
     const char *server_name = option_or_variable(options.tls_server_name, "SHARDKV_TLS_SERVER_NAME");
-    const char *map = options.url == NULL && url != NULL ? option_or_variable(NULL, "SHARDKV_SHARDMAP") : NULL;
+    const char *map = options.url == NULL ? option_or_variable(NULL, "SHARDKV_SHARDMAP") : NULL;
+    const char *map_advice = url != NULL ? "SHARDKV_URL and SHARDKV_SHARDMAP are both set, and may name different "
+                                           "clusters: unset one of them"
+                                         : "the C client takes no addresses from SHARDKV_SHARDMAP: set SHARDKV_URL";
+    char cause[512];
     if (url == NULL) url = "shardkv://127.0.0.1:9000";
     size_t count = url_parse(url, NULL);
     channel *self = calloc(1, sizeof(channel) + count * sizeof(address));
@@ -70,17 +75,16 @@ channel *channel_create(shardkv_options options, char *error, size_t error_size)
         self->session = (session){.phase = SESSION_ENDED, .next_deadline_ms = INT64_MAX};
         self->current.transport = transport_create();
         self->late.transport = transport_create();
-        self->token = token != NULL ? strndup(token, strcspn(token, "\r\n")) : NULL;
     }
-    if (self == NULL || self->current.transport == NULL || self->late.transport == NULL ||
-        (token != NULL && self->token == NULL)) {
+    if (self == NULL || self->current.transport == NULL || self->late.transport == NULL) {
         snprintf(error, error_size, "memory is exhausted");
     } else if (count == 0) {
-        snprintf(error, error_size, "%s must be shardkv://HOST:PORT,HOST:PORT,… without a user or path",
+        snprintf(error, error_size, "%s must be shardkv://HOST:PORT,HOST:PORT,… without spaces, a user or a path",
                  options.url != NULL ? "the URL" : "SHARDKV_URL");
-    } else if (map != NULL && !url_is_in_map(self->addresses, count, map)) {
-        snprintf(error, error_size,
-                 "SHARDKV_URL and SHARDKV_SHARDMAP are both set, and may name different clusters: unset one of them");
+    } else if (map != NULL && !map_file_lists(map, self->addresses, count, cause, sizeof(cause))) {
+        snprintf(error, error_size, "%s (%s)", map_advice, cause);
+    } else if (!token_find(options.token, self->token, cause, sizeof(cause))) {
+        snprintf(error, error_size, "the token is unusable: %s", cause);
     } else if ((certificate != NULL || key != NULL) && (certificate == NULL || key == NULL || ca == NULL)) {
         snprintf(error, error_size, "for a client certificate, give all of tls_certificate, tls_key and tls_ca");
     } else if (ca != NULL && !transport_use_tls(self->current.transport, ca, certificate, key, server_name)) {
@@ -101,7 +105,6 @@ void channel_free(channel *self) {
     session_free(&self->session);
     transport_free(self->current.transport);
     transport_free(self->late.transport);
-    free(self->token);
     free(self);
 }
 
@@ -154,7 +157,7 @@ bool channel_connect(channel *self, int64_t now_ms) {
     } else {
         /* The connection's earlier session has passed the preface on. */
         if (resumes) session_sent(&self->session, sizeof(frame_preface));
-        if (self->token != NULL) authenticate(self);
+        if (self->token[0] != 0) authenticate(self);
     }
     self->session.request_flags = FRAME_FLAG_ROUTED;
     return true;

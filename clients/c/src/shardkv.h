@@ -113,7 +113,7 @@ const char *shardkv_code_name(shardkv_code code);
 typedef struct {
     /* SHARDKV_URL: "shardkv://HOST:PORT,HOST:PORT,…" with some nodes; by default shardkv://127.0.0.1:9000. */
     const char *url;
-    /* SHARDKV_TOKEN: as `shardkv token` printed it. */
+    /* SHARDKV_TOKEN, or else the content of SHARDKV_TOKEN_FILE: as `shardkv token` printed it. */
     const char *token;
     /* SHARDKV_TLS_CA: the PEM file of the cluster's CA. It turns TLS on. */
     const char *tls_ca;
@@ -125,7 +125,8 @@ typedef struct {
 } shardkv_options;
 
 /* Makes a client, which connects at its first call. `options` may be NULL, and is not needed afterwards. Returns NULL
- * for a malformed URL, an unusable file or exhausted memory, and writes a message of at most `error_size` bytes. */
+ * for a malformed URL or token, an unusable file or exhausted memory, and writes a message of at most `error_size`
+ * bytes. */
 shardkv_client *shardkv_open(const shardkv_options *options, char *error, size_t error_size);
 
 /* Cancels the calls under way, runs their closures, and frees the client. NULL is ignored. */

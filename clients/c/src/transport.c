@@ -14,6 +14,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "text_file.h"
+
 struct transport {
     int socket;
     /* These three are NULL without TLS. */
@@ -73,6 +75,33 @@ static long control_writer(BIO *bio, int command, long number, void *pointer) {
     return command == BIO_CTRL_FLUSH;
 }
 
+/* OpenSSL has no limit, and does not name an encoding as the cause. */
+static bool is_text_file(transport *self, const char *path) {
+    char *text = text_file_read(path, MAX_PEM_FILE_BYTES, self->error, sizeof(self->error));
+    bool is_text = text != NULL;
+    free(text);
+    return is_text;
+}
+
+/* OpenSSL would ask on the terminal. */
+static int refuse_password(char *password, int size, int is_writing, void *was_asked) {
+    (void)password, (void)size, (void)is_writing;
+    *(bool *)was_asked = true;
+    return -1;
+}
+
+static bool use_key(transport *self, const char *key) {
+    bool is_encrypted = false;
+    SSL_CTX_set_default_passwd_cb(self->context, refuse_password);
+    SSL_CTX_set_default_passwd_cb_userdata(self->context, &is_encrypted);
+    int result = SSL_CTX_use_PrivateKey_file(self->context, key, SSL_FILETYPE_PEM);
+    SSL_CTX_set_default_passwd_cb(self->context, NULL);
+    SSL_CTX_set_default_passwd_cb_userdata(self->context, NULL);
+    if (result == 1) return true;
+    const char *why = take_tls_error();
+    return fail(self, key, is_encrypted ? "the key is encrypted" : why);
+}
+
 bool transport_use_tls(transport *self, const char *ca, const char *certificate, const char *key, const char *name) {
     if (name != NULL) {
         /* For OpenSSL a leading dot matches all subdomains. */
@@ -93,10 +122,12 @@ bool transport_use_tls(transport *self, const char *ca, const char *certificate,
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
     /* The file may hold an issuing CA without its root. */
     X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
+    if (!is_text_file(self, ca)) return false;
     if (SSL_CTX_load_verify_file(context, ca) != 1) return fail(self, ca, take_tls_error());
     if (certificate == NULL) return true;
+    if (!is_text_file(self, certificate) || !is_text_file(self, key)) return false;
     if (SSL_CTX_use_certificate_chain_file(context, certificate) != 1) return fail(self, certificate, take_tls_error());
-    return SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM) == 1 || fail(self, key, take_tls_error());
+    return use_key(self, key);
 }
 
 static bool is_ip_address(const char *host) {

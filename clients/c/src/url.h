@@ -2,7 +2,6 @@
 #ifndef SHARDKV_URL_H
 #define SHARDKV_URL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 typedef struct {
@@ -13,8 +12,5 @@ typedef struct {
 /* Parses shardkv://HOST[:PORT],… and returns the number of addresses; 0 = the URL is malformed.
  * With `addresses` NULL it only counts them. */
 size_t url_parse(const char *url, address *addresses);
-
-/* Whether the shard map in the file `path` lists all of these addresses. */
-bool url_is_in_map(const address *addresses, size_t count, const char *path);
 
 #endif

@@ -320,6 +320,7 @@ static void urls_are_parsed(void) {
     static const char *const malformed[] = {
         "a:1",           "shardkv://",     "shardkv://a,",  "shardkv://a:",  "shardkv://a:65536",
         "shardkv://u@a", "shardkv://[::1", "shardkv://a/b", "shardkv://a?b", "shardkv://a:1234567",
+        "shardkv://a\r", "shardkv://a;b",  "shardkv://a, b",
     };
     for (size_t index = 0; index < sizeof(malformed) / sizeof(*malformed); index++) {
         char error[128];

@@ -9,7 +9,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness import Cluster, free_port, make_certificates
+from harness import Cluster, call, free_port, make_certificates
 
 EXAMPLES = Path(os.environ["EXAMPLES"]).resolve()
 
@@ -74,6 +74,9 @@ class ClusterTests(unittest.TestCase):
         self.assert_fails("UNAUTHENTICATED", TOKEN="")
         self.assert_fails("missing.pem: No such file", TLS_CA="missing.pem")
         self.assert_fails("give all of", TLS_KEY=self.files / "web.key")
+        locked = self.cluster.folder / "locked.key"
+        call("openssl", "pkey", "-in", self.files / "web.key", "-aes128", "-passout", "pass:secret", "-out", locked)
+        self.assert_fails("the key is encrypted", TLS_CERTIFICATE=self.files / "web.pem", TLS_KEY=locked)
 
     def received_by_impostor(self, certificate):
         """All that a client sends to a server that shows this certificate, and has its name in the HELLO."""

@@ -73,7 +73,8 @@ static void every_allocation_of_a_client_may_fail(void) {
     do {
         has_failed_once = false;
         until_failure = allocations++;
-        shardkv_options options = {"shardkv://127.0.0.1:1", "t", "", "", "", ""};
+        const char *token = "shardkv_0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
+        shardkv_options options = {"shardkv://127.0.0.1:1", token, "", "", "", ""};
         shardkv_client *client = shardkv_open(&options, NULL, 0);
         if (client == NULL) continue;
         int runs = 0;

@@ -12,7 +12,7 @@ from programs import play
 from shardkv import AsyncClient, ShardKVError, StatusCode
 
 
-@pytest.mark.parametrize("host", ["a" * 70 + ".invalid", "a\0b"])
+@pytest.mark.parametrize("host", ["a" * 70 + ".invalid", "a..b"])
 async def test_a_name_that_does_not_exist(host: str) -> None:
     with pytest.raises(ShardKVError, match="cannot connect") as caught:
         async with AsyncClient(nodes=[f"{host}:1"], options=patient()) as client:

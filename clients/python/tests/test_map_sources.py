@@ -94,7 +94,9 @@ async def test_without_any_node_there_is_no_map() -> None:
     assert len(caught.value.replica_failures) == 2
 
 
-@pytest.mark.parametrize("address", ["", "host", "host:", ":1", "host:0", "host:65536", "host:x"])
+@pytest.mark.parametrize(
+    "address", ["", "host", "host:", ":1", "host:0", "host:65536", "host:x", " b:1", "a:1;b:1", "::1", "a\0b:1"]
+)
 def test_addresses_are_host_and_port(address: str) -> None:
     with pytest.raises(ValueError):
         AsyncClient(nodes=[address])

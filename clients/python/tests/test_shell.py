@@ -60,13 +60,42 @@ def test_errors_are_lines_and_the_shell_goes_on() -> None:
         b"ERROR INVALID_ARGUMENT unknown command; try help",
         b"ERROR INVALID_ARGUMENT a quote is not closed",
         b"ERROR INVALID_ARGUMENT a closing quote must be followed by a space",
-        b'ERROR INVALID_ARGUMENT unknown escape; known are \\n \\" \\\\ \\xNN',
+        b'ERROR INVALID_ARGUMENT unknown escape; known are \\n \\r \\t \\a \\b \\" \\\\ \\xNN',
         b"ERROR INVALID_ARGUMENT \\x must be followed by two hexadecimal digits",
         b"ERROR INVALID_ARGUMENT negative TTL",
         b"ERROR INVALID_ARGUMENT the TTL must be a whole number of milliseconds, or none",
         b"ERROR INVALID_ARGUMENT usage: quit",
         b"(nil)",
     ]
+
+
+@pytest.mark.parametrize(
+    "line, words",
+    [
+        (b"delete 'session:1'", [b"delete", b"session:1"]),
+        (b"""'{"items":2}' '' """, [b'{"items":2}', b""]),
+        (rb"'it\'s' 'a\n\\b' a\n", [b"it's", rb"a\n\\b", rb"a\n"]),
+        (rb'a"\tb c"', [b"a\tb c"]),
+    ],
+)
+def test_quotes_are_those_of_redis(line: bytes, words: list[bytes]) -> None:
+    assert tokens(line) == words
+
+
+@pytest.mark.parametrize("line", [b"it's", rb"'a\'", b"'a'b", b'{"a":1}'])
+def test_a_stray_quote_is_refused(line: bytes) -> None:
+    with pytest.raises(ShellSyntaxError, match="quote"):
+        tokens(line)
+
+
+def test_a_script_from_an_editor() -> None:
+    assert run("set a b\r\nget a\r\n".encode("utf-8-sig")) == [b"OK", b"b"]
+    assert b"save it as UTF-8" in run("get a\n".encode("utf-16"))[0]
+
+
+def test_a_line_beyond_the_limit_ends_the_shell(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("shardkv.shell.MAX_LINE_BYTES", 10)
+    assert run(b"get " + 20 * b"a" + b"\nget a\n") == [b"ERROR INVALID_ARGUMENT the line is longer than 100 MiB"]
 
 
 def test_a_value_without_an_end() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import re
 import sys
+from pathlib import Path
 
 from .blocking import Client
 from .errors import ShardKVError
@@ -21,13 +22,21 @@ def _duration(text: str) -> float:
     return float(match[1]) * _UNITS[match[2]]
 
 
+def _url(text: str) -> str:
+    """The client would take any other text for the name of a file."""
+    if "://" not in text:
+        raise argparse.ArgumentTypeError("expected shardkv://HOST:PORT,…")
+    return text
+
+
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m shardkv")
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
     shell = commands.add_parser("shell", help="read commands, a line each, and print a line for each")
-    shell.add_argument("--shardmap", help="the shard map's file; without it, the environment variable SHARDKV_SHARDMAP")
-    shell.add_argument("--url", help="in place of a map: shardkv://HOST:PORT,… of nodes; without it, SHARDKV_URL")
-    shell.add_argument("--nodes", help="in place of a map: HOST:PORT,… of nodes to ask for it")
+    cluster = shell.add_mutually_exclusive_group()
+    cluster.add_argument("--shardmap", type=Path, help="the shard map's file; without it, SHARDKV_SHARDMAP")
+    cluster.add_argument("--url", type=_url, help="shardkv://HOST:PORT,… of nodes; without it, SHARDKV_URL")
+    cluster.add_argument("--nodes", help="HOST:PORT,… of nodes to ask for the map")
     shell.add_argument("--database", type=int, help="use the keys of this Redis database, from 0 to 15")
     shell.add_argument("--timeout", type=_duration, help="how long a call may take, with its unit: 250ms, 1s, 2m")
     shell.add_argument("--replicate", action="store_true", help="send each write to all replicas at once")
@@ -55,8 +64,8 @@ def _options(arguments: argparse.Namespace) -> Options:
 def main() -> int:
     """The exit code: 1 if there is no client to be had, as with a faulty map, 2 if a command in a pipe failed."""
     arguments = _parser().parse_args()
-    nodes = arguments.nodes.split(",") if arguments.nodes else []
-    cluster = None if nodes else arguments.url or arguments.shardmap
+    nodes = [] if arguments.nodes is None else arguments.nodes.split(",")
+    cluster = arguments.url or arguments.shardmap
     try:
         client = Client(cluster, nodes=nodes, database=arguments.database, options=_options(arguments))
     except (ShardKVError, ValueError, OSError) as error:

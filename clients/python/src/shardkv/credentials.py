@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import logging
 import os
+import re
 import ssl
 import stat
 from collections.abc import Callable
 from pathlib import Path
 from time import monotonic
-from typing import Generic, TypeVar
+from typing import Generic, NoReturn, TypeVar
 
 from .errors import InvalidArgumentError
 from .options import File, Options
+from .text_files import read_text
 from .tls import TLSSession
 
 logger = logging.getLogger("shardkv")
-TOKEN_PREFIX, TOKEN_LENGTH = "shardkv_", 72
+TOKEN = re.compile("shardkv_[0-9a-fA-F]{64}")
+MAX_TOKEN_FILE_BYTES = 4 << 10
+MAX_PEM_FILE_BYTES = 1 << 20
 RELOAD_SECONDS = 1.0
 """How often the files are checked while the client is in use."""
 Value = TypeVar("Value")
@@ -114,20 +118,17 @@ def _follow_token(options: Options) -> _Followed[str]:
 
 def _read_token(file: str) -> str:
     try:
-        with open(file) as opened:
-            token = opened.read(1 << 12).strip()
-    except (OSError, ValueError) as error:
-        raise InvalidArgumentError(f"the token cannot be read from {file}: {error}") from error
+        token = read_text(file, MAX_TOKEN_FILE_BYTES).strip()
+    except ValueError as error:
+        raise InvalidArgumentError(f"the token cannot be read from {error}") from error
     if not token:
         raise InvalidArgumentError(f"{file} is empty: put the token into it")
     return _checked(f"token in {file}", token)
 
 
 def _checked(name: str, token: str) -> str:
-    if token and not (token.startswith(TOKEN_PREFIX) and len(token) == TOKEN_LENGTH):
-        raise InvalidArgumentError(
-            f"invalid {name}: a token begins with {TOKEN_PREFIX} and has {TOKEN_LENGTH} characters"
-        )
+    if token and not TOKEN.fullmatch(token):
+        raise InvalidArgumentError(f"invalid {name}: a token begins with shardkv_, followed by 64 hexadecimal digits")
     return token
 
 
@@ -138,21 +139,44 @@ def _follow_context(options: Options) -> _Followed[ssl.SSLContext | None]:
     authority = _absolute(options.tls or os.environ.get("SHARDKV_TLS_CA"))
     certificate = _absolute(options.tls_certificate or os.environ.get("SHARDKV_TLS_CERTIFICATE"))
     key = _absolute(options.tls_key or (None if options.tls_certificate else os.environ.get("SHARDKV_TLS_KEY")))
+    if key and not certificate:
+        raise InvalidArgumentError(f"the key {key} needs a certificate: set tls_certificate or SHARDKV_TLS_CERTIFICATE")
     if not authority and not certificate:
         return _Followed([], lambda: None)
     files = [file for file in (authority, certificate, key) if file]
     return _Followed(files, lambda: _context(authority, certificate, key))
 
 
-def _context(authority: File | None, certificate: File | None, key: File | None) -> ssl.SSLContext:
-    files = [os.fspath(file) for file in (authority, certificate, key) if file]
+def _context(authority: str | None, certificate: str | None, key: str | None) -> ssl.SSLContext:
+    for file in filter(None, (authority, certificate, key)):
+        _check_pem_file(file)
     try:
-        for file in files:
-            open(file).close()  # ssl does not say which file it cannot open
-        context = ssl.create_default_context(cafile=authority or None)
-        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the file may hold an issuing CA alone
+        context = ssl.create_default_context(cafile=authority)
+    except OSError as error:
+        raise InvalidArgumentError(
+            f"TLS cannot be set up from {authority}: expected PEM certificates: {error}"
+        ) from error
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the file may hold an issuing CA alone
+    try:
         if certificate:
-            context.load_cert_chain(certificate, key or None)
+            context.load_cert_chain(certificate, key, password=_refuse_password)
     except (OSError, ValueError) as error:
-        raise InvalidArgumentError(f"TLS cannot be set up from {', '.join(files)}: {error}") from error
+        files = f"{certificate}, {key}" if key else certificate
+        raise InvalidArgumentError(
+            f"TLS cannot be set up from {files}: expected a matching PEM pair: {error}"
+        ) from error
     return context
+
+
+def _check_pem_file(file: str) -> None:
+    """ssl has no limit, and does not name a file's fault. A pipe can be read only once, so it is skipped."""
+    try:
+        if not Path(file).is_fifo():
+            read_text(file, MAX_PEM_FILE_BYTES)
+    except (OSError, ValueError) as error:
+        raise InvalidArgumentError(f"TLS cannot be set up from {error}") from error
+
+
+def _refuse_password() -> NoReturn:
+    """OpenSSL would ask on the terminal, also when a running program reloads the key."""
+    raise ValueError("the key is encrypted")

@@ -20,6 +20,7 @@ from .links import Link
 from .replica_errors import ReplicaError, ReplicaFailure, decoded
 from .shard_map import MAX_EPOCH, Address, ShardMap, address_of
 from .shard_map_reader import MAX_FILE_BYTES, parse_shard_map
+from .strict_json import cut
 
 logger = logging.getLogger("shardkv")
 MAX_AHEAD_MS = 60_000
@@ -27,6 +28,7 @@ MAX_AHEAD_MS = 60_000
 SCHEME = "shardkv://"
 DEFAULT_PORT = 9000
 DEFAULT_URL = f"{SCHEME}127.0.0.1:{DEFAULT_PORT}"
+_ADDRESS = re.compile(r"(\[[\w:.%-]{1,255}\]|[\w.-]{1,255}):([0-9]{1,5})")
 
 
 class MapSource(ABC):
@@ -81,12 +83,13 @@ class MapFile(MapSource):
         except ShardMapError as error:
             self._refuse(error)
 
-    def lists(self, addresses: set[Address]) -> bool:
-        """Whether the file is a valid map with a node at each of these addresses."""
+    def mismatch(self, addresses: set[Address]) -> str | None:
+        """Why the file is not a valid map with a node at each of these addresses, or None if it is."""
         try:
-            return addresses <= set(parse_shard_map(self._read()).nodes.values())
-        except ShardMapError:
-            return False
+            missing = addresses - set(parse_shard_map(self._read()).nodes.values())
+        except ShardMapError as error:
+            return error.message
+        return f"no node is at {min(missing)}" if missing else None
 
     def _take(self, cluster: Cluster, content: bytes) -> None:
         shard_map = parse_shard_map(content)
@@ -242,9 +245,10 @@ def map_source(cluster: str | os.PathLike[str] | None, nodes: Sequence[str]) -> 
         if file and not url:
             return MapFile(file)
         servers = _servers_in("SHARDKV_URL", url or DEFAULT_URL)
-        if file and not MapFile(file).lists(servers.addresses):
+        if file and (mismatch := MapFile(file).mismatch(servers.addresses)):
             raise InvalidArgumentError(
-                "SHARDKV_URL and SHARDKV_SHARDMAP are both set, and may name different clusters: unset one of them"
+                "SHARDKV_URL and SHARDKV_SHARDMAP are both set, and may name different clusters: unset one of them "
+                f"({file}: {mismatch})"
             )
         return servers
     if isinstance(cluster, str) and "://" in cluster:
@@ -257,14 +261,15 @@ def _servers_in(what: str, url: str) -> MapServers:
     match = re.fullmatch(rf"(?i:{SCHEME})([^/@?#\s]+)/?(?:\?routed=(true|false))?", url)
     if not match or "" in (hosts := match[1].split(",")):
         raise InvalidArgumentError(
-            f"{what} must be {SCHEME}HOST:PORT,HOST:PORT,… without a user or path; the only option is ?routed=true"
+            f"{what} must be {SCHEME}HOST:PORT,HOST:PORT,… without spaces, a user or a path; "
+            "the only option is ?routed=true"
         )
     addresses = [host if ":" in host.rpartition("]")[2] else f"{host}:{DEFAULT_PORT}" for host in hosts]
     return MapServers(addresses, is_routed=match[2] == "true")
 
 
 def _parse_address(text: str) -> Address:
-    host, colon, port = text.rpartition(":")
-    if not colon or not port.isascii() or not port.isdigit() or not 1 <= int(port) <= 65535 or not host:
-        raise InvalidArgumentError(f"the address of a node must be HOST:PORT, not {text!r}")
-    return address_of(host, int(port))
+    match = _ADDRESS.fullmatch(text)
+    if not match or not 1 <= int(match[2]) <= 65535:
+        raise InvalidArgumentError(f"the address of a node must be HOST:PORT or [IPV6]:PORT, not {cut(text)!r}")
+    return address_of(match[1], int(match[2]))

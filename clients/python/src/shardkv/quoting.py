@@ -5,9 +5,12 @@ from __future__ import annotations
 import re
 import unicodedata
 
-_ESCAPES = {ord("n"): b"\n", ord('"'): b'"', ord("\\"): b"\\"}
+_ESCAPES = {b"a": b"\a", b"b": b"\b", b"t": b"\t", b"n": b"\n", b"r": b"\r", b'"': b'"', b"'": b"'", b"\\": b"\\"}
 _HIDDEN = {"Cc", "Cf", "Zs", "Zl", "Zp"}
-_SPACES = b" \t"
+_SPACES = re.compile(rb"\s*")
+_TOKEN = re.compile(rb"""([^\s"']*+)(?:"((?:[^"\\]++|\\.)*+)"|'((?:[^'\\]++|\\'?+)*+)')?""", re.DOTALL)
+"""Bare text, and then perhaps the content of double quotes or that of single quotes."""
+_ESCAPE = re.compile(rb"\\(?:x([0-9A-Fa-f]{2})|(.))", re.DOTALL)
 
 
 class ShellSyntaxError(Exception):
@@ -36,58 +39,36 @@ def quoted(data: bytes) -> bytes:
 
 
 def tokens(line: bytes) -> list[bytes]:
-    """Splits at spaces and tabs; a token that begins with a double quote ends at the next one that is not escaped."""
+    """Splits a line as Redis does, but refuses an unknown escape."""
     found: list[bytes] = []
     position = 0
-    while True:
-        while position < len(line) and line[position] in _SPACES:
-            position += 1
-        if position == len(line):
-            return found
-        if line[position] == ord('"'):
-            token, position = _quoted_token(line, position + 1)
-        else:
-            bare = re.compile(rb"[^ \t]+").match(line, position)
-            assert bare
-            token, position = bare[0], bare.end()
-        found.append(token)
+    while (spaces := _SPACES.match(line, position)) and spaces.end() < len(line):
+        token = _TOKEN.match(line, spaces.end())
+        assert token
+        bare, in_double, in_single = token.groups()
+        position = token.end()
+        if line[position : position + 1].strip():
+            is_closed = in_double is not None or in_single is not None
+            raise ShellSyntaxError(
+                "a closing quote must be followed by a space" if is_closed else "a quote is not closed"
+            )
+        found.append(bare + _ESCAPE.sub(_unescaped, in_double or b"") + (in_single or b"").replace(rb"\'", b"'"))
+    return found
 
 
-def _quoted_token(line: bytes, position: int) -> tuple[bytes, int]:
-    token = bytearray()
-    plain = re.compile(rb'[^"\\]*')
-    while True:
-        run = plain.match(line, position)
-        assert run
-        token += run[0]
-        position = run.end() + 1
-        if position > len(line):
-            raise ShellSyntaxError("a quote is not closed")
-        if line[position - 1] == ord('"'):
-            if position < len(line) and line[position] not in _SPACES:
-                raise ShellSyntaxError("a closing quote must be followed by a space")
-            return bytes(token), position
-        escape, position = _escape(line, position)
-        token += escape
-
-
-def _escape(line: bytes, position: int) -> tuple[bytes, int]:
-    if position == len(line):
-        raise ShellSyntaxError("a quote is not closed")
-    if line[position] == ord("x"):
-        digits = line[position + 1 : position + 3]
-        if len(digits) < 2:
-            raise ShellSyntaxError("a quote is not closed")
-        if not re.fullmatch(rb"[0-9A-Fa-f]{2}", digits):
-            raise ShellSyntaxError("\\x must be followed by two hexadecimal digits")
-        return bytes([int(digits, 16)]), position + 3
-    if line[position] not in _ESCAPES:
-        raise ShellSyntaxError('unknown escape; known are \\n \\" \\\\ \\xNN')
-    return _ESCAPES[line[position]], position + 1
+def _unescaped(escape: re.Match[bytes]) -> bytes:
+    digits, letter = escape.groups()
+    if digits:
+        return bytes([int(digits, 16)])
+    if letter == b"x":
+        raise ShellSyntaxError("\\x must be followed by two hexadecimal digits")
+    if letter not in _ESCAPES:
+        raise ShellSyntaxError('unknown escape; known are \\n \\r \\t \\a \\b \\" \\\\ \\xNN')
+    return _ESCAPES[letter]
 
 
 def _is_plain(data: bytes) -> bool:
-    if not data or re.search(rb'[\x00-\x20"\x7f]', data) or not _is_readable(data):
+    if not data or re.search(rb"""[\x00-\x20"'\x7f]""", data) or not _is_readable(data):
         return False
     return data not in (b"(nil)", b"OK") and not data.startswith(b"ERROR")
 

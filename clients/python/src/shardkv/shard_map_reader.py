@@ -7,12 +7,14 @@ import re
 from .errors import ShardMapError
 from .shard_map import MAX_EPOCH, Address, ShardMap, address_of
 from .strict_json import CONTROL, Members, Number, cut, parse, quoted
+from .text_files import decoded_text
 
 MAX_FILE_BYTES = 128 << 20
 MAX_SHARDS = 1 << 20
 MAX_NAME_BYTES = 255
 MAX_MIN_MEMBERS = 255
 _INTEGER = re.compile("-?(0|[1-9][0-9]*)")
+_SEPARATORS = re.compile("[-_ ]")
 
 
 def parse_shard_map(content: bytes) -> ShardMap:
@@ -20,7 +22,11 @@ def parse_shard_map(content: bytes) -> ShardMap:
     if len(content) > MAX_FILE_BYTES:
         raise ShardMapError(["larger than 128 MiB"])
     try:
-        document = parse(content)
+        text = decoded_text(content)
+    except ValueError as error:
+        raise ShardMapError([str(error)]) from error
+    try:
+        document = parse(text)
     except (ValueError, RecursionError) as error:
         raise ShardMapError([f"not JSON: {error}"]) from error
     return _Reader().read(document)
@@ -76,7 +82,7 @@ class _Reader:
         members = self._object(value, place, True)
         if members is None:
             return None
-        fields = self._fields(members, ("address", "port"), place + ".")
+        fields = self._fields(members, ("address", "port", "zone"), place + ".")
         host = self._string(fields.get("address"), place + ".address", "address" in fields)
         if host is not None:
             self._check_name(host, "address", place + ".address")
@@ -155,13 +161,19 @@ class _Reader:
         self.faults.append(f"{place}: expected {what}, found {_kind(value)}" if present else f"{place}: missing")
 
     def _fields(self, members: Members, names: tuple[str, ...], prefix: str) -> dict[str, object]:
-        """The members of these names; readers disagree about which of two counts, so a second one is a fault."""
+        """The members of these names; readers disagree about which of two counts, so a second one is a fault.
+
+        Other members are ignored, unless they differ from one of these only in spelling.
+        """
+        spellings = {name.lower(): name for name in names}
         fields: dict[str, object] = {}
         for name, value in members:
             if name in names:
                 if name in fields:
                     self.faults.append(f"{prefix}{name}: appears twice")
                 fields[name] = value
+            elif meant := spellings.get(_SEPARATORS.sub("", name).lower()):
+                self.faults.append(f'{prefix}{quoted(name)}: the field must be spelled "{meant}"')
         return fields
 
 

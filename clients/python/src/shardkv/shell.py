@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import re
 import sys
 from typing import BinaryIO
@@ -9,6 +10,7 @@ from typing import BinaryIO
 from .blocking import Client
 from .errors import ShardKVError
 from .quoting import ShellSyntaxError, reply, tokens
+from .text_files import NOT_UTF8
 
 MAX_LINE_BYTES = 100 << 20
 READ_TIMEOUT = 10.0
@@ -20,6 +22,7 @@ add KEY VALUE            stores a value if the key has none, or prints (exists)
 delete KEY               removes a key
 help, quit
 A KEY or VALUE with spaces goes in "...", with \n \" \\ and \xNN for a newline, a quote, a backslash, any byte.
+In '...', only \' is an escape.
 """
 
 
@@ -34,13 +37,15 @@ class Shell:
         """A command did."""
 
     def run(self, source: BinaryIO) -> None:
-        """Until the input ends or says quit."""
+        """Until the input ends, says quit, or has a line that may never end."""
+        mark = codecs.BOM_UTF8
         while line := source.readline(MAX_LINE_BYTES + 2):
             if not line.endswith(b"\n") and len(line) > MAX_LINE_BYTES:
-                _skip_line(source)
                 self._fail("INVALID_ARGUMENT", "the line is longer than 100 MiB")
-            elif not self._perform(line.removesuffix(b"\n").removesuffix(b"\r")):
                 return
+            if not self._perform(line.removeprefix(mark)):
+                return
+            mark = b""
 
     def _perform(self, line: bytes) -> bool:
         """Returns whether to continue."""
@@ -94,11 +99,6 @@ class Shell:
         self._output.flush()
 
 
-def _skip_line(source: BinaryIO) -> None:
-    while (rest := source.readline(1 << 20)) and not rest.endswith(b"\n"):
-        pass
-
-
 def _usage(command: bytes) -> str:
     match command:
         case b"get" | b"delete":
@@ -109,7 +109,7 @@ def _usage(command: bytes) -> str:
             return "usage: add KEY VALUE"
         case b"help" | b"quit" | b"exit":
             return f"usage: {command.decode()}"
-    return "unknown command; try help"
+    return f"the input is {NOT_UTF8}" if b"\0" in command else "unknown command; try help"
 
 
 def run_shell(client: Client, timeout: float | None) -> int:

@@ -21,9 +21,8 @@ class Members(list[tuple[str, object]]):
     """An object's members in their order, those of one name included."""
 
 
-def parse(content: bytes) -> object:
+def parse(text: str) -> object:
     """The document: dicts as `Members`, numbers as `Number`. Raises ValueError."""
-    text = content.decode("utf-8").removeprefix("\ufeff")
     _check_depth(text)
     document: object = json.loads(
         text,
@@ -46,7 +45,7 @@ def _refuse(constant: str) -> NoReturn:
 
 def _check_depth(text: str) -> None:
     depth = 0
-    for part in re.finditer(r'"(?:[^"\\]|\\.)*"|[\[{]|[\]}]', text, re.DOTALL):
+    for part in re.finditer(r'"(?:[^"\\]++|\\.)*+"?|[\[{]|[\]}]', text, re.DOTALL):
         if part[0] in "[{":
             depth += 1
             if depth > MAX_DEPTH:
