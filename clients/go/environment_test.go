@@ -86,7 +86,9 @@ func TestFilesAreReadOrRefusedWithTheCause(t *testing.T) {
 	server.Close()
 	authority := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
 	const shardMap = `{"rack": 1, "nodes": {"Port": {"address": "127.0.0.1", "port": 1}}}`
-	clean := map[string]string{"SHARDKV_TOKEN_FILE": someToken, "SHARDKV_TLS_CA": authority, "SHARDKV_SHARDMAP": shardMap}
+	clean := map[string]string{
+		"SHARDKV_TOKEN_FILE": someToken, "SHARDKV_TLS_CA": authority, "SHARDKV_SHARDMAP": shardMap,
+	}
 	for variable, text := range clean {
 		expect(t, refusalOf(t, variable, "\ufeff"+strings.ReplaceAll(text+"\n", "\n", "\r\n")), "")
 		utf16 := strings.Join(strings.Split(text, ""), "\x00") + "\x00"
@@ -101,6 +103,8 @@ func TestFilesAreReadOrRefusedWithTheCause(t *testing.T) {
 		{"SHARDKV_TLS_KEY", "", "needs SHARDKV_TLS_CERTIFICATE"},
 		{"SHARDKV_SHARDMAP", strings.Replace(shardMap, "rack", "hash_tags", 1), `spelled "hashTags"`},
 		{"SHARDKV_SHARDMAP", strings.Replace(shardMap, "port", "Port", 1), `spelled "port"`},
+		{"SHARDKV_SHARDMAP", "{\n", "not JSON near line 2"},
+		{"SHARDKV_SHARDMAP", "", "not JSON"},
 		{"SHARDKV_SHARDMAP", `{"nodes": {}}`, `no node is at "127.0.0.1:1"`},
 	} {
 		if refusal := refusalOf(t, row.variable, row.content); !strings.Contains(refusal, row.cause) {

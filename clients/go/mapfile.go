@@ -1,6 +1,7 @@
 package shardkv
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -18,6 +19,10 @@ func addressesInMap(path string) (map[string]bool, error) {
 	}
 	var shardMap struct{ Nodes map[string]json.RawMessage }
 	err = decodeObject(content, &shardMap, "epoch", "numShards", "hashTags", "minMembers", "nodes", "shards")
+	if syntax, ok := err.(*json.SyntaxError); ok {
+		line := 1 + bytes.Count(content[:syntax.Offset], []byte("\n"))
+		return nil, fmt.Errorf("%s: not JSON near line %d: %w", path, line, err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}

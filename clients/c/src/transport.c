@@ -59,6 +59,12 @@ static const char *take_tls_error(void) {
     return text != NULL ? text : "an unknown error";
 }
 
+/* OpenSSL's reasons, such as "unsupported", do not say what the file should have. */
+static bool fail_to_load(transport *self, const char *path, const char *expected) {
+    snprintf(self->error, sizeof(self->error), "%s: expected %s: %s", path, expected, take_tls_error());
+    return false;
+}
+
 static bool would_block(void) { return errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR; }
 
 /* OpenSSL's own socket BIO would raise SIGPIPE. */
@@ -84,22 +90,9 @@ static bool is_text_file(transport *self, const char *path) {
 }
 
 /* OpenSSL would ask on the terminal. */
-static int refuse_password(char *password, int size, int is_writing, void *was_asked) {
-    (void)password, (void)size, (void)is_writing;
-    *(bool *)was_asked = true;
+static int refuse_password(char *password, int size, int is_writing, void *data) {
+    (void)password, (void)size, (void)is_writing, (void)data;
     return -1;
-}
-
-static bool use_key(transport *self, const char *key) {
-    bool is_encrypted = false;
-    SSL_CTX_set_default_passwd_cb(self->context, refuse_password);
-    SSL_CTX_set_default_passwd_cb_userdata(self->context, &is_encrypted);
-    int result = SSL_CTX_use_PrivateKey_file(self->context, key, SSL_FILETYPE_PEM);
-    SSL_CTX_set_default_passwd_cb(self->context, NULL);
-    SSL_CTX_set_default_passwd_cb_userdata(self->context, NULL);
-    if (result == 1) return true;
-    const char *why = take_tls_error();
-    return fail(self, key, is_encrypted ? "the key is encrypted" : why);
 }
 
 bool transport_use_tls(transport *self, const char *ca, const char *certificate, const char *key, const char *name) {
@@ -123,11 +116,15 @@ bool transport_use_tls(transport *self, const char *ca, const char *certificate,
     /* The file may hold an issuing CA without its root. */
     X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
     if (!is_text_file(self, ca)) return false;
-    if (SSL_CTX_load_verify_file(context, ca) != 1) return fail(self, ca, take_tls_error());
+    if (SSL_CTX_load_verify_file(context, ca) != 1) return fail_to_load(self, ca, "PEM certificates");
     if (certificate == NULL) return true;
     if (!is_text_file(self, certificate) || !is_text_file(self, key)) return false;
-    if (SSL_CTX_use_certificate_chain_file(context, certificate) != 1) return fail(self, certificate, take_tls_error());
-    return use_key(self, key);
+    if (SSL_CTX_use_certificate_chain_file(context, certificate) != 1) {
+        return fail_to_load(self, certificate, "a PEM certificate");
+    }
+    SSL_CTX_set_default_passwd_cb(context, refuse_password);
+    return SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM) == 1 ||
+           fail_to_load(self, key, "the certificate's PEM key, not encrypted");
 }
 
 static bool is_ip_address(const char *host) {

@@ -76,7 +76,7 @@ class ClusterTests(unittest.TestCase):
         self.assert_fails("give all of", TLS_KEY=self.files / "web.key")
         locked = self.cluster.folder / "locked.key"
         call("openssl", "pkey", "-in", self.files / "web.key", "-aes128", "-passout", "pass:secret", "-out", locked)
-        self.assert_fails("the key is encrypted", TLS_CERTIFICATE=self.files / "web.pem", TLS_KEY=locked)
+        self.assert_fails("PEM key, not encrypted", TLS_CERTIFICATE=self.files / "web.pem", TLS_KEY=locked)
 
     def received_by_impostor(self, certificate):
         """All that a client sends to a server that shows this certificate, and has its name in the HELLO."""

@@ -6,7 +6,8 @@
 # It needs root for chroot. The servers run in their own network namespace.
 
 cd "$caller"
-[[ $# -eq 1 && -f $1/SHA256SUMS ]] || fail "usage: scripts/test.sh package DIRECTORY, after scripts/package.sh DIRECTORY"
+[[ $# -eq 1 && -f $1/SHA256SUMS ]] ||
+    fail "usage: scripts/test.sh package DIRECTORY, after scripts/package.sh DIRECTORY"
 release=$(realpath "$1")
 cd "$repository"
 install_missing umoci:umoci ip:iproute2
