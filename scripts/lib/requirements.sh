@@ -60,6 +60,9 @@ fail() {
     exit 1
 }
 
+[[ ${SHARDKV_STRICT:-} =~ ^[01]?$ ]] || fail "SHARDKV_STRICT must be 0 or 1"
+[[ ${SHARDKV_ABLATIONS:-} =~ ^[01]?$ ]] || fail "SHARDKV_ABLATIONS must be 0 or 1"
+
 # install_missing COMMAND:PACKAGE… installs the Debian packages whose command is missing, and what every build needs.
 install_missing() {
     command -v swift >/dev/null || fail "Swift is missing; get 6.3 or later from https://www.swift.org/install/linux/"
@@ -114,7 +117,7 @@ as_root() {
     if [ "$(id -u)" -eq 0 ]; then
         "$@"
     else
-        command -v sudo >/dev/null || fail "sudo is not available; run this as root: $*"
+        command -v sudo >/dev/null || fail "sudo is not available; run this as root: ${*@Q}"
         sudo "$@"
     fi
 }
@@ -154,6 +157,16 @@ provide_etcd() { provide etcd etcd-server; }
 provide_haproxy() {
     provide haproxy haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1
     [ -x .build/tools/usr/bin/haproxy ] || ln -sf ../sbin/haproxy .build/tools/usr/bin/haproxy
+}
+
+# provide_helm takes Helm from conda-forge, because Debian lacks it. Without micromamba, the chart's tests need a Helm
+# on the PATH.
+provide_helm() {
+    local tools=$repository/.build/tools
+    [ ! -x "$tools/usr/bin/helm" ] && command -v micromamba >/dev/null || return 0
+    micromamba create --quiet --yes --prefix "$tools/helm" --channel conda-forge kubernetes-helm=4.2 >&2
+    mkdir -p "$tools/usr/bin"
+    ln -sf ../../helm/bin/helm "$tools/usr/bin/helm"
 }
 
 # install_python sets base_python. It prefers the system's interpreter, which is usually better optimized than one that

@@ -14,6 +14,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "text_file.h"
+
 struct transport {
     int socket;
     /* These three are NULL without TLS. */
@@ -57,6 +59,12 @@ static const char *take_tls_error(void) {
     return text != NULL ? text : "an unknown error";
 }
 
+/* OpenSSL's reasons, such as "unsupported", do not say what the file should have. */
+static bool fail_to_load(transport *self, const char *path, const char *expected) {
+    snprintf(self->error, sizeof(self->error), "%s: expected %s: %s", path, expected, take_tls_error());
+    return false;
+}
+
 static bool would_block(void) { return errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR; }
 
 /* OpenSSL's own socket BIO would raise SIGPIPE. */
@@ -71,6 +79,20 @@ static int write_without_signal(BIO *bio, const char *bytes, int count) {
 static long control_writer(BIO *bio, int command, long number, void *pointer) {
     (void)bio, (void)number, (void)pointer;
     return command == BIO_CTRL_FLUSH;
+}
+
+/* OpenSSL has no limit, and does not name an encoding as the cause. */
+static bool is_text_file(transport *self, const char *path) {
+    char *text = text_file_read(path, MAX_PEM_FILE_BYTES, self->error, sizeof(self->error));
+    bool is_text = text != NULL;
+    free(text);
+    return is_text;
+}
+
+/* OpenSSL would ask on the terminal. */
+static int refuse_password(char *password, int size, int is_writing, void *data) {
+    (void)password, (void)size, (void)is_writing, (void)data;
+    return -1;
 }
 
 bool transport_use_tls(transport *self, const char *ca, const char *certificate, const char *key, const char *name) {
@@ -93,10 +115,16 @@ bool transport_use_tls(transport *self, const char *ca, const char *certificate,
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
     /* The file may hold an issuing CA without its root. */
     X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
-    if (SSL_CTX_load_verify_file(context, ca) != 1) return fail(self, ca, take_tls_error());
+    if (!is_text_file(self, ca)) return false;
+    if (SSL_CTX_load_verify_file(context, ca) != 1) return fail_to_load(self, ca, "PEM certificates");
     if (certificate == NULL) return true;
-    if (SSL_CTX_use_certificate_chain_file(context, certificate) != 1) return fail(self, certificate, take_tls_error());
-    return SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM) == 1 || fail(self, key, take_tls_error());
+    if (!is_text_file(self, certificate) || !is_text_file(self, key)) return false;
+    if (SSL_CTX_use_certificate_chain_file(context, certificate) != 1) {
+        return fail_to_load(self, certificate, "a PEM certificate");
+    }
+    SSL_CTX_set_default_passwd_cb(context, refuse_password);
+    return SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM) == 1 ||
+           fail_to_load(self, key, "the certificate's PEM key, not encrypted");
 }
 
 static bool is_ip_address(const char *host) {
