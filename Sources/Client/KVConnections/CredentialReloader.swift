@@ -62,7 +62,7 @@ package final class CredentialReloader: Sendable {
     /// A file without a token is reported only at the second check, because it may be in the middle of a change.
     private func reloadToken(_ failedReads: inout Int) -> Event? {
         guard let tokenPath else { return nil }
-        guard let read = try? AccessToken(TextFile.read(tokenPath)) else {
+        guard let read = try? AccessToken(TextFile.read(tokenPath, maxBytes: AccessToken.maxFileBytes)) else {
             failedReads += 1
             return failedReads == 2 ? .refused("\(tokenPath) cannot be read, or holds no token") : nil
         }

@@ -70,7 +70,7 @@ extension ShardKVClient {
         /// - Throws: INVALID_ARGUMENT if the file cannot be read, or holds no token.
         public init(file path: String) throws(ShardKVError) {
             let text: String
-            do throws(ShardMapError) { text = try TextFile.read(path) } catch {
+            do throws(ShardMapError) { text = try TextFile.read(path, maxBytes: AccessToken.maxFileBytes) } catch {
                 throw ShardKVError(.invalidArgument, error.summary)
             }
             do throws(ShardKVError) { try self.init(text) } catch {

@@ -28,7 +28,7 @@ package struct FileSnapshot: Sendable {
     package let identity: Identity
 
     /// Reads the file. A pipe or a device is rejected, because reading it could block.
-    package init(path: String) throws(ShardMapError) {
+    package init(path: String, maxBytes: Int = maxBytes) throws(ShardMapError) {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
         guard descriptor >= 0 else { throw Self.unreadable(path) }
         defer { close(descriptor) }
@@ -39,7 +39,7 @@ package struct FileSnapshot: Sendable {
         repeat {
             identity = Self.identity(descriptor: descriptor)
             guard identity != nil else { throw ShardMapError(place: path, message: "not a regular file") }
-            guard lseek(descriptor, 0, SEEK_END) <= Self.maxBytes else { throw Self.tooLarge(path) }
+            guard lseek(descriptor, 0, SEEK_END) <= maxBytes else { throw Self.tooLarge(path, maxBytes) }
             lseek(descriptor, 0, SEEK_SET)
             content = try Self.readAll(descriptor: descriptor, name: path)
             attempt += 1
@@ -72,12 +72,13 @@ package struct FileSnapshot: Sendable {
                 throw unreadable(name)
             }
             content.append(contentsOf: chunk[..<count])
-            guard content.count <= maxBytes else { throw tooLarge(name) }
+            guard content.count <= maxBytes else { throw tooLarge(name, maxBytes) }
         }
     }
 
-    private static func tooLarge(_ name: String) -> ShardMapError {
-        ShardMapError(place: name, message: "larger than \(maxBytes >> 20) MiB")
+    private static func tooLarge(_ name: String, _ limit: Int) -> ShardMapError {
+        let size = limit < 1 << 20 ? "\(limit >> 10) KiB" : "\(limit >> 20) MiB"
+        return ShardMapError(place: name, message: "larger than \(size)")
     }
 
     private static func unreadable(_ name: String) -> ShardMapError {

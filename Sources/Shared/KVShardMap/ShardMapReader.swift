@@ -206,7 +206,7 @@ extension ShardMapReader {
             // Beside "nodes", a field "notes" is no typo.
             let meant = names.first { Spelling.differences(member.name, $0) <= (fields[$0] == nil ? 1 : 0) }
             if let meant {
-                fault(place, "the field is spelled \"\(meant)\"")
+                fault(place, "the field must be spelled \"\(meant)\"")
                 fields[meant] = fields[meant] ?? member.value
             } else {
                 let message = "unknown field, which is ignored; the known ones are \(names.joined(separator: ", "))"

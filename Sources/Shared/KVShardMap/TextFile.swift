@@ -1,8 +1,8 @@
 /// Turns the files that people write into text. They are UTF-8, with or without a byte order mark.
 package enum TextFile {
-    /// Reads a regular file of at most `FileSnapshot.maxBytes`. Every error message names the file.
-    package static func read(_ path: String) throws(ShardMapError) -> String {
-        let content = try FileSnapshot(path: path).content
+    /// Reads a regular file. Every error message names the file.
+    package static func read(_ path: String, maxBytes: Int = FileSnapshot.maxBytes) throws(ShardMapError) -> String {
+        let content = try FileSnapshot(path: path, maxBytes: maxBytes).content
         do throws(ShardMapError) { return try decode(content) } catch { throw error.located(in: path) }
     }
 

@@ -41,7 +41,7 @@ package final class TLSContext: Sendable {
     private static let ciphersuites = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
     /// The size limit of a client's certificate chain.
     static let maxChainBytes = 16 << 10
-    private static let maxFileBytes = 16 << 20
+    private static let maxFileBytes = 1 << 20
 
     package let role: Role
     /// This side's certificate, its chain, and the CAs.

@@ -1,5 +1,6 @@
 /// A secret that gives permissions to its holder. `description` and reflection do not reveal it.
 package struct AccessToken: Sendable, Hashable, CustomStringConvertible, CustomReflectable {
+    package static let maxFileBytes = 4096
     private static let prefix = "shardkv_"
 
     /// The secret itself, as a client stores and sends it.

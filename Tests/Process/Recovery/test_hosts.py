@@ -102,7 +102,7 @@ def test_etcd_without_its_gateway_is_diagnosed() -> None:
     with Etcd(1, start=False) as etcd:
         etcd.wrappers["e1"] = ["env", "ETCD_ENABLE_GRPC_GATEWAY=false"]
         etcd.start("e1")
-        eventually("etcd serves", lambda: "true" in fetch(f"http://{etcd.addresses['e1']}/health"))
+        eventually("etcd serves", lambda: b"true" in fetch(f"http://{etcd.addresses['e1']}/health"))
         assert "set enable-grpc-gateway: true" in refusal_of_init(etcd.url)
 
 

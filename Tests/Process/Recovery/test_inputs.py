@@ -125,8 +125,8 @@ def test_endless_and_huge_inputs_are_refused(cluster: Cluster) -> None:
         ("shell </dev/zero", "line 1 is longer than 100MiB"),
         ("set key - </dev/zero", "larger than 128 MiB"),
         ("shardmap check huge", "larger than 128 MiB"),
-        ("get key --token-file huge", "larger than 128 MiB"),
-        ("get key --tls-ca huge", "larger than 16 MiB"),
+        ("get key --token-file huge", "larger than 4 KiB"),
+        ("get key --tls-ca huge", "larger than 1 MiB"),
         ("get key --tls-ca /dev/zero", "is a device"),
         ("log check backup", "manifest"),
     ]:

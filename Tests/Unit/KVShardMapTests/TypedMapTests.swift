@@ -17,12 +17,12 @@ import Testing
     ])
     func aMisspelledFieldIsRefused(typed: String, meant: String) {
         let json = Self.text(top: #""\#(typed)":true,"#)
-        #expect(fault(Array(json.utf8))?.hasPrefix(#""\#(typed)": the field is spelled "\#(meant)""#) == true)
+        #expect(fault(Array(json.utf8))?.hasPrefix(#""\#(typed)": the field must be spelled "\#(meant)""#) == true)
     }
 
     @Test func aMisspelledFieldOfANodeIsRefused() {
         let json = Self.text(node: #""Zone":"a","#)
-        #expect(fault(Array(json.utf8)) == #"nodes."n1"."Zone": the field is spelled "zone""#)
+        #expect(fault(Array(json.utf8)) == #"nodes."n1"."Zone": the field must be spelled "zone""#)
     }
 
     @Test func otherFieldsAreIgnored() throws {

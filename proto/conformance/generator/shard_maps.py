@@ -50,7 +50,7 @@ def valid():
     yield valid_map("no node at all", text(nodes=""), 4, {}, {})
     yield valid_map(
         "members that no rule names are skipped",
-        text(more=',"comment":[{"a":null}],"Epoch":"x"', nodes='"n1":{"address":"h","port":1,"rack":7}'),
+        text(more=',"comment":[{"a":null}],"notes":"x"', nodes='"n1":{"address":"h","port":1,"rack":7}'),
         4,
         one,
         {},
@@ -106,6 +106,8 @@ def invalid():
     for file, found in (("null", "null"), ("[]", "an array"), ("7", "7"), ('"x"', "a string"), ("true", "true")):
         yield invalid_map(f"the top is {found}", file, ("top level", f"expected an object, found {found}"))
     yield invalid_map("hash tags 1", text(more=',"hashTags":1'), ("hashTags", "expected true or false, found 1"))
+    misspelled = ('"hash_tags"', 'the field must be spelled "hashTags"')
+    yield invalid_map("a misspelled field", text(more=',"hash_tags":true'), misspelled)
     for number in ("0", "-3", "1048577", "99999999999999999999"):
         yield invalid_map(f"{number} shards", text(number), ("numShards", f"{number} is outside 1…1048576"))
     for file, found in (

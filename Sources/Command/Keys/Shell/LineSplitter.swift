@@ -1,3 +1,4 @@
+import Glibc
 import KVOperations
 
 /// Cuts a stream of bytes into lines, without their newline; a carriage return before it is dropped too.
@@ -32,7 +33,7 @@ struct LineSplitter {
     /// The next whole line, or nil if more bytes are needed.
     /// - Throws: as soon as a line exceeds the limit, because it may never end.
     mutating func next() throws(CommandFailure) -> [UInt8]? {
-        if let newline = buffer[scanned...].firstIndex(of: UInt8(ascii: "\n")) { return try takeLine(upTo: newline) }
+        if let newline { return try takeLine(upTo: newline) }
         scanned = buffer.count
         if buffer.count - start > maxLineBytes + 1 { throw tooLong }
         return nil
@@ -41,6 +42,14 @@ struct LineSplitter {
     /// Returns the unterminated last line at the end of the stream, if there is one.
     mutating func finish() throws(CommandFailure) -> [UInt8]? {
         start < buffer.count ? try takeLine(upTo: buffer.count) : nil
+    }
+
+    /// The offset of the first newline that has not been scanned.
+    private var newline: Int? {
+        buffer.withUnsafeBytes { bytes in
+            guard let base = bytes.baseAddress else { return nil }
+            return memchr(base + scanned, 0x0a, bytes.count - scanned).map { UnsafeRawPointer($0) - base }
+        }
     }
 
     private var tooLong: CommandFailure {
