@@ -141,9 +141,7 @@ import Testing
     }
 
     @Test func stringsAreCheckedAsUTF8() {
-        #expect(
-            throws: ShardMapError(faults: [.init(place: "line 1, column 2", message: "the string is not valid UTF-8")])
-        ) {
+        #expect(throws: ShardMapError(place: "line 1", message: "the text is not UTF-8: save it as UTF-8")) {
             try ShardMap(json: [UInt8(ascii: "[")] + Array("\"".utf8) + [0xff, 0xfe] + Array("\"]".utf8))
         }
     }

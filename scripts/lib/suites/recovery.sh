@@ -3,7 +3,7 @@
 #
 #   scripts/test.sh recovery [OPTION OF PYTEST…]
 #
-# CI runs it with `-m "not long" --numprocesses 6`. The tests that cut the network or mount XFS are skipped without root.
+# CI runs it with `-m "not long" --numprocesses 6`. Tests that cut the network or mount XFS need root.
 
 export PATH=$PATH:/usr/sbin
 install_missing cc:gcc openssl:openssl ip:iproute2 nft:nftables redis-cli:redis-tools mkfs.xfs:xfsprogs
