@@ -34,7 +34,8 @@ while [ $# -gt 0 ] && [ "$1" != -- ]; do
     --release) wants_release=true ;;
     --data-dir)
         [ -n "${2:-}" ] || fail "--data-dir needs a directory"
-        [[ $2 != [~]* && ${2%%/*} != *: ]] || fail "--data-dir must be a local directory; if you mean $2, begin with ./"
+        [[ $2 != [~\$\"\']* && ${2%%/*} != *: ]] ||
+            fail "--data-dir must be a local directory; if you mean $2, begin with ./"
         mkdir -p "$2"
         data=$(realpath "$2")
         shift
@@ -230,7 +231,7 @@ while IFS= read -r name; do
     addresses+=$'\n'"  $name${address:+  dashboard http://$address}"
     open_port --grpc-listen 9200
     addresses+=${address:+  gRPC $address}
-    if [[ $description == *'"hashTags":true'* ]]; then
+    if [[ $description == *'"hash_tags":true'* ]]; then
         open_port --redis-listen 9300
         addresses+=${address:+  Redis redis://$address}
         open_port --redis-cluster-listen 9400

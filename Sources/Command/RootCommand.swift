@@ -89,7 +89,7 @@ struct RootCommand: AsyncParsableCommand {
             .forEach(StandardStream.note)
         do {
             if words.first == LockSupervisor.word { try LockSupervisor.run(Array(words.dropFirst())) }
-            if let fault = UsageAdvice.unknownCommand(in: words) {
+            if let fault = variables?.fault ?? UsageAdvice.unknownCommand(in: words) {
                 throw CommandFailure(fault, exitCode: ExitCode.validationFailure.rawValue)
             }
             var command = try await asyncParseAsRoot(words)

@@ -46,7 +46,7 @@ package struct ClientVariables: Sendable {
         tls.certificate = tls.certificate ?? self["SHARDKV_TLS_CERTIFICATE"]
         tls.key = tls.key ?? self["SHARDKV_TLS_KEY"]
         tls.serverName = tls.serverName ?? self["SHARDKV_TLS_SERVER_NAME"]
-        return given == nil && tls.authorities == nil && tls.certificate == nil ? nil : tls
+        return given == nil && [tls.authorities, tls.certificate, tls.key].allSatisfy { $0 == nil } ? nil : tls
     }
 
     package func token() throws(ShardKVError) -> ShardKVClient.Token? {

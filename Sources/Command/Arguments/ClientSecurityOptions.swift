@@ -59,10 +59,13 @@ struct ClientSecurityOptions: ParsableArguments {
 
     /// The TLS settings from the options and the environment, or nil if TLS is off.
     var tlsOptions: ShardKVClient.TLS? {
-        let given = ShardKVClient.TLS(authorities: tlsCa, certificate: tlsCertificate, serverName: tlsServerName)
-        var options = ClientVariables.ofProcess.tls(completing: tls || given != ShardKVClient.TLS() ? given : nil)
-        if let tlsKey { options?.key = tlsKey }
-        return options
+        let given = ShardKVClient.TLS(
+            authorities: tlsCa,
+            certificate: tlsCertificate,
+            key: tlsKey,
+            serverName: tlsServerName
+        )
+        return ClientVariables.ofProcess.tls(completing: tls || given != ShardKVClient.TLS() ? given : nil)
     }
 
     func token() throws(CommandFailure) -> ShardKVClient.Token? {

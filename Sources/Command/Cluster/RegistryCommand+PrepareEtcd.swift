@@ -163,9 +163,10 @@ extension RegistryCommand {
 
         /// The file is read for each attempt, because the number of nodes may be corrected during a first start.
         private static func addresses(in path: String) throws -> [NodeAddress] {
-            try TokenFile.read(path).split(whereSeparator: \.isNewline).map { line in
-                guard let address = NodeAddress(parsing: line.trimmed) else {
-                    throw CommandFailure("\(path): \(line) is not HOST:PORT")
+            let lines = try TokenFile.read(path).split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+            return try zip(1..., lines.map(\.trimmed)).filter { !$1.isEmpty }.map { number, line in
+                guard let address = NodeAddress(parsing: line) else {
+                    throw CommandFailure("\(path): line \(number): \(line) is not HOST:PORT")
                 }
                 return address
             }

@@ -9,6 +9,6 @@ struct JSONOption: ParsableArguments {
 
     /// Prints the document if the option is given, and otherwise the text.
     func print(_ document: some Encodable, or text: @autoclosure () -> String = "") throws(CommandFailure) {
-        try StandardStream.output.write(isOn ? String(decoding: document.jsonLine, as: UTF8.self) : text())
+        try StandardStream.output.write(isOn ? document.jsonText : text())
     }
 }

@@ -41,7 +41,10 @@ extension ShardMapCommand {
                 try json.print(Document(valid: false, faults: error.faults.map { "\($0)" }, notes: warnings))
             }
             let map = try ShardMapCommand.orFaults { () throws(ShardMapError) in try result.get() }
-            let notes = map.exposures.map { Problem.exposed($0).text }
+            var notes = map.exposures.map { Problem.exposed($0).text }
+            if map.numShards > ShardMap.maxNewShards {
+                notes.append("a new cluster can have at most \(ShardMap.maxNewShards) shards")
+            }
             let text = "\(input.file): valid: \(ShardMapReport(map).summary)\n" + notes.map { "note: \($0)\n" }.joined()
             try json.print(Document(valid: true, notes: warnings + notes), or: text)
         }

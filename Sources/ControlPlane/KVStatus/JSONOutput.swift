@@ -10,9 +10,15 @@ extension Encodable {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         encoder.keyEncodingStrategy = .convertToSnakeCase
-        do { return Array(try encoder.encode(self)) + [UInt8(ascii: "\n")] } catch {
+        var line: [UInt8]
+        do { line = Array(try encoder.encode(self)) } catch {
             preconditionFailure("\(Self.self) is not valid JSON: \(error)")
         }
+        // The encoder does not escape the control characters from U+007F on, which begin with these bytes.
+        if line.contains(where: { $0 == 0x7f || $0 == 0xc2 }) {
+            line = Array(String(decoding: line, as: UTF8.self).withVisibleControls.utf8)
+        }
+        return line + [UInt8(ascii: "\n")]
     }
 
     /// `jsonLine` as a string.

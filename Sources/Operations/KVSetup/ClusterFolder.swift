@@ -77,11 +77,7 @@ package final class ClusterFolder {
             try createSecrets()
             return
         }
-        let text = try own.read(Self.inventoryFile)
-        guard let read = try? JSONDecoder().decode(Inventory.self, from: Data(text.utf8)), !read.members.isEmpty else {
-            throw CommandFailure("\(path)/operator/\(Self.inventoryFile) is damaged: restore it from a backup")
-        }
-        inventory = read
+        inventory = try Inventory(json: own.read(Self.inventoryFile), path: own[Self.inventoryFile])
     }
 
     deinit { close(lock) }

@@ -8,9 +8,6 @@ import KVShardMap
 
 /// A server's access to its cluster's registry, through which it learns the cluster's identity.
 struct Membership: Sendable {
-    /// Each shard costs a node memory and time. With more, a node stalls for longer than its peers wait.
-    private static let maxNewShards = 16_384
-
     let registry: GenerationalRegistry
     let node: String
     let process: UInt64
@@ -87,8 +84,8 @@ struct Membership: Sendable {
                     "\(registry.location) has no cluster: use the same --registry as the servers"
                 )
             }
-            guard routing.shardCount <= Self.maxNewShards else {
-                let limit = "a new cluster can have at most \(Self.maxNewShards)"
+            guard routing.shardCount <= ShardMap.maxNewShards else {
+                let limit = "a new cluster can have at most \(ShardMap.maxNewShards)"
                 throw RegistryError(.unusable, "\(routing.shardCount) shards are too many: \(limit)")
             }
             let identity = ClusterIdentity(routing: routing, fileSecret: fileSecret)

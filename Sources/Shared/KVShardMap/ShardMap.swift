@@ -6,6 +6,8 @@ import KVCore
 /// Shards are numbered 1…`numShards`. A shard may have no nodes, and a node may have no shards.
 package struct ShardMap: Sendable, Equatable {
     package static let maxShards = 1 << 20
+    /// The most shards of a new cluster. With more, a node stalls for longer than its peers wait.
+    package static let maxNewShards = 16_384
 
     /// The version number that the map file declares, if any. A newer map has a greater epoch.
     package let epoch: UInt64?

@@ -94,6 +94,8 @@ package final class TLSContext: Sendable {
             try check(SSL_CTX_check_private_key(pointer), "the private key \(key) for \(certificate)")
         } else if role != .client {
             throw TLSError("a server needs a certificate")
+        } else if let key = files.key {
+            throw TLSError("the private key \(key) needs its certificate")
         }
         if let authorities = files.authorities {
             try check(SSL_CTX_load_verify_file(pointer, authorities), "the CA file \(authorities)")
@@ -119,14 +121,14 @@ package final class TLSContext: Sendable {
         if result == 1 { return }
         let reason = TLSError.takeReason()
         let isAboutContent = ![0, X509_R_KEY_VALUES_MISMATCH, X509_R_KEY_TYPE_MISMATCH].contains(reason.number)
-        throw TLSError("\(what) cannot be used: \(reason.text)\(isAboutContent ? " (expected PEM, in UTF-8)" : "")")
+        throw TLSError("\(what) cannot be used: \(reason.text)\(isAboutContent ? " (expected PEM, in UTF-8 with LF or CRLF)" : "")")
     }
 
     /// OpenSSL would search a file of any length for a certificate.
     private static func requireBounded(_ path: String) throws(TLSError) {
         var file = stat()
         guard stat(path, &file) == 0 else { return }
-        if file.st_mode & S_IFMT == S_IFCHR { throw TLSError("\(path) is a device, and not a PEM file") }
+        if file.st_mode & S_IFMT != S_IFREG { throw TLSError("\(path) is not a regular file") }
         if file.st_size > maxFileBytes { throw TLSError("\(path) is larger than \(maxFileBytes >> 20) MiB") }
     }
 

@@ -89,8 +89,8 @@ def test_values_that_an_earlier_chart_has_left_are_accepted() -> None:
 def test_numbers_stay_whole_and_text_stays_text() -> None:
     registry, copy = "etcd://[::1]:2379/a:", 'cp "$BACKUP" /mnt # a: b'
     backups = {"every": "6h", "keep": 1000000, "copy": copy, "image": "tools"}
-    text = manifests(json.dumps({"shards": 1048576, "registry": registry, "storageClass": "no", "backups": backups}))
-    assert "--shards=1048576\n" in text and "--keep=1000000\n" in text
+    text = manifests(json.dumps({"shards": 4096, "registry": registry, "storageClass": "no", "backups": backups}))
+    assert "--shards=4096\n" in text and "--keep=1000000\n" in text
     for quoted in (f"--registry={registry}", "no", "--copy=" + copy.replace("$", "$$")):
         assert json.dumps(quoted) in text
 

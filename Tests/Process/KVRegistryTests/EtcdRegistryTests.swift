@@ -270,7 +270,7 @@ import Testing
 
     @Test(arguments: [
         "etcd://", "etcd:///x", "etcd://a", "etcd://a:0", "etcd://a:1,", "etcd://::1:7", "etcd://a:99999", "http://a:1",
-        "etcd://a:1, b:2",
+        "etcd://a:1, b:2", "etcd://a:1/x ",
     ])
     func otherAddressesAreRefused(text: String) {
         let error = #expect(throws: RegistryError.self) { try EtcdAddress(text) }

@@ -36,6 +36,9 @@ def cluster() -> Iterator[Cluster]:
         ("init --nodes 3 --registry http://127.0.0.1:1", "etcd://HOST:PORT"),
         ("init --nodes 3 --registry 127.0.0.1:1", "etcd://HOST:PORT"),
         ("init --nodes 3 --registry=~/registry", "no shell has interpreted the ~"),
+        ("init --nodes 3 --registry 127.0.0.1", "etcd://HOST:PORT"),
+        ("setup certificates s3://bucket/kv n1", "another machine"),
+        ("server --max-memory 8", "add a unit"),
         ("backup s3://bucket/kv --url shardkv://127.0.0.1:1", "another machine"),
         ("setup create '$HOME/kv' 127.0.0.1 127.0.0.2 127.0.0.3", "no shell has interpreted the $"),
         ("setup create kv 127.0.0.1 127.0.0.2 127.0.0.3 --shards 4097", "1…4096"),
@@ -62,6 +65,31 @@ def test_a_misspelled_variable_is_named(tmp_path: Path) -> None:
     assert "SHARDKV_MAX_MEMORY is ignored; did you mean SHARDKV_SERVER_MAX_MEMORY?" in errors
     assert "SHARDKV_URI is ignored; did you mean SHARDKV_URL?" in errors
     assert run("shardkv --version", tmp_path, SHARDKV_PORT="tcp://127.0.0.1:9000").stderr == ""
+
+
+def test_a_server_refuses_a_variable_with_a_carriage_return(tmp_path: Path) -> None:
+    result = run("shardkv server --threads 0", tmp_path, SHARDKV_SERVER_DATA_DIR="data\r")
+    assert "SHARDKV_SERVER_DATA_DIR begins or ends with a space or a carriage return" in result.stderr
+
+
+def test_an_edited_inventory_is_refused_with_its_mistake(tmp_path: Path) -> None:
+    run("shardkv setup create kv 127.0.0.1 127.0.0.2 127.0.0.3", tmp_path)
+    file = tmp_path / "kv/operator/inventory.json"
+    clean = file.read_text()
+    for old, new, cause in [
+        ('"member" : 3', '"Member" : 3', '"Member" must be spelled "member"'),
+        ("256", '"256"', "shards is missing or not valid"),
+        ("{\n", "{\n// a comment\n", "line 2, column 1"),
+    ]:
+        file.write_text(clean.replace(old, new, 1))
+        assert cause in run("shardkv setup renew kv", tmp_path).stderr
+
+
+def test_json_has_no_raw_control_character(cluster: Cluster) -> None:
+    cluster.run("set", "a\x9b\x7f", "b")
+    line = cluster.run("keys", "--json")
+    assert line.isascii()
+    assert json.loads(line)["key"] == "a\x9b\x7f"
 
 
 def test_a_tokens_file_may_come_from_any_editor(tmp_path: Path) -> None:
@@ -127,7 +155,8 @@ def test_endless_and_huge_inputs_are_refused(cluster: Cluster) -> None:
         ("shardmap check huge", "larger than 128 MiB"),
         ("get key --token-file huge", "larger than 4 KiB"),
         ("get key --tls-ca huge", "larger than 1 MiB"),
-        ("get key --tls-ca /dev/zero", "is a device"),
+        ("get key --tls-ca /dev/zero", "not a regular file"),
+        ("get key --tls-key /dev/null/key", "needs its certificate"),
         ("log check backup", "manifest"),
     ]:
         result = run(f"shardkv {words}", cluster.folder, SHARDKV_URL=cluster.url)

@@ -73,9 +73,10 @@ def run_new_cluster(cluster: Cluster, value: str = "green") -> None:
 
 
 @contextmanager
-def script(cluster: Cluster, data: str | None = None, is_ready: bool = True) -> Iterator[Process]:
+def script(cluster: Cluster, data: str | None = None, is_ready: bool = True, zone: str = "") -> Iterator[Process]:
     variables = cluster.environment | {"TMPDIR": str(cluster.folder)}
     options = ["--data-dir", cluster.folder / data] if data else []
+    options += ["--", "--zone", zone] if zone else []
     with Process(ROOT / "scripts/run-cluster.sh", cluster.map, *options, environment=variables) as run:
         try:
             eventually("it is ready, or has failed", lambda: "Ctrl-C" in run.output or not run.is_running)
@@ -103,13 +104,14 @@ def test_the_script_forgets_earlier_runs(cluster: Cluster) -> None:
 
 
 def test_the_script_keeps_its_ports_while_clients_are_connected(cluster: Cluster) -> None:
-    # The script avoids all numbers in the map. That keeps it away from the ports that concurrent tests release.
-    avoided = [first + offset for first in (9100, 9200, 9300, 9400) for offset in range(50)]
-    cluster.map.write_text(json.dumps(json.loads(cluster.map.read_text()) | {"hashTags": True, "avoided": avoided}))
+    # The script avoids all ports in its options. That keeps it away from the ports that concurrent tests release.
+    avoided = "".join(f":{first + offset}" for first in (9100, 9200, 9300, 9400) for offset in range(12))
+    document = json.dumps(json.loads(cluster.map.read_text()) | {"hashTags": True})
+    cluster.map.write_text(document.replace('"hashTags": ', '"hashTags":\r\n'))
     runs = []
     with ExitStack() as clients:
         for _ in range(2):
-            with script(cluster) as run:
+            with script(cluster, zone=avoided) as run:
                 runs.append(re.findall(r"127\.0\.0\.1:(\d+)", run.output))
                 for port in runs[-1]:
                     clients.enter_context(socket.create_connection(("127.0.0.1", int(port))))

@@ -24,10 +24,15 @@ import Testing
         #expect(try server.call(GetRequest(key: key)).value == [1])
     }
 
-    @Test func aCallIDDoesNotLoseItsFields() throws {
-        let payload = SetRequest(key: key, value: [2]).encoded() + field(5, [2 << 3, 1]) + field(5, [])
-        #expect(try refusal(.set, payload)?.message.contains("appears twice") == true)
-        #expect(throws: RPCError.self) { try SetRequest(decoding: payload) }
+    @Test(arguments: [(Method.set, 5), (.delete, 3), (.increment, 5), (.touch, 5), (.transact, 5), (.lock, 5), (.run, 5)])
+    func aCallIDDoesNotLoseItsFields(method: Method, number: UInt8) throws {
+        let payload = field(number, [2 << 3, 1]) + field(number, [])
+        #expect(try refusal(method, payload)?.message.contains("appears twice") == true)
+    }
+
+    @Test func aRequestOffTheHotPathIsRefusedToo() {
+        let error = #expect(throws: RPCError.self) { try LockRequest(decoding: field(5, [2 << 3, 1]) + field(5, [])) }
+        #expect(error?.message.contains("appears twice") == true)
     }
 
     /// protobuf-c frees memory for these too.

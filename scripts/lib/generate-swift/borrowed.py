@@ -1,8 +1,10 @@
 """The types that read and write protobuf-c's structs in place, for the hot path."""
 
 from calls import has_keys
-from schema import LENGTH_BYTES, TAG_BYTES, Field, OneOf, c_function, c_type, fields_of, members_of, type_name
+from schema import LENGTH_BYTES, NUMBERS, TAG_BYTES, Field, OneOf, c_function, c_type, fields_of, members_of, type_name
 from swift_text import block, member, switch
+
+SCALARS = {*NUMBERS, "bool", "bytes", "string"}
 
 
 def borrowed_type(f):
@@ -101,7 +103,7 @@ def borrowed(statement, calls, types):
     if any(call.request is statement for call in calls):
         unpack = f"{c_function(statement.path, 'unpack')}(decoder.allocator, payload.count, payload.start)"
         steps = [f"guard let message = {unpack} else {{ return nil }}"]
-        if any(f.kind.message for f in fields_of(statement, types)):
+        if any(f.proto_type not in SCALARS for f in fields_of(statement, types)):
             steps.append("guard decoder.accepts(message.pointee.base, from: payload) else { return nil }")
         lines += member(
             "Returns nil if the payload is malformed, or the decoder is full.",

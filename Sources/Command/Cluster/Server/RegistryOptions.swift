@@ -32,7 +32,9 @@ struct RegistryOptions: ParsableArguments {
 
     func validate() throws {
         if let location, !location.hasPrefix(EtcdAddress.scheme) {
-            if location.prefix(while: { $0 != "/" }).contains(":") {
+            let first = location.prefix { $0 != "/" }
+            let isNumeric = first.contains(where: \.isNumber) && first.allSatisfy { $0.isNumber || ".,".contains($0) }
+            if first.contains(":") || isNumeric && first.contains(".") {
                 throw ValidationError(
                     "--registry must be a directory, or etcd://HOST:PORT,HOST:PORT. For https, add --etcd-ca"
                 )

@@ -194,6 +194,9 @@ struct ServerCommand: AsyncParsableCommand {
             throw ValidationError("Give --registry to join a planned cluster, or --shardmap FILE")
         }
         if !(1...Self.maxThreads).contains(threads) { throw ValidationError("--threads must be 1…\(Self.maxThreads)") }
+        if (1..<1 << 20).contains(maxMemory.bytes) {
+            throw ValidationError("--max-memory is below 1MiB: add a unit, as in 8GiB")
+        }
         if let dataDir { try LocalPath.require(dataDir, for: "--data-dir") }
         if maxWait < .zero { throw ValidationError("--max-wait must not be negative") }
         if let maxConnections, maxConnections < 1 { throw ValidationError("--max-connections must be above 0") }

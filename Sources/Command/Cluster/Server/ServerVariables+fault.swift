@@ -7,7 +7,11 @@ extension ServerVariables {
         guard let words = InlineCommand.words(of: Array((variables["SHARDKV_OPTIONS"] ?? "").utf8)) else {
             return "SHARDKV_OPTIONS has a quote that is not closed"
         }
-        let options = ServerVariables(variables.map { "\($0)=\($1)" }).options + words.map(RawArgument.text)
+        let parsed = ServerVariables(variables.map { "\($0)=\($1)" })
+        if let fault = parsed.fault { return fault }
+        let clusterListen = variables["SHARDKV_REDIS_CLUSTER_LISTEN"] ?? ""
+        let defaults = clusterListen.isEmpty ? [] : ["--redis-cluster-listen=\(clusterListen)"]
+        let options = defaults + parsed.options + words.map(RawArgument.text)
         do { _ = try ServerCommand.parse(options) } catch {
             return [ServerCommand.message(for: error), UsageAdvice.takeExpectedForm()].compactMap(\.self)
                 .joined(separator: ". ")

@@ -11,13 +11,16 @@ struct ServerVariables {
     private(set) var names: [String] = []
     /// The equivalent options. They go before the command line's arguments, which then override them.
     private(set) var options: [String] = []
+    /// Why a variable is refused. Whitespace is not removed, because it may be part of the name of a data directory.
+    private(set) var fault: String?
 
     /// - Parameter environment: `NAME=VALUE` entries. The value `true` sets a flag; `false` and empty values are
     ///   ignored.
     init(_ environment: [String] = Self.environment) {
         for entry in environment.sorted() where entry.hasPrefix(Self.prefix) {
             let name = entry.prefix { $0 != "=" }
-            let value = entry.dropFirst(name.count + 1).trimmed
+            let value = entry.dropFirst(name.count + 1)
+            if value != value.trimmed { fault = "\(name) begins or ends with a space or a carriage return" }
             if value.isEmpty || value == "false" { continue }
             let option = "--" + name.dropFirst(Self.prefix.count).lowercased().map { $0 == "_" ? "-" : $0 }
             names.append(String(name))

@@ -374,6 +374,7 @@ struct SetupCommand: ParsableCommand {
 
         func validate() throws {
             let most = CertificateAuthority.lifetimeDays
+            try LocalPath.require(folder, for: "The output folder")
             if !(-1...most).contains(days) { throw ValidationError("--days must be -1…\(most)") }
             var names = Set<String>()
             if let name = holders.map(\.name).first(where: { !names.insert($0).inserted }) {

@@ -93,7 +93,8 @@ struct ShellCommand: AsyncParsableCommand {
         } catch let failure as CommandFailure {
             return .failure(code: "UNKNOWN", message: failure.message)
         } catch let error as ShellSyntaxError {
-            return .failure(code: "INVALID_ARGUMENT", message: error.message)
+            let advice = line.contains(UInt8(ascii: "\r")) ? "; a line must end in LF or CRLF, and not in CR" : ""
+            return .failure(code: "INVALID_ARGUMENT", message: error.message + advice)
         } catch let error as ShardKVError {
             return .failure(code: "\(error.code)", message: error.message)
         } catch {

@@ -213,6 +213,7 @@ extension IncrementRequest {
         /// Returns nil if the payload is malformed, or the decoder is full.
         @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__increment_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
+            guard decoder.accepts(message.pointee.base, from: payload) else { return nil }
             self.init(message)
         }
 
@@ -441,6 +442,7 @@ extension LockRequest {
         /// Returns nil if the payload is malformed, or the decoder is full.
         @inline(__always) package init?(_ payload: UnsafeRawBufferPointer, _ decoder: borrowing RequestDecoder) {
             guard let message = kv__lock_request__unpack(decoder.allocator, payload.count, payload.start) else { return nil }
+            guard decoder.accepts(message.pointee.base, from: payload) else { return nil }
             self.init(message)
         }
 

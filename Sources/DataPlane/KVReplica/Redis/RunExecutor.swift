@@ -75,7 +75,7 @@ package final class RunExecutor {
         current = nil
         interpreter.costliest = nil
         interpreter.mayUpdateLock = false
-        guard let request = unpack(content) else { throw .malformed }
+        guard let request = unpack(content) else { throw decoder.takeSplitField() ? .invalid(.splitField) : .malformed }
         guard table.settings.hasRedisDatabases else {
             throw .invalid("Redis commands need a cluster with hashTags, or with one shard")
         }
