@@ -43,6 +43,25 @@ redis.call = nil
 local a = nil return a.b
 """.strip().splitlines()
 
+NUMBERS = r"""
+math.randomseed(7.9) return {math.random(100), math.random(40.5, 49.5), math.random('3'), tostring(math.random())}
+math.randomseed(1700000000123456) return math.random(1000000)
+return {tostring(math.random(2.5, 2.9)), tostring(math.random(-2.9, -2.1)), tostring(math.random(1.9))}
+return {math.random(0.5)}
+return {math.random(3, 2)}
+return {math.random(1, 2, 3)}
+return {tostring(math.max(0, 0 / 0)), tostring(math.min(5, 0 / 0, '3')), tostring(math.log(8, 2))}
+return string.format('%.0f %.2f %5.1f%% %-8.1e| %g %s %d', 2.5, 0.125, '0.25', 1.25, 1234565, 1.5, 3.9)
+return string.format('%d %x %020d %f', 2 ^ 53, 2 ^ 40, 1700000000123456, 1 / 0)
+return {tostring(tonumber('0b11')), tonumber('0b11', 16), tonumber(' 0x10 '), tonumber('1e3'), tostring(tonumber(nil))}
+return {('abc'):sub(2, 9999999999), ('abc'):sub(2 ^ 32 + 1), ('abc'):sub(1.9, 2.9), ('abc'):byte(2, 2 ^ 40)}
+return {('a'):rep(2.9, ','), ('abc'):find('b', 1.9), tostring(('abc'):match('b', 2 ^ 32))}
+local t = {1, 2, 3, 4, 5} return {table.remove(t, #t / 2), table.remove(t), t}
+return {bit.tohex(255), bit.tohex(255, -4), bit.tohex(1, 12), bit.band(2 ^ 40 + 3, 255)}
+return {cjson.encode({0.1, 1e15, 123456789012345}), string.format('%.17g', cjson.decode('9007199254740993'))}
+redis.call('set', KEYS[1], 2 ^ 53) return {redis.call('get', KEYS[1]), 2 ^ 53, -0.99}
+""".strip().splitlines()
+
 TIME, MEMORY = "time limit of 100 ms", "memory limit of 8 MiB"
 EITHER = f"{TIME}|{MEMORY}"
 """For a script that needs milliseconds to fill its memory, which a busy machine may not give it."""
@@ -128,7 +147,7 @@ def test_replies_and_effects_equal_those_of_redis(cluster: Cluster, tmp_path: Pa
 
     with real_redis(tmp_path) as port, connect(cluster, protocol=protocol) as ours:
         theirs = redis.Redis(port=port, protocol=protocol)
-        for script in [*ORDINARY, "local a\nredis.call('incr', 'old')\nreturn 1"]:
+        for script in [*ORDINARY, *NUMBERS, "local a\nredis.call('incr', 'old')\nreturn 1"]:
             assert play(ours, script) == play(theirs, script), script
 
 

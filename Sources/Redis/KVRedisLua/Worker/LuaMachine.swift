@@ -41,6 +41,7 @@ final class LuaMachine {
         luaL_loadbuffer(state, luaPrelude, luaPrelude.utf8.count, "=redis")
         lua_pushcclosure(state, luaopen_cjson, 0)
         pushHostFunctions()
+        NumberLibrary.push(onto: stack)
         StructLibrary.push(onto: stack)
         MessagePackLibrary.push(onto: stack)
         call(arguments: 7, results: Slot.isPristine.rawValue)
@@ -86,6 +87,7 @@ final class LuaMachine {
 
     /// Runs a compiled script, and writes its reply. Returns false if it raised an error.
     func run(_ sha: Bytes, reply: ReplyWriter) -> Bool {
+        NumberLibrary.isSeeded = false
         lua_pushvalue(state, Slot.run.rawValue)
         stack.push(sha)
         call(arguments: 1, results: 3)
@@ -133,14 +135,9 @@ final class LuaMachine {
             stack.bytes(at: 1).sha1Hex.withUnsafeBytes { stack.push($0) }
             return 1
         }
-        let randomSeed: lua_CFunction = { state in
-            lua_pushnumber(state, .random(in: 0..<1))
-            return 1
-        }
         lua_pushlightuserdata(state, Unmanaged.passUnretained(self).toOpaque())
         lua_pushcclosure(state, execute, 1)
         lua_pushcclosure(state, sha1, 0)
-        lua_pushcclosure(state, randomSeed, 0)
         lua_pushcclosure(state, { SortedJSON.sort(LuaStack(state: $0)) }, 0)
     }
 

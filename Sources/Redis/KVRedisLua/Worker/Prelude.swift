@@ -1,11 +1,11 @@
 /// Builds the environment of scripts. The prelude has Lua's real globals; a script sees only the names listed here.
 let luaPrelude = #"""
-    local open_cjson, execute, sha1, random_seed, sort_json, struct, cmsgpack = ...
+    local open_cjson, execute, sha1, sort_json, exact, struct, cmsgpack = ...
     local cjson, modules = open_cjson(), debug.getregistry()._LOADED
     cjson.encode_keep_buffer(false)
     local scripts, proxies = {}, {}
     -- The state of the current script.
-    local script, resp3, is_seeded
+    local script, resp3
 
     local function pick(library, names)
       local picked = {}
@@ -28,7 +28,9 @@ let luaPrelude = #"""
     end
 
     local function unsupported(name)
-      return function() error(name .. " is not supported by ShardKV; see docs/reference/redis.md", 2) end
+      return function()
+        error({err = "LIMIT " .. name .. " is not supported by ShardKV; see docs/reference/redis.md"})
+      end
     end
 
     local redis = {
@@ -68,25 +70,60 @@ let luaPrelude = #"""
     end
 
     function redis.set_repl(targets)
-      if targets ~= redis.REPL_ALL then error({err = "ERR ShardKV replicates all writes; use redis.REPL_ALL"}) end
+      if targets ~= redis.REPL_ALL then error({err = "LIMIT ShardKV replicates all writes; use redis.REPL_ALL"}) end
     end
 
-    local strings = pick(string, "byte char find format gmatch gsub len lower match rep reverse sub upper")
+    -- The wrappers below undo LuaJIT's extensions, and the differences in how it reads and prints numbers.
+    local type, tonumber, modf, log = type, tonumber, math.modf, math.log
+    local byte, find, format, match, rep, sub = string.byte, string.find, string.format, string.match, string.rep,
+      string.sub
+
+    -- LuaJIT takes a position beyond 32 bits for a negative one.
+    local function position(index)
+      if type(index) == "number" and index > 0x7fffffff and index < 2 ^ 63 then return 0x7ffffffe end
+      return index
+    end
+
+    local strings = pick(string, "char gmatch gsub len lower reverse upper")
     strings.gfind = string.gmatch
+    function strings.byte(text, first, last) return byte(text, position(first), position(last)) end
+    function strings.sub(text, first, last) return sub(text, position(first), position(last)) end
+    function strings.find(text, pattern, first, is_plain) return find(text, pattern, position(first), is_plain) end
+    function strings.match(text, pattern, first) return match(text, pattern, position(first)) end
+    function strings.rep(text, count) return rep(text, count) end
+
+    function strings.format(pattern, ...)
+      if type(pattern) ~= "string" or not find(pattern, "%%[-+ #%d.]*[eEfgG]") then return format(pattern, ...) end
+      local values, index = {...}, 0
+      pattern = string.gsub(pattern, "%%[-+ #%d.]*.", function(conversion)
+        if conversion == "%%" then return end
+        index = index + 1
+        local is_float = find(conversion, "^%%[-+ #0]*%d?%d?[eEfgG]$")
+          or find(conversion, "^%%[-+ #0]*%d?%d?%.%d?%d?[eEfgG]$")
+        if not is_float or not tonumber(values[index]) then return end
+        values[index] = exact.format_float(conversion, values[index])
+        return "%s"
+      end)
+      return format(pattern, unpack(values, 1, select("#", ...)))
+    end
     debug.setmetatable("", {__index = strings, __metatable = false})
 
-    local numbers = pick(math, [[abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge ldexp log log10
-      max min modf pi pow rad sin sinh sqrt tan tanh]])
-    numbers.mod = math.fmod
+    local numbers = pick(math, [[abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge ldexp log10 modf
+      pi pow rad sin sinh sqrt tan tanh]])
+    numbers.mod, numbers.max, numbers.min = math.fmod, exact.max, exact.min
+    numbers.random, numbers.randomseed = exact.random, exact.randomseed
+    function numbers.log(number) return log(number) end
 
-    function numbers.randomseed(seed)
-      math.randomseed(seed)
-      is_seeded = true
-    end
+    local tables = pick(table, "concat foreach foreachi getn insert maxn sort")
+    function tables.remove(list, index) return table.remove(list, index and (modf(index))) end
 
-    function numbers.random(...)
-      if not is_seeded then numbers.randomseed(random_seed()) end
-      return math.random(...)
+    local bits = pick(bit, "arshift band bnot bor bswap bxor lshift rol ror rshift tobit")
+    function bits.tohex(number, digits) return bit.tohex(number, math.max(-8, math.min(8, digits or 8))) end
+
+    local function to_number(...)
+      local text, base = ...
+      if type(text) == "string" and (base or 10) == 10 and find(text, "^%s*[-+]?0[bB]") then return nil end
+      return tonumber(...)
     end
 
     -- LuaJIT's order of a table's keys differs between processes, and scripts compare JSON. So keys are sorted.
@@ -106,9 +143,9 @@ let luaPrelude = #"""
     for name in pairs(cjson) do json[name] = json[name] or unsupported("cjson." .. name) end
 
     local globals = pick(_G, [[assert error getmetatable ipairs next pairs rawequal rawget rawset select setmetatable
-      tonumber tostring type unpack xpcall _VERSION]])
-    globals.table = read_only(pick(table, "concat foreach foreachi getn insert maxn remove sort"))
-    globals.string, globals.math, globals.bit = read_only(strings), read_only(numbers), read_only(bit)
+      tostring type unpack xpcall _VERSION]])
+    globals.tonumber, globals.table = to_number, read_only(tables)
+    globals.string, globals.math, globals.bit = read_only(strings), read_only(numbers), read_only(bits)
     globals.cjson, globals.redis, globals._G = read_only(json), read_only(redis), read_only(globals)
     globals.struct, globals.cmsgpack = read_only(struct), read_only(cmsgpack)
     globals.server = globals.redis
@@ -158,7 +195,7 @@ let luaPrelude = #"""
     end
 
     local function run(sha)
-      script, resp3, is_seeded = scripts[sha], false, false
+      script, resp3 = scripts[sha], false
       local succeeded, result = xpcall(script.body, describe)
       -- After a stack overflow, the handler may have had no room to run.
       if not succeeded and type(result) ~= "table" then result = describe(result) end
