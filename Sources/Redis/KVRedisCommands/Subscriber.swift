@@ -24,6 +24,8 @@ package struct Subscriber: Hashable, Sendable {
 package protocol SubscriberRegistry: Sendable {
     func add(_ subscriber: Subscriber)
     func remove(_ subscriber: Subscriber)
+    /// Removes the subscriptions of a closed connection. Many of them end in the background, so that no loop stalls.
+    func removeSoon(_ subscribers: [Subscriber])
 
     /// The value that a caller has last given to `notify-keyspace-events` in a database, at any node.
     func eventLetters(of caller: String, in database: Int) -> String?

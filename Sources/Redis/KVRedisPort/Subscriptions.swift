@@ -17,17 +17,19 @@ final class Subscriptions {
 
     /// How many names of a command share one wait for the other nodes.
     private static let maxBatch = 64
+    private static let maxRemovals = 256
 
-    /// A connection's readers end in one step, which takes about 10 µs for each and must not get the node dropped.
+    /// A closing connection frees its readers in one step, which must not stall its loop.
     private static let maxReaders = 20_000
     private static let tooMany = ErrorReply(
-        "ERR a connection may have at most \(maxReaders) subscriptions: use more connections, or a pattern",
+        "LIMIT a connection may have at most \(maxReaders) subscriptions: use more connections, or a pattern",
         limit: .request
     )
 
     private let client: Client
     /// A subscription without a reader counts as one.
     private var readerCount = 0
+    private(set) var patternCount = 0
     private var subscriptions: [Topic.Name: Subscription] = [:]
     /// The subscribed topics that cover `MessageScope.switchMaster`.
     private var sentinelTopics: [Topic.Name: Topic] = [:]
@@ -41,12 +43,11 @@ final class Subscriptions {
     init(_ client: Client) { self.client = client }
 
     deinit {
-        for subscriber in subscriptions.values.compactMap(\.subscriber) {
-            client.port.host.subscribers.remove(subscriber)
-        }
+        if !isEmpty { client.port.host.subscribers.removeSoon(subscriptions.values.compactMap(\.subscriber)) }
     }
 
     var isEmpty: Bool { subscriptions.isEmpty }
+    var channelCount: Int { subscriptions.count - patternCount }
     var followsPrimaries: Bool { !sentinelTopics.isEmpty }
 
     // MARK: Subscribing
@@ -115,6 +116,7 @@ final class Subscriptions {
     private func add(_ subscription: Subscription) {
         subscriptions[subscription.topic.name] = subscription
         client.subscriptionBytes += subscription.topic.heldBytes
+        if subscription.topic.name.isPattern { patternCount += 1 }
         readerCount += max(1, subscription.readers.count)
         guard let subscriber = subscription.subscriber else { return }
         client.port.host.subscribers.add(subscriber)
@@ -150,23 +152,33 @@ final class Subscriptions {
         var names = Self.names(in: arguments, arePatterns: fromPatterns)
         if names.isEmpty { names = subscriptions.keys.filter { $0.isPattern == fromPatterns } }
         if names.isEmpty { confirm("unsubscribe", nil, isPattern: fromPatterns, count: subscriptions.count) }
-        let batch = names.map { name -> Confirmation in
+        remove(names[...], confirming: true) {}
+    }
+
+    func removeAll(then next: @escaping () -> Void) {
+        remove(Array(subscriptions.keys)[...], confirming: false, then: next)
+    }
+
+    /// Removes one batch at a time, so that other connections get their turns.
+    private func remove(_ names: ArraySlice<Topic.Name>, confirming: Bool, then next: @escaping () -> Void) {
+        let batch = names.prefix(Self.maxRemovals).map { name -> Confirmation in
             remove(name)
             return (name, subscriptions.count)
         }
         whenReported { [self] in
-            for (name, count) in batch { confirm("unsubscribe", name.text, isPattern: fromPatterns, count: count) }
+            for (name, count) in batch where confirming {
+                confirm("unsubscribe", name.text, isPattern: name.isPattern, count: count)
+            }
+            let rest = names.dropFirst(batch.count)
+            if rest.isEmpty { return next() }
+            client.calls.continueInTurn { self.remove(rest, confirming: confirming, then: next) }
         }
-    }
-
-    func removeAll(then next: @escaping () -> Void) {
-        Array(subscriptions.keys).forEach(remove)
-        whenReported(next)
     }
 
     private func remove(_ name: Topic.Name) {
         guard let subscription = subscriptions.removeValue(forKey: name) else { return }
         client.subscriptionBytes -= subscription.topic.heldBytes
+        if name.isPattern { patternCount -= 1 }
         readerCount -= max(1, subscription.readers.count)
         for reader in subscription.readers { reader.cancel() }
         sentinelTopics[name] = nil

@@ -64,6 +64,20 @@ import Testing
         #expect(reportCount > 1 && (0..<3000).allSatisfy { pair.count("\($0)") == 1 })
     }
 
+    @Test func theSubscriptionsOfAClosedConnectionEndInSlices() {
+        let pair = Pair()
+        let subscribers = (0..<2500).map { subscriber("\($0)") }
+        for subscriber in subscribers + [subscriber("0")] { pair.port.add(subscriber) }
+        pair.settle()
+        pair.port.removeSoon(subscribers)
+        #expect(pair.port.ownTopicCounts.channels == 2500)
+        pair.nextReport().map(pair.deliver)
+        #expect(pair.port.ownTopicCounts.channels == 1500)
+        pair.settle()
+        #expect(pair.port.ownTopicCounts.channels == 1)
+        #expect(pair.count("0") == 1 && (1..<2500).allSatisfy { pair.count("\($0)") == 0 })
+    }
+
     @Test func aFailedReportIsRepeatedAndItsLateCopyIgnored() throws {
         let pair = Pair()
         pair.port.add(subscriber("old"))

@@ -39,8 +39,6 @@ struct SubscriberCounts {
     private var groups: [Listener: Group] = [:]
 
     var isEmpty: Bool { groups.isEmpty }
-    var channelCount: Int { groups.values.reduce(0) { $0 + $1.channels.count } }
-    var patternCount: Int { groups.values.flatMap(\.allPatterns).reduce(0) { $0 + $1.counts.count } }
 
     var all: [Subscriber] {
         groups.flatMap { listener, group in

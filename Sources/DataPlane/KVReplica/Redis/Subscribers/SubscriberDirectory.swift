@@ -42,7 +42,27 @@ package final class SubscriberDirectory: SubscriberRegistry {
         var links: [String: SubscriberLink] = [:]
         var lastNumber: UInt64 = 0
         var waiting: [Completion] = []
+        /// How many of `own` each channel or pattern has, and how many of those topics are patterns.
+        var ownTopics: [Subscriber.Topic: Int] = [:]
+        var ownPatternCount = 0
+        /// The subscriptions of closed connections that are still in `own`.
+        var leaving: [Subscriber] = []
+
+        mutating func change(_ subscriber: Subscriber, by difference: Int) {
+            own[subscriber] += difference
+            revision += 1
+            // Iterating over the dictionary itself would share the links, so that each change copies all earlier ones.
+            for node in Array(links.keys) { links[node]?.noteChange(of: subscriber) }
+            let topicCount = ownTopics.count
+            let count = ownTopics[subscriber.topic, default: 0] + difference
+            ownTopics[subscriber.topic] = count > 0 ? count : nil
+            if case .pattern = subscriber.topic { ownPatternCount += ownTopics.count - topicCount }
+        }
     }
+
+    private static let maxImmediateRemovals = 64
+    /// How many of the leaving subscriptions one call of `work` removes.
+    private static let maxRemovals = 1000
 
     private let process: UInt64
     private let times: ReplicationTimes
@@ -79,18 +99,19 @@ package final class SubscriberDirectory: SubscriberRegistry {
         return count
     }
 
-    var ownTopicCounts: (channels: Int, patterns: Int) { state.withLock { ($0.own.channelCount, $0.own.patternCount) } }
+    var ownTopicCounts: (channels: Int, patterns: Int) {
+        state.withLock { ($0.ownTopics.count - $0.ownPatternCount, $0.ownPatternCount) }
+    }
 
     // MARK: This node's port
 
-    package func add(_ subscriber: Subscriber) { change(subscriber, by: 1) }
-    package func remove(_ subscriber: Subscriber) { change(subscriber, by: -1) }
+    package func add(_ subscriber: Subscriber) { state.withLock { $0.change(subscriber, by: 1) } }
+    package func remove(_ subscriber: Subscriber) { state.withLock { $0.change(subscriber, by: -1) } }
 
-    private func change(_ subscriber: Subscriber, by difference: Int) {
+    package func removeSoon(_ subscribers: [Subscriber]) {
         state.withLock { state in
-            state.own[subscriber] += difference
-            state.revision += 1
-            for index in state.links.indices { state.links.values[index].noteChange(of: subscriber) }
+            guard subscribers.count <= Self.maxImmediateRemovals else { return state.leaving += subscribers }
+            for subscriber in subscribers { state.change(subscriber, by: -1) }
         }
     }
 
@@ -126,6 +147,11 @@ package final class SubscriberDirectory: SubscriberRegistry {
     package func work(for peers: [String], lost: Set<String>, now: MonotonicTime) -> Work {
         state.withLock { state in
             var work = Work()
+            for _ in 0..<min(Self.maxRemovals, state.leaving.count) {
+                let subscriber = state.leaving.removeLast()
+                state.change(subscriber, by: -1)
+            }
+            if state.leaving.isEmpty { state.leaving = [] }
             for (process, other) in state.reported where now > other.heardAt + 4 * times.lease {
                 state.reported[process] = nil
             }
