@@ -27,9 +27,10 @@ package final class RequestDecoder {
 
     /// Starts a new batch, and sizes the arena so that the first request fits. A first request that still does not fit,
     /// because it has very many tiny fields, counts as malformed.
-    package func reset(firstPayloadBytes: Int) {
+    /// - Parameter extraBytes: more room, for a request that may have so many.
+    package func reset(firstPayloadBytes: Int, extraBytes: Int = 0) {
         // Allow for overhead: protobuf-c keeps a record of each field, and allocates a struct for each nested message.
-        let overhead = min(2 * firstPayloadBytes, RequestCost.maxDecodingBytes)
+        let overhead = min(2 * firstPayloadBytes, RequestCost.maxDecodingBytes) + extraBytes
         let wanted = max(usualBytes, firstPayloadBytes + overhead + (64 << 10))
         let capacity = block.pointee.count
         // Grow the block if necessary, or shrink it after an unusually large request.

@@ -65,6 +65,51 @@ struct RunTests {
         #expect(send(run).response?.isConditionFailed == isChanged)
     }
 
+    /// Sends WATCH, and returns the EXEC that depends on it.
+    private func watch(_ keys: [String], at server: Server) throws -> RunRequest {
+        var watch = RunRequest([["WATCH"] + keys], readOnly: true)
+        watch.withVersion = true
+        let response = try server.call(watch)
+        let lines = String(decoding: response.value, as: UTF8.self).split(separator: "\r\n").dropFirst()
+        var run = RunRequest([["INCR", "count"]])
+        run.watchVersion = response.version
+        run.watched = try zip(keys, lines).map { key, line in
+            let bits = try #require(Int(line.dropFirst()))
+            return .init(key: Array(key.utf8), version: Version(rawValue: UInt64(truncatingIfNeeded: bits)))
+        }
+        return run
+    }
+
+    @Test(arguments: [["DEL", "a"], ["PEXPIRE", "a", "10"]])
+    func aWatchOfAnAbsentKeyNoticesAValueWhoseTombstoneIsGone(removal: [String]) throws {
+        let server = Server(shardCount: 1)
+        let early = try watch(["a"], at: server)
+        for command in [["SET", "a", "1"], removal] { _ = try server.call(RunRequest([command])) }
+        server.maintain(milliseconds: 90_000)
+        #expect(server.record(Array("{db0}:a".utf8)) == nil)
+        #expect(try server.call(early).isConditionFailed)
+
+        let late = try watch(["a"], at: server)
+        for command in [["SET", "b", "1"], ["DEL", "b"]] { _ = try server.call(RunRequest([command])) }
+        server.maintain(milliseconds: 30_000)
+        #expect(try !server.call(late).isConditionFailed)
+    }
+
+    @Test func aWatchOfAnAbsentKeyFromAForgottenViewAborts() throws {
+        let server = Server(shardCount: 1)
+        var run = try watch(["a"], at: server)
+        run.watched[0].version = Version(rawValue: ~Version(view: 1 << 20, count: 1).rawValue)
+        #expect(try server.call(run).isConditionFailed)
+    }
+
+    @Test func aRunHasRoomForManyWatchedKeys() throws {
+        let server = Server(shardCount: 1)
+        let run = try watch((0..<4000).map(String.init), at: server)
+        #expect(try !server.call(run).isConditionFailed)
+        _ = try server.call(RunRequest([["SET", "3999", "1"]]))
+        #expect(try server.call(run).isConditionFailed)
+    }
+
     @Test func theLayoutRecordClosesTheOrdinaryDatabase() {
         var run = RunRequest([["SET", "a", "1"]])
         for (layout, reason) in [("changing", Reason.notReady), ("sharded", .shardedDatabase)] {

@@ -222,13 +222,18 @@ final class DraftKeyspace: Keyspace {
         return Self.isComplement(~absentAt) ? ~absentAt : 0
     }
 
-    func hasChanged(_ key: Bytes, since watched: UInt64) -> Bool {
+    /// Whether a key has changed since WATCH, or may have: a removed tombstone could have been its own.
+    /// - Parameter firstWatch: the shard's version at the transaction's first WATCH.
+    func hasChanged(_ key: Bytes, since watched: UInt64, firstWatch: Version) -> Bool {
         guard let item = item(key, in: .key) else { return true }
-        guard !item.hasValue, Self.isComplement(watched), !Self.isComplement(version) else {
-            return item.version.rawValue != watched
-        }
-        let record = state.pointee.draft.store.stripe(item.hashes.hash).find(item.key, hash: item.hashes.hash)
-        return record?.version.rawValue ?? 0 > ~watched
+        let wasAbsent = watched == 0 || Self.isComplement(watched) && !Self.isComplement(version)
+        guard wasAbsent, !item.hasValue else { return item.version.rawValue != watched }
+        let absentAt = Version(rawValue: watched == 0 ? 0 : ~watched)
+        // A rebuild of the registry has lowered the versions, so a later write may have a smaller one.
+        if absentAt.view > max(state.pointee.draft.version, state.pointee.draft.expiryVersion).view { return true }
+        let store = state.pointee.draft.store
+        let record = store.stripe(item.hashes.hash).find(item.key, hash: item.hashes.hash)
+        return record?.version ?? store.purgeVersion > max(absentAt, firstWatch)
     }
 
     private static func isComplement(_ version: UInt64) -> Bool { version.leadingZeroBitCount == 0 }

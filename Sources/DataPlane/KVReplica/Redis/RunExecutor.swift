@@ -36,6 +36,10 @@ package final class RunExecutor {
         deinit { layoutKey.deallocate() }
     }
 
+    /// The size of a watched key in a request, and the memory that protobuf-c takes for it, apart from its name.
+    private static var leastEncodedWatchBytes: Int { 13 }
+    private static var decodedWatchBytes: Int { 144 }
+
     private let support: RedisSupport
     private let table: ShardTable
     private let decoder = RequestDecoder(arenaBytes: 128 << 10)
@@ -95,7 +99,16 @@ package final class RunExecutor {
             return RunRequest.Borrowed(localMessage)
         }
         decoder.reset(firstPayloadBytes: content.received.count)
-        return RunRequest.Borrowed(content.received, decoder)
+        return RunRequest.Borrowed(content.received, decoder) ?? unpackManyWatchedKeys(content.received)
+    }
+
+    /// Tries again with room for the watched keys, each of which takes far more memory than its encoding.
+    @inline(never)
+    private func unpackManyWatchedKeys(_ payload: Bytes) -> RunRequest.Borrowed? {
+        guard decoder.isFull else { return nil }
+        let keyCount = min(payload.count / Self.leastEncodedWatchBytes, CommandParser.maxWords)
+        decoder.reset(firstPayloadBytes: payload.count, extraBytes: keyCount * Self.decodedWatchBytes)
+        return RunRequest.Borrowed(payload, decoder)
     }
 
     // MARK: The current Run
@@ -216,7 +229,7 @@ package final class RunExecutor {
         return request.watched.contains { watched in
             interpreter.slots.end()
             guard keyspace.obstacle(to: watched.key, writing: false) == nil else { return true }
-            return keyspace.hasChanged(watched.key, since: watched.version.rawValue)
+            return keyspace.hasChanged(watched.key, since: watched.version.rawValue, firstWatch: request.watchVersion)
         }
     }
 

@@ -162,7 +162,7 @@ final class RedisDataCaller {
             var watch = RedisWatch()
             for (step, reply) in zip(before, replies) {
                 if !reply.isRefusal, let fault = fault(of: step, reply) { return fault }
-                watch.note(step.words, reply, model)
+                watch.note(step.words, reply)
             }
             let last = replies[replies.count - 1]
             // The command table names only the destination of these two as a key.
@@ -178,7 +178,10 @@ final class RedisDataCaller {
                 expected += last.words
             } else if !watch.hasFailed, spansSlots(keys + watch.keys) {
                 expected += ["-CROSSSLOT"]
-            } else if watch.aborts, last == .null || !watch.needsTombstone(model) || keepsTombstones(since: calm) {
+            } else if watch.aborts {
+                expected += ["_"]
+            } else if last == .null, watch.hasAbsentKey(in: model), !keepsTombstones(since: calm) {
+                // The shard may have removed a newer tombstone, and cannot tell whose it was.
                 expected += ["_"]
             } else if last == .null, !watch.keys.isEmpty, recoveryCount > recoveries {
                 // The shard was recovered during this pipeline, and cannot tell whether that has undone a change.

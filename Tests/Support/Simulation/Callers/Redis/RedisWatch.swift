@@ -3,18 +3,14 @@ struct RedisWatch {
     private(set) var keys: [String] = []
     /// A WATCH was refused, so the keys may have changed unseen.
     private(set) var hasFailed = false
-    private var wereAbsent = false
     private var hasChanged = false
 
     /// Call it for each WATCH and UNWATCH, and for each command that changes a watched key unless it replies 0.
-    /// - Parameter model: the data after the command.
-    mutating func note(_ command: [String], _ reply: RedisReply, _ model: RedisModel) {
+    mutating func note(_ command: [String], _ reply: RedisReply) {
         switch command[0] {
         case "UNWATCH": self = RedisWatch()
         case "WATCH" where reply.isRefusal: hasFailed = true
-        case "WATCH" where keys.isEmpty:
-            keys = Array(command.dropFirst())
-            wereAbsent = areAbsent(in: model)
+        case "WATCH" where keys.isEmpty: keys = Array(command.dropFirst())
         case "WATCH": break
         default: if !keys.isEmpty, !reply.isRefusal, reply != .integer(0) { hasChanged = true }
         }
@@ -22,8 +18,5 @@ struct RedisWatch {
 
     var aborts: Bool { hasFailed || hasChanged }
 
-    /// Whether a key has come and gone, so that only its tombstone shows the change.
-    func needsTombstone(_ model: RedisModel) -> Bool { !hasFailed && wereAbsent && areAbsent(in: model) }
-
-    private func areAbsent(in model: RedisModel) -> Bool { !keys.contains { model[$0].exists } }
+    func hasAbsentKey(in model: RedisModel) -> Bool { keys.contains { !model[$0].exists } }
 }
