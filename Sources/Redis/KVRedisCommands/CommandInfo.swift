@@ -24,6 +24,8 @@ package struct CommandInfo: Sendable {
         case through(last: Int, step: Int = 1)
         /// The second argument is the number of keys that follow it, as in EVAL.
         case counted
+        /// The first argument is the number of keys, each of which is followed by its value, as in MSETEX.
+        case countedPairs
     }
 
     struct Flags: OptionSet {
@@ -81,11 +83,14 @@ package struct CommandInfo: Sendable {
         case .through(let last, let step):
             return stride(from: 1, to: min(last < 0 ? count + last + 1 : last + 1, count), by: step)
         case .counted where count > 3:
-            guard let number = arguments[2].integer, (0...count - 3).contains(number) else { fallthrough }
+            guard let number = arguments[2].integer, (0...count - 3).contains(number) else { break }
             return stride(from: 3, to: 3 + number, by: 1)
-        default:
-            return stride(from: 0, to: 0, by: 1)
+        case .countedPairs where count > 3:
+            guard let number = arguments[1].integer, (0...(count - 2) / 2).contains(number) else { break }
+            return stride(from: 2, to: 2 + 2 * number, by: 2)
+        default: break
         }
+        return stride(from: 0, to: 0, by: 1)
     }
 
     package func forEachKey(in arguments: Arguments, _ body: (Bytes) -> Void) {

@@ -149,6 +149,7 @@ package enum CommandTable {
                 command("msetnx", -3, .write, keys: .through(last: -1, step: 2)) {
                     try StringCommands.setMany($0, overwriting: false)
                 },
+                command("msetex", -4, .write, keys: .countedPairs, run: StringCommands.setManyExpiring),
                 command("incr", 2, .write) { try StringCommands.increment($0, by: 1) },
                 command("incrby", 3, .write) { try StringCommands.increment($0, by: $0.integer(2)) },
                 command("decr", 2, .write) { try StringCommands.increment($0, by: -1) },

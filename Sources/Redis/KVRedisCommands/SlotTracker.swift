@@ -29,7 +29,7 @@ package final class SlotTracker {
         case .counted:
             observed = info.row.pointee.name
             if arguments.count > 2, arguments[2].integer == 0 { slot = Self.noSlot }
-        case .through:
+        case .through, .countedPairs:
             if arguments.count > 2, !Self.isSplitByPort(arguments[0]) { observed = info.row.pointee.name }
         }
     }

@@ -77,7 +77,7 @@ struct Introspection {
             switch info.keys {
             case .none: [info.writes ? [access] : [], 0, 0, 0]
             case .through(let last, let step): [[access], 1, .integer(last), .integer(step)]
-            case .counted: [[access, .status("movablekeys")], 0, 0, 0]
+            case .counted, .countedPairs: [[access, .status("movablekeys")], 0, 0, 0]
             }
         // The four empty arrays stand for ACL categories, tips, key specifications and subcommands.
         return .array([.text(info.name), .integer(info.arity)] + flagsAndKeys + Array(repeating: [], count: 4))

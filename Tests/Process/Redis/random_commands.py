@@ -80,6 +80,7 @@ VALKEY_FORMS = """
     SET string 1|2
     SET string 1|2|value IFEQ 1|2 NX|XX|GET|GET|KEEPTTL|EX,ex|PX,px|IFEQ,1?
     SET string 1|2 NX|XX|GET|KEEPTTL|PXAT,pxat IFEQ 1|2|value
+    MSETEX 1,string,value|2,string,value,key,value|integer,string,value NX|XX|KEEPTTL|EX,ex|PX,px|PXAT,pxat*
     DELIFEQ string 1|2|value
     ! HGETDEL hash FIELDS 1,name|2,name,name|3,name,name,name|integer,name|X,name
 """.strip().splitlines()

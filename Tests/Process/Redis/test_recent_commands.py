@@ -1,4 +1,4 @@
-"""The commands that release 0.4.0 added, as far as a comparison with Redis 7.0 cannot check them."""
+"""The commands of newer servers, and others that a comparison with Redis 7.0 cannot check."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 import redis
-from harness import Cluster
+from harness import Cluster, eventually
 from servers import connect
 from wire import Wire
 
@@ -34,6 +34,20 @@ CONDITIONS = [
     ("SADD k a", 1),
     ("DELEX k", 1),
     ("EXISTS k", 0),
+    ("SET k ann IFNE ann", b"OK"),
+    ("SET k bob IFNE ann", None),
+    ("SET k bob IFNE bob GET", b"ann"),
+    ("MSETEX 2 k ann {k}2 bob XX", 0),
+    ("MSETEX 2 {k}2 bob k ann NX", 0),
+    ("GET k", b"bob"),
+    ("MSETEX 2 k ann {k}2 bob EXAT 4000000000", 1),
+    ("MSETEX 2 k cy {k}2 di XX KEEPTTL", 1),
+    ("MGET k {k}2", [b"cy", b"di"]),
+    ("EXPIRETIME {k}2", 4000000000),
+    ("MSETEX 1 k ann", 1),
+    ("TTL k", -1),
+    ("MSETEX 2 k ann {k}2 bob PXAT 1", 1),
+    ("EXISTS k {k}2", 0),
 ]
 
 
@@ -54,8 +68,31 @@ def test_bad_conditions_write_nothing(cluster: Cluster, client: redis.Redis) -> 
     client.sadd("set", "a")
     with Wire(cluster) as wire:
         assert set(wire.ask("SET k b IFEQ", "SET k b XX IFEQ a", "DELEX k IFEQ", "DELEX k IFDNE a")) == {"-ERR"}
-        assert set(wire.ask("SET set b IFEQ a", "DELIFEQ set a", "DELEX set IFNE b")) == {"-WRONGTYPE"}
+        assert set(wire.ask("SET k b IFNE", "SET k b IFEQ a IFNE b", "MSETEX 2 k b", "MSETEX 0 k b")) == {"-ERR"}
+        assert set(wire.ask("MSETEX 1 k b EX 0", "MSETEX 1 k b GET", "MSETEX 1 k b NX XX")) == {"-ERR"}
+        assert set(wire.ask("SET set b IFEQ a", "SET set b IFNE a", "DELIFEQ set a", "DELEX set IFNE b")) == {
+            "-WRONGTYPE"
+        }
         assert wire.ask("GET k", "SMEMBERS set") == ["a", "[a]"]
+
+
+def test_each_key_of_msetex_is_checked(cluster: Cluster, client: redis.Redis, sharded: int) -> None:
+    assert cluster.credentials
+    token = cluster.credentials.add_token("msetex", "read,write", "{db0}:mine:")
+    with Wire(cluster) as wire:
+        assert wire.ask("COMMAND GETKEYS MSETEX 2 a 1 b 2 EX 5") == ["[a b]"]
+        assert wire.ask(f"SELECT {sharded}", "MSETEX 2 a 1 b 2", "SELECT 0")[1] == "-CROSSSLOT"
+        eventually("the token is known", lambda: wire.ask(f"AUTH {token}") == ["+OK"])
+        assert wire.ask("MSETEX 2 mine:a 1 theirs 2", "MSETEX 1 mine:b 1 EX 100") == ["-NOPERM", ":1"]
+    assert client.keys() == [b"mine:b"]
+
+
+def test_msetex_has_the_key_events_of_set(cluster: Cluster, client: redis.Redis) -> None:
+    with Wire(cluster) as subscriber:
+        subscriber.ask("PSUBSCRIBE __keyspace@0__:msetex*")
+        client.execute_command("MSETEX", 2, "msetex1", 1, "msetex2", 2, "EX", 100)
+        events = [subscriber.read().rpartition(":")[2] for _ in range(4)]
+    assert events == ["msetex1 set]", "msetex1 expire]", "msetex2 set]", "msetex2 expire]"]
 
 
 @pytest.mark.parametrize("name_bytes", [1, 1000], ids=["small", "large"])

@@ -1,27 +1,33 @@
 import KVRedisKeys
 
 enum StringCommands {
-    /// The options of SET and GETEX.
+    /// The options of SET, MSETEX and GETEX.
     private struct Options {
+        enum Command { case set, msetex, getex }
+
         private(set) var nx = false
         private(set) var xx = false
         private(set) var get = false
         private(set) var keepTTL = false
         private(set) var persist = false
-        /// The index of the value that IFEQ expects.
-        private(set) var expectedIndex: Int?
+        /// The index of the value with which IFEQ or IFNE compares.
+        private(set) var comparedIndex: Int?
+        private(set) var ifNotEqual = false
         private var expiry: (format: TimeFormat, index: Int)?
 
-        init(_ call: Call, isSet: Bool) throws {
-            var index = isSet ? 3 : 2
+        init(_ call: Call, of command: Command, from start: Int) throws {
+            let isSet = command != .getex
+            var index = start
             while index < call.count {
                 switch call[index] {
-                case "nx" where isSet && !xx && expectedIndex == nil: nx = true
-                case "xx" where isSet && !nx && expectedIndex == nil: xx = true
-                case "ifeq" where isSet && !nx && !xx && expectedIndex == nil && index + 1 < call.count:
+                case "nx" where isSet && !xx && comparedIndex == nil: nx = true
+                case "xx" where isSet && !nx && comparedIndex == nil: xx = true
+                case "ifeq" where command == .set, "ifne" where command == .set:
+                    guard !nx, !xx, comparedIndex == nil, index + 1 < call.count else { throw CommandError.syntax }
+                    ifNotEqual = call[index].spells("ifne")
                     index += 1
-                    expectedIndex = index
-                case "get" where isSet: get = true
+                    comparedIndex = index
+                case "get" where command == .set: get = true
                 case "keepttl" where isSet && expiry == nil: keepTTL = true
                 case "persist" where !isSet && expiry == nil: persist = true
                 case let option:
@@ -42,13 +48,15 @@ enum StringCommands {
     static func length(_ call: Call) throws { call.reply.integer(try call.string()?.value.count ?? 0) }
 
     static func set(_ call: Call) throws {
-        let options = try Options(call, isSet: true)
+        let options = try Options(call, of: .set, from: 3)
         let deadline = try options.deadline(for: call)
         let needsOld = options.nx || options.xx || options.keepTTL
-        let needsString = options.get || options.expectedIndex != nil
+        let needsString = options.get || options.comparedIndex != nil
         let old = needsString ? try call.string() : needsOld ? call.find(call.key) : nil
         var isRefused = old == nil ? options.xx : options.nx
-        if let index = options.expectedIndex { isRefused = old?.value.equals(call[index]) != true }
+        if let index = options.comparedIndex {
+            isRefused = (old?.value.equals(call[index]) == true) == options.ifNotEqual
+        }
         options.get ? call.reply.bulk(old?.value) : isRefused ? call.reply.null() : call.reply.ok()
         if isRefused { return }
         if let deadline, deadline <= call.now { return call.find(call.key) == nil ? () : call.delete(call.key) }
@@ -91,7 +99,7 @@ enum StringCommands {
     }
 
     static func getAndExpire(_ call: Call) throws {
-        let options = try Options(call, isSet: false)
+        let options = try Options(call, of: .getex, from: 2)
         guard let old = try call.string() else { return call.reply.null() }
         if let deadline = try options.deadline(for: call) { KeyCommands.expireKey(of: call, at: deadline) }
         if options.persist, old.expiresAt != 0 { KeyCommands.persistKey(of: call) }
@@ -113,6 +121,30 @@ enum StringCommands {
         for index in keys { try call.checkSize(of: call[index + 1]) }
         for index in keys { try call.store(call[index + 1], at: call[index], expiresAt: nil) }
         overwriting ? call.reply.ok() : call.reply.integer(1)
+    }
+
+    static func setManyExpiring(_ call: Call) throws {
+        guard let count = call[1].integer, (1...Int(Int32.max)).contains(count) else {
+            throw CommandError("ERR invalid numkeys value or out of range")
+        }
+        guard 2 + 2 * count <= call.count else { throw CommandError.syntax }
+        let options = try Options(call, of: .msetex, from: 2 + 2 * count)
+        let deadline = try options.deadline(for: call)
+        let keys = call.info.keyIndices(in: call.arguments)
+        if options.nx || options.xx, keys.contains(where: { (call.find(call[$0]) != nil) == options.nx }) {
+            return call.reply.integer(0)
+        }
+        for index in keys { try call.checkSize(of: call[index + 1]) }
+        for index in keys {
+            let key = call[index]
+            if let deadline, deadline <= call.now {
+                if call.find(key) != nil { call.delete(key) }
+                continue
+            }
+            try call.store(call[index + 1], at: key, expiresAt: options.keepTTL ? call.find(key)?.expiresAt : deadline)
+            if deadline != nil { call.keyspace.note(.expire, of: key) }
+        }
+        call.reply.integer(1)
     }
 
     static func increment(_ call: Call, by amount: Int) throws {
