@@ -212,12 +212,17 @@ provide_go() {
     export GO111MODULE=off GOPATH=$PWD/.build/go:/usr/share/gocode
 }
 
+provide_phpredis() {
+    install_missing php:php-cli
+    dpkg -s php-redis >/dev/null 2>&1 || install_packages php-redis
+}
+
 # provide_redis_libraries installs phpredis. Only Debian unstable has node-redis 4.6, and go-redis 9, which needs the Go
 # of Debian 13. It unpacks those into .build/tools/redis-libraries, and leaves the system's apt configuration alone.
 provide_redis_libraries() (
     set -e
-    install_missing node:nodejs php:php-cli
-    dpkg -s php-redis >/dev/null 2>&1 || install_packages php-redis
+    install_missing node:nodejs
+    provide_phpredis
     mkdir -p .build/tools/redis-libraries/lists/partial
     cd .build/tools/redis-libraries
     [ ! -d usr ] || return 0

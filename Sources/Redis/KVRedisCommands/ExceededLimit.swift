@@ -54,6 +54,9 @@ package struct ExceededLimit: Error, Equatable {
     /// error must fail as much as a limit does.
     static var damagedTree: ExceededLimit { ExceededLimit(.damagedCollection) }
 
+    /// The error reply. Its code is not `ERR`, which phpredis turns into `false`, as if a key were absent.
+    package var reply: String { "LIMIT \(message)" }
+
     /// The text of the error reply, without its code.
     package var message: String {
         let (cause, remedy) = causeAndRemedy

@@ -14,6 +14,9 @@ package enum RunFailure: Error, Equatable {
 package final class Interpreter {
     private static var maxCommands: Int { 128 }
     private static var usualReplyBytes: Int { 1 << 20 }
+    private static let allowedInScriptsOfRedis: [SessionCommand?] = [
+        .select, .info, .command, .slowlog, .wait, .cluster, .readonly, .readwrite, .blpop,
+    ]
 
     package var shape: TreeShape
 
@@ -113,7 +116,7 @@ package final class Interpreter {
                 else { throw error }
                 hasLostWorker = limit.kind == .scriptMemory || limit.kind == .scriptTime
                 onLimit(limit.kind)
-                reply.error("ERR \(limit.message)")
+                reply.error(limit.reply)
             }
             executed += 1
             haveScriptsTakenLong = scriptNanoseconds > WorkBudget.usualNanoseconds
@@ -166,7 +169,8 @@ package final class Interpreter {
         }
         guard info.isAllowedInScripts else {
             if info.group == .scans { throw ExceededLimit(.scanInScript) }
-            return reply.error("ERR This Redis command is not allowed from script")
+            let code = Self.allowedInScriptsOfRedis.contains(info.session) ? "LIMIT" : "ERR"
+            return reply.error("\(code) This Redis command is not allowed from script")
         }
         let replyLimit = reply.output.count + max(keyspace.maxValueBytes, Self.usualReplyBytes)
         do throws(RunFailure) {

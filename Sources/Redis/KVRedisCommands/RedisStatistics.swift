@@ -9,6 +9,8 @@ package struct RedisStatistics: Sendable {
     package var patterns = 0
     /// A random number that distinguishes the processes of one node.
     package var process: UInt64 = 0
+    /// Whether the node has a write-ahead log.
+    package var isDurable = false
 
     package struct Lookups: Sendable {
         package var hits = 0

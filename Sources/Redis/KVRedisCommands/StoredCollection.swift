@@ -292,7 +292,9 @@ package struct StoredCollection {
 }
 
 private struct ValueReader {
-    static let damaged = CommandError("ERR the key holds a damaged collection, which a native client wrote; delete it")
+    static let damaged = CommandError(
+        "LIMIT the key holds a damaged collection, which a native client wrote; delete it"
+    )
 
     var rest: Bytes
 

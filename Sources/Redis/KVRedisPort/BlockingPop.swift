@@ -33,7 +33,7 @@ final class BlockingPop {
     func attempt() {
         // The node has stood still, and the caller may have given up.
         if isBlocked, client.port.host.now.milliseconds(since: deadline) > 1000 { return client.reply.nullArray() }
-        database.run([command], options: RunRequest(withVersion: true)) { [self] response in
+        database.run(EncodedCommands([command]), options: RunRequest(withVersion: true)) { [self] response in
             response.value.withUnsafeBytes { reply in
                 var reader = ReplyReader(reply)
                 switch reader.next() {
@@ -51,6 +51,8 @@ final class BlockingPop {
         guard now < deadline else { return client.reply.nullArray() }
         if !exchange(&isBlocked, with: true) { client.port.statistics.blockedClients.add(1, ordering: .relaxed) }
         client.meter.isBlocked = true
+        client.meter.showCurrent(of: client)
+        client.listing.activity.withLock { $0.isBlocked = true }
         var watch = watch
         watch.waitMilliseconds = Int(clamping: deadline.milliseconds(since: now))
         client.calls.send(watch, for: .waiting) { [self] result in

@@ -40,11 +40,13 @@ final class Client {
     private let authenticator: (any Authenticator)?
     private var token: [UInt8]?
     private var wasKnown = false
+    private let configuration: ServerConfiguration
 
-    init(_ context: SessionContext, port: RedisPort, limit: RequestLimit) {
+    init(_ context: SessionContext, port: RedisPort, configuration: ServerConfiguration) {
         number = context.connection
         self.port = port
-        self.limit = limit
+        limit = configuration.requestLimit
+        self.configuration = configuration
         authenticator = context.authenticator
         redirector = port.isForCluster ? Redirector(port, queue: queue) : nil
         meter = CommandMeter(context)
@@ -52,6 +54,7 @@ final class Client {
     }
 
     var reply: ReplyWriter { ReplyWriter(replies, resp3: resp3) }
+    var maxConnections: Int { configuration.connectionLimit }
 
     /// Makes the queue's first command the current one.
     func begin(_ command: CommandInfo?, length: Int) {

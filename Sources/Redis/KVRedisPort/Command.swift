@@ -21,7 +21,8 @@ struct Command {
 
     /// An estimate of the command's memory, in bytes.
     var heldBytes: Int { Self.heldBytes(of: words) }
-    var slots: Slots { withArguments { Slots(of: info, $0) } }
+    /// Its length as RESP, in bytes.
+    var encodedBytes: Int { words.reduce(3 + String(words.count).count) { $0 + 5 + String($1.count).count + $1.count } }
 
     static func heldBytes(of words: some Sequence<some Collection<UInt8>>) -> Int {
         words.reduce(64) { $0 + 48 + $1.count }

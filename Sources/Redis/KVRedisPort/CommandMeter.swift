@@ -74,6 +74,12 @@ final class CommandMeter {
         unreportedCount += 1
     }
 
+    /// Shows the current command in CLIENT LIST, although it has not ended.
+    func showCurrent(of client: Client) {
+        report(to: client)
+        client.listing.note(0, last: call.command, database: client.database, at: now)
+    }
+
     /// Adds the commands that have ended since the last call to the counts that other threads read.
     func report(to client: Client) {
         guard unreportedCount > 0 else { return }

@@ -1,6 +1,7 @@
 internal import KVMetadata
 internal import KVRedisCommands
 internal import KVWire
+internal import Synchronization
 
 /// The commands that read or change the settings of their connection.
 struct ConnectionCommands {
@@ -68,19 +69,30 @@ struct ConnectionCommands {
             try list(
                 client.port.clients.entries(ofToken: client.grant.name).filter { numbers.contains(Int($0.number)) }
             )
-        case ("setinfo", 4): client.reply.ok()
+        case ("setinfo", 4): try setLibrary(arguments[2], to: arguments[3])
         default: throw .unknownSubcommand(arguments)
         }
     }
 
+    private func setLibrary(_ attribute: Bytes, to value: Bytes) throws(ErrorReply) {
+        let text = String(decoding: try Self.name(value), as: UTF8.self)
+        switch attribute {
+        case "lib-name": client.listing.identity.withLock { $0.libraryName = text }
+        case "lib-ver": client.listing.identity.withLock { $0.libraryVersion = text }
+        default: throw ErrorReply("ERR Unrecognized option '\(attribute.word)'")
+        }
+        client.reply.ok()
+    }
+
     private func list(_ entries: [ClientList.Entry]) throws(ErrorReply) {
+        client.meter.showCurrent(of: client)
         let now = client.meter.now
         var text = ""
         for entry in entries {
             text += entry.line(now: now)
             guard text.utf8.count <= ClientList.maxReplyBytes else {
                 throw ErrorReply(
-                    "ERR \(entries.count) connections are too many to list: use CLIENT LIST ID, or shardkv top",
+                    "LIMIT \(entries.count) connections are too many to list: use CLIENT LIST ID, or shardkv top",
                     limit: .reply
                 )
             }

@@ -19,6 +19,8 @@ final class Database {
     private(set) var number: Int
     /// Whether some call of the command has deleted keys, so that a failure must be reported as a partial write.
     private var hasWritten = false
+    /// Whether `run` has used the sharded layout. `isSharded` may change while a request is under way.
+    private(set) var hasRunSharded = false
     private var callCount = 0
     private var failure: ErrorReply?
 
@@ -104,44 +106,47 @@ final class Database {
     /// - Parameters:
     ///   - options: a request with only `watched`, `watchVersion`, `withVersion` or `transactionSizes` set.
     ///   - split: runs instead of `next` if the keys turn out to be in several slots of a sharded database.
+    ///   - ifSharded: runs instead of the commands if the database turns out to be sharded.
     func run(
-        _ commands: [Command],
+        _ commands: EncodedCommands,
         options: RunRequest = RunRequest(),
         split: (() -> Void)? = nil,
+        ifSharded: (() -> Void)? = nil,
         then next: @escaping (MutationResponse) -> Void
     ) {
         var request = options
         request.database = number
         request.resp3 = client.resp3
         request.atomic = true
-        request.readOnly = !commands.contains(where: \.info.writes)
-        func submit(_ resolved: [Command]) {
-            request.commands = Command.encode(each: resolved.lazy.map(\.words))
+        request.readOnly = !commands.writes
+        func submit(_ resolved: EncodedCommands) {
+            request.commands = resolved.bytes
             send(
                 request,
                 writes: !request.readOnly,
-                resend: { self.run(commands, options: options, split: split, then: next) },
+                resend: { self.run(commands, options: options, split: split, ifSharded: ifSharded, then: next) },
                 then: next
             )
         }
         guard isSharded else { return submit(commands) }
-        let slots = (commands.map(\.slots) + options.watched.map { .one($0.key.hashSlot) }).reduce(Slots.none) {
-            $0.union($1)
-        }
+        hasRunSharded = true
+        let slots = options.watched.reduce(commands.slots) { $0.union(.one($1.key.hashSlot)) }
         if slots == .several, let split { return split() }
         guard slots != .several else { return fail(.crossSlot) }
+        if let ifSharded { return ifSharded() }
         request.partition = partition(slot: slots.only).number
-        guard slots != .none else { return submit(commands) }
+        guard slots != .none, commands.hasScripts else { return submit(commands) }
+        let decoded = commands.decoded
         // In the partition of the transaction's keys, a loaded script would be invisible to EVALSHA.
-        let loads = commands.filter { $0.info.session == .script && $0.words[1].withUnsafeBytes { $0.spells("load") } }
-        guard !loads.isEmpty else { return resolveScripts(in: commands, then: submit) }
-        run(loads) { _ in self.resolveScripts(in: commands, then: submit) }
+        let loads = decoded.filter { $0.info.session == .script && $0.words[1].withUnsafeBytes { $0.spells("load") } }
+        guard !loads.isEmpty else { return resolveScripts(in: decoded, then: submit) }
+        run(EncodedCommands(loads)) { _ in self.resolveScripts(in: decoded, then: submit) }
     }
 
     /// Runs one command, and passes its reply to `next`. An error reply fails the client's command instead.
     func run(_ command: Command, split: (() -> Void)? = nil, then next: @escaping (inout ReplyReader) -> Void) {
         // The size tells the node's `SlotTracker` that the command stands alone.
-        run([command], options: RunRequest(transactionSizes: split == nil ? [] : [1]), split: split) {
+        run(EncodedCommands([command]), options: RunRequest(transactionSizes: split == nil ? [] : [1]), split: split) {
             [self] response in
             response.value.withUnsafeBytes { reply in
                 var reader = ReplyReader(reply)
@@ -158,7 +163,7 @@ final class Database {
         switch name {
         case "mget": getValues(of: keys)
         case "del", "unlink", "exists": sum(name, over: keys, then: client.reply.integer)
-        default: run([command]) { [client] in $0.value.withUnsafeBytes(client.relay) }
+        default: run(EncodedCommands([command])) { [client] in $0.value.withUnsafeBytes(client.relay) }
         }
     }
 
@@ -209,7 +214,7 @@ final class Database {
 
     /// Turns each EVALSHA into an EVAL, and stores the source of each EVAL. A sharded database keeps its scripts in a
     /// separate partition, which a command that runs in the partition of its keys cannot access.
-    private func resolveScripts(in commands: [Command], then next: @escaping ([Command]) -> Void) {
+    private func resolveScripts(in commands: [Command], then next: @escaping (EncodedCommands) -> Void) {
         let cache = client.port.scripts
         var resolved = commands
         var misses = [(index: Int, key: ScriptCache.Key)]()
@@ -248,10 +253,10 @@ final class Database {
                 done()
             }
         } then: { [self] in
-            guard resolved.reduce(0, { $0 + $1.heldBytes }) <= client.limit.bytes else {
+            guard resolved.reduce(0, { $0 + $1.encodedBytes }) <= client.limit.bytes else {
                 return fail(ErrorReply(ExceededLimit(.request, client.limit.bytes)))
             }
-            next(resolved)
+            next(EncodedCommands(resolved))
         }
     }
 }

@@ -15,6 +15,7 @@ final class Dispatcher {
     }
 
     var heldBytes: Int { transaction.heldBytes }
+    var queuedCount: Int? { transaction.queuedCount }
     var isWatching: Bool { transaction.isWatching }
     /// Whether the client has sent WATCH or MULTI, and will go on to EXEC on this connection.
     var isInTransaction: Bool { transaction.isOpen || transaction.isWatching }
@@ -51,10 +52,8 @@ final class Dispatcher {
         guard info.accepts(argumentCount: arguments.count) else { throw ErrorReply(info.arityError) }
         if ![.auth, .hello, .quit, .reset].contains(info.session) { try client.requireToken() }
         guard arguments.count <= CommandParser.maxWords else {
-            throw ErrorReply(
-                "ERR '\(info.name)' may have at most \(CommandParser.maxWords - 1) arguments: split the command",
-                limit: .request
-            )
+            if info.session == .watch { transaction.noteFailedWatch() }
+            throw .tooManyWords
         }
         if isSubscriber,
             ![.subscribe, .unsubscribe, .psubscribe, .punsubscribe, .ping, .quit, .reset].contains(info.session)
@@ -75,7 +74,7 @@ final class Dispatcher {
             case .hello: try connection.hello(arguments)
             case .select: try connection.select(arguments)
             case .client where isInTransaction && arguments[1].spells("list"):
-                throw ErrorReply("ERR CLIENT LIST is not allowed inside a transaction")
+                throw ErrorReply("LIMIT CLIENT LIST is not allowed inside a transaction")
             case .client: try connection.client(arguments)
             case .ping where arguments.count > 2: throw ErrorReply(info.arityError)
             case .ping: connection.ping(arguments.dropFirst().first, isSubscriber: isSubscriber)

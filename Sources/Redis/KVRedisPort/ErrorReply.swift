@@ -5,7 +5,7 @@ internal import KVWire
 
 /// An error as a Redis client gets it.
 struct ErrorReply: Error {
-    /// The message, which begins with a Redis error code such as `ERR`.
+    /// The message, which begins with an error code. That is `LIMIT`, not `ERR`, if Redis would not have refused.
     private(set) var text: String
     /// Whether the shard was unavailable or did not answer in time. Commands queued behind this one must then not run.
     private(set) var isOutage = false
@@ -20,7 +20,7 @@ struct ErrorReply: Error {
         self.text = text
         self.limit = limit
     }
-    init(_ limit: ExceededLimit) { self.init("ERR \(limit.message)", limit: limit.kind) }
+    init(_ limit: ExceededLimit) { self.init(limit.reply, limit: limit.kind) }
 
     /// - Parameter mayHaveWritten: whether the failed command was a write.
     init(_ error: RPCError, mayHaveWritten: Bool) {
@@ -41,7 +41,8 @@ struct ErrorReply: Error {
         case (_, .memoryFull): code = "OOM"
         case (.permissionDenied, _): code = "NOPERM"
         case (.unauthenticated, _): code = "NOAUTH"
-        default: code = "ERR"
+        // The errors that Redis has too are among the replies of a Run, and do not refuse it.
+        default: code = "LIMIT"
         }
         text = "\(code) \(message)"
     }
@@ -57,8 +58,12 @@ struct ErrorReply: Error {
     static let notAnInteger = Self("ERR value is not an integer or out of range")
     static let crossSlot = Self("CROSSSLOT Keys in request don't hash to the same slot")
     static let longReply = Self(
-        "ERR the command needs too much memory: use fewer keys or scripts at once",
+        "LIMIT the command needs too much memory: use fewer keys or scripts at once",
         limit: .reply
+    )
+    static let tooManyWords = Self(
+        "LIMIT a command may have at most \(CommandParser.maxWords - 1) arguments: split it",
+        limit: .request
     )
     static let notExecuted = Self("TRYAGAIN not executed, because an earlier command of this pipeline has failed")
     /// The encoded stand-in for a reply that the node's response lacks.

@@ -32,7 +32,8 @@ extension EventClasses {
     init(parsing bytes: Bytes) throws(ErrorReply) {
         let given = Set(Set(bytes).map { Character(Unicode.Scalar($0)) })
         guard given.isSubset(of: "AKE" + Self.classLetters) else {
-            throw ErrorReply("ERR \(Self.unsupported): use letters of 'AKE\(Self.classLetters)'")
+            let code = given.isSubset(of: "AKEnm" + Self.classLetters) ? "LIMIT" : "ERR"
+            throw ErrorReply("\(code) \(Self.unsupported): use letters of 'AKE\(Self.classLetters)'")
         }
         let hasAll = given.contains("A") || given.isSuperset(of: Self.classLetters)
         letters = (hasAll ? "A" : Self.classLetters.filter(given.contains)) + "KE".filter(given.contains)

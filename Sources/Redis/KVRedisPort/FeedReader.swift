@@ -11,7 +11,7 @@ final class FeedReader {
     private static let maxOutageMilliseconds: UInt64 = 10_000
     /// The limit of `unordered`. It is Redis' default for a subscriber's output.
     private static let maxUnorderedBytes = 32 << 20
-    private static let gap = ErrorReply("ERR this subscriber has fallen behind, and may have missed messages")
+    private static let gap = ErrorReply("LIMIT this subscriber has fallen behind, and may have missed messages")
 
     private let client: Client
     private let topic: Topic

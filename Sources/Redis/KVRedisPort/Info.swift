@@ -71,13 +71,14 @@ struct Info {
     private var sections: [(name: String, lines: [String])] {
         let statistics = client.port.statistics
         let clients = [
-            "connected_clients:\(client.port.clients.count)",
+            "connected_clients:\(client.port.clients.count)", "maxclients:\(client.maxConnections)",
             "blocked_clients:\(statistics.blockedClients.load(ordering: .relaxed))",
         ]
-        // The node has neither of Redis' files, and is never busy with them.
+        // The write-ahead log stands for the AOF. Nothing waits for its checkpoints, and there is no RDB file.
         let persistence = [
             "loading:0", "async_loading:0", "rdb_changes_since_last_save:0", "rdb_bgsave_in_progress:0",
-            "rdb_last_bgsave_status:ok", "aof_enabled:0", "aof_rewrite_in_progress:0", "aof_last_write_status:ok",
+            "rdb_last_bgsave_status:ok", "aof_enabled:\(nodeStatistics.isDurable ? 1 : 0)", "aof_rewrite_in_progress:0",
+            "aof_rewrite_scheduled:0", "aof_last_bgrewrite_status:ok", "aof_last_write_status:ok",
         ]
         return [
             ("Server", server), ("Clients", clients), ("Memory", memory), ("Persistence", persistence),

@@ -7,9 +7,10 @@ struct Introspection {
     /// The Redis release whose command options and error messages this port imitates.
     static let redisVersion = "7.0.15"
 
+    private static let maxPatterns = 64
     private static let settings = [
         ("databases", "\(RedisPartition.databaseCount)"), ("maxmemory-policy", "noeviction"), ("timeout", "0"),
-        ("save", ""), ("appendonly", "no"), ("slowlog-log-slower-than", "10000"), ("slowlog-max-len", "128"),
+        ("save", ""), ("appendfsync", "always"), ("slowlog-log-slower-than", "10000"), ("slowlog-max-len", "128"),
     ]
 
     private let client: Client
@@ -33,14 +34,17 @@ struct Introspection {
             client.port.host.subscribers.setEventLetters(classes.letters, of: client.grant.name, in: client.database)
             return mayWait ? client.awaitReports { [client] in client.reply.ok() } : client.reply.ok()
         }
-        guard arguments[1].spells("get"), (3...18).contains(arguments.count) else {
-            throw .unknownSubcommand(arguments)
+        guard arguments[1].spells("get"), arguments.count > 2 else { throw .unknownSubcommand(arguments) }
+        guard arguments.count <= 2 + Self.maxPatterns else {
+            throw ErrorReply("LIMIT CONFIG GET takes at most \(Self.maxPatterns) patterns", limit: .request)
         }
         let patterns = arguments.dropFirst(2).compactMap { Array($0.word.lowercased().utf8).withUnsafeBytes(Glob.init) }
         let events = client.requestedEvents(in: client.database) ?? .all
         let settings =
             Self.settings + [
                 ("maxmemory", "\(client.port.host.memory.limit)"), ("notify-keyspace-events", events.letters),
+                ("appendonly", client.port.host.statistics.isDurable ? "yes" : "no"),
+                ("maxclients", "\(client.maxConnections)"),
             ]
         let found = settings.filter { name, _ in patterns.contains { Array(name.utf8).withUnsafeBytes($0.matches) }
         }
@@ -55,6 +59,7 @@ struct Introspection {
         case ("info", ...2): reply = .array(CommandTable.all.map(Self.describe))
         case ("info", ...1024):
             reply = .array(arguments.dropFirst(2).map { CommandTable.find(name: $0).map(Self.describe) ?? .null })
+        case ("info", _): throw ErrorReply("LIMIT COMMAND INFO takes at most 1022 names", limit: .request)
         case ("getkeys", 3...): return try listKeys(of: arguments.rebased(2..<arguments.count))
         default: throw .unknownSubcommand(arguments)
         }

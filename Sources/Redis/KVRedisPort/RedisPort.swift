@@ -76,6 +76,6 @@ package struct RedisPort: Port {
     }
 
     package func makeSession(_ context: SessionContext, configuration: ServerConfiguration) -> any PortSession {
-        RedisSession(Client(context, port: self, limit: configuration.requestLimit), configuration)
+        RedisSession(Client(context, port: self, configuration: configuration), configuration)
     }
 }

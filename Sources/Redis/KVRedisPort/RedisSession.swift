@@ -10,6 +10,8 @@ internal import Synchronization
 /// Data commands go to its `Pipeline`, and all others to its `Dispatcher`.
 final class RedisSession: PortSession {
     private static var maxAnonymousBytes: Int { 2048 }
+    /// An estimate of a new session's memory, which the connections' budget does not count.
+    private static var initialBytes: Int { 24 << 10 }
     /// Reading pauses while this many bytes are queued behind a command that is under way.
     private static var maxBacklogBytes: Int { 1 << 20 }
     /// The queue size at which reading pauses while the client has unread replies. It is large because many clients
@@ -104,9 +106,10 @@ final class RedisSession: PortSession {
     private func beginCommand() {
         let limit = client.isKnown ? configuration.requestLimit.bytes : Self.maxAnonymousBytes
         switch client.queue.first() {
+        case .malformed(CommandParser.tooManyWords) where client.isKnown: reject(.tooManyWords)
         case .malformed(let reason): reject(ErrorReply("ERR Protocol error: \(reason)"))
         case .incomplete(let length) where length > limit, .complete(_, let length) where length > limit:
-            let problem = client.isKnown ? "ERR Protocol error: a command" : "NOAUTH Before AUTH, a command"
+            let problem = client.isKnown ? "LIMIT a command" : "NOAUTH Before AUTH, a command"
             let text = "\(problem) may have at most \(limit) bytes, and this one has \(length) or more"
             reject(ErrorReply(text, limit: client.isKnown ? .request : nil))
         case .incomplete: break
@@ -135,6 +138,7 @@ final class RedisSession: PortSession {
                 return
             }
             isPlain = false
+            if info?.session == .client { showActivity() }
             if let first = client.queue.command(at: 0) { dispatcher.dispatch(info, first.arguments) }
             client.queue.removeFirst(bytes: length)
         }
@@ -161,6 +165,24 @@ final class RedisSession: PortSession {
         isPlain = !dispatcher.isInTransaction && dispatcher.subscriptions.isEmpty
         client.meter.noteProgress()
         client.meter.end()
+        showActivity()
+    }
+
+    /// Updates the connection's line in CLIENT LIST.
+    private func showActivity() {
+        let activity = ClientList.Entry.Activity(
+            channelCount: dispatcher.subscriptions.channelCount,
+            patternCount: dispatcher.subscriptions.patternCount,
+            queuedCount: dispatcher.queuedCount,
+            isBlocked: client.calls.isCommandWaiting,
+            resp3: client.resp3,
+            inputBytes: client.queue.count,
+            argumentBytes: isBusy ? client.collectedBytes : 0,
+            transactionBytes: dispatcher.heldBytes,
+            outputBytes: client.replies.count + client.longReply.heldBytes,
+            totalBytes: Self.initialBytes + heldBytes
+        )
+        client.listing.activity.withLock { $0 = activity }
     }
 
     func removeRequests(_ count: Int) { pipeline.isReady ? pipeline.markTaken() : client.calls.markTaken() }
@@ -235,12 +257,13 @@ final class RedisSession: PortSession {
     }
 
     func endStalledCalls(now: MonotonicTime) -> MonotonicTime {
+        showActivity()
         client.calls.retryDelayed()
         client.queue.advance(to: client.meter.now)
         fencedAt == nil ? dispatcher.subscriptions.announceNewPrimaries() : advanceFence(now: now)
         let period = max(1, configuration.frameTimeoutMilliseconds)
         if let stall, now >= stall.deadline, receivedBytes < stall.receivedBytes {
-            client.close(with: ErrorReply("ERR the rest of the command did not arrive in time"))
+            client.close(with: ErrorReply("LIMIT the rest of the command did not arrive in time"))
         } else if client.queue.count > 0, !client.queue.mayHaveCommand, now >= stall?.deadline ?? .zero {
             stall = (now + period, receivedBytes + max(1, configuration.leastBytesPerSecond * Int(period) / 1000))
         }
@@ -301,7 +324,9 @@ final class RedisSession: PortSession {
     func abort() {
         // Send no error while a command is running: the client would take it for that command's reply, although the
         // command may still succeed.
-        let error = ErrorReply("ERR max number of clients reached, or --max-connection-memory is exhausted")
+        // Redis refuses only new connections, and libraries recognize its error.
+        let code = client.listing.hasRunCommand ? "LIMIT" : "ERR"
+        let error = ErrorReply("\(code) max number of clients reached, or --max-connection-memory is exhausted")
         client.close(with: isBusy ? nil : error)
     }
 }

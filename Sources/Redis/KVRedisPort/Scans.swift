@@ -105,7 +105,7 @@ struct Scans {
         if let number = client.port.host.protectedDatabases.first(where: numbers.contains) {
             audit(.denied, "\(command), because database \(number) is protected")
             throw ErrorReply(
-                "ERR database \(number) is protected against flushes, so nothing was deleted: "
+                "LIMIT database \(number) is protected against flushes, so nothing was deleted: "
                     + "an operator can allow them with shardkv redis protect \(number) --off"
             )
         }

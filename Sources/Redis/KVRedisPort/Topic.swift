@@ -66,7 +66,7 @@ struct Topic {
             sources += databases.compactMap { source(of: client.requestedEvents(in: $0) ?? .none, in: $0) }
         }
         if sources.isEmpty, !hearsSwitches, hears(anyOf: EventClasses.missingEvents) {
-            throw ErrorReply("ERR \(EventClasses.unsupported)")
+            throw ErrorReply("LIMIT \(EventClasses.unsupported)")
         }
         // The node would refuse and log each of the others. If the client may read none, it gets one such refusal.
         let prefixes = client.grant.readPrefixes

@@ -9,16 +9,26 @@ internal import KVWire
 final class Transaction {
     private struct Queue {
         var database: Int
-        var commands: [Command] = []
-        var localCount = 0
+        /// The commands that the node executes.
+        var remote = EncodedCommands()
+        /// The others, each with its index among all commands.
+        var local: [(index: Int, command: Command)] = []
+        var localBytes = 0
         var hasRejectedCommand = false
+
+        var count: Int { remote.count + local.count }
     }
 
     private struct Watches {
         var database: Int?
-        var versions: [[UInt8]: Version] = [:]
+        var keys: Set<[UInt8]> = []
+        var versions: [RunRequest.WatchedKey] = []
+        /// An upper bound on the size of `versions` in a request.
+        var encodedBytes = 0
         /// The shard's version at the first WATCH.
         var since = Version.none
+        /// Whether some versions are those of the unsharded database. They say nothing about the shard of a slot.
+        var hasUnshardedKeys = false
         /// The number of WATCH commands that are pending or have failed. While it is above 0, EXEC aborts, because a
         /// pipelined transaction would otherwise run with some keys unwatched.
         var unconfirmedCount = 0
@@ -27,51 +37,47 @@ final class Transaction {
     /// The maximum number of commands per transaction that the port executes itself, such as SELECT. It bounds the size
     /// of their replies.
     private static let maxLocalCommands = 128
+    private static let maxWatchedKeys = CommandParser.maxWords - 1
+    /// What a watched key takes beside its name: in a request, and in memory.
+    private static let watchOverheadBytes = (encoded: 17, held: 96)
+    /// The part of a request that is kept for its other fields.
+    private static let reservedBytes = 512
     private static let twoDatabases = ErrorReply(
-        "ERR a transaction and its watched keys must be in one database: send SELECT before WATCH and MULTI"
+        "LIMIT a transaction and its watched keys must be in one database: send SELECT before WATCH and MULTI"
     )
 
     private let client: Client
     private var queue = Queue(database: 0)
     private var watches = Watches()
-    /// An upper bound on the size of the commands and watched keys in the request.
-    private var encodedBytes = 0
     private(set) var isOpen = false
-    private(set) var heldBytes = 0
 
     init(_ client: Client) { self.client = client }
 
     /// Whether the next EXEC depends on a WATCH.
     var isWatching: Bool { watches.database != nil || watches.unconfirmedCount > 0 }
+    /// The number of queued commands, or nil outside MULTI.
+    var queuedCount: Int? { isOpen ? queue.count : nil }
+    var heldBytes: Int { encodedBytes + Self.watchOverheadBytes.held * watches.keys.count }
+    private var encodedBytes: Int { queue.remote.bytes.count + queue.localBytes + watches.encodedBytes }
 
     /// What the next command is a part of.
     var scope: Redirector.Scope {
         if watches.database != nil { return .watchedTransaction }
         guard isOpen || isWatching else { return .single }
-        return queue.commands.count == queue.localCount ? .startOfTransaction : .restOfTransaction
+        return queue.remote.count == 0 ? .startOfTransaction : .restOfTransaction
     }
 
     func reset() {
         isOpen = false
         queue = Queue(database: 0)
         watches = Watches()
-        heldBytes = 0
-        encodedBytes = 0
     }
 
-    private func charge(_ command: Command) throws(ErrorReply) {
-        let encoded = encodedBytes + command.words.reduce(8) { $0 + 6 + String($1.count).count + $1.count }
-        // A watched key takes more room in the request than in its command.
-        let extra = command.info.session == .watch ? 12 * command.words.count : 0
-        guard encoded + extra <= client.limit.bytes, heldBytes + command.heldBytes <= max(client.limit.bytes, 1 << 20)
-        else {
-            throw ErrorReply(
-                "ERR the transaction is larger than \(client.limit.bytes) bytes: split it",
-                limit: .request
-            )
+    private func requireRoom(for bytes: Int) throws(ErrorReply) {
+        let maxBytes = client.limit.bytes - Self.reservedBytes
+        guard encodedBytes + bytes <= maxBytes else {
+            throw ErrorReply("LIMIT the transaction is larger than \(maxBytes) bytes: split it", limit: .request)
         }
-        heldBytes += command.heldBytes
-        encodedBytes = encoded + extra
     }
 
     // MARK: WATCH
@@ -81,24 +87,35 @@ final class Transaction {
         watches.unconfirmedCount += 1
         try client.redirector?.admit(info, arguments, in: scope)
         guard watches.database ?? client.database == client.database else { throw Self.twoDatabases }
-        let command = Command("watch", arguments.dropFirst().map(Array.init))
-        try charge(command)
+        let command = Command(info, arguments)
+        let newKeys = command.words.dropFirst().filter { !watches.keys.contains($0) }
+        guard watches.keys.count + newKeys.count <= Self.maxWatchedKeys else {
+            throw ErrorReply("LIMIT a transaction may watch at most \(Self.maxWatchedKeys) keys", limit: .request)
+        }
+        try requireRoom(for: newKeys.reduce(0) { $0 + Self.watchOverheadBytes.encoded + $1.count })
         let database = try Database(client)
-        database.run([command], options: RunRequest(withVersion: true)) { [self] response in
+        database.run(EncodedCommands([command]), options: RunRequest(withVersion: true)) { [self] response in
             response.value.withUnsafeBytes { reply in
                 var reader = ReplyReader(reply)
                 if case .error(let text) = reader.next() { return database.fail(ErrorReply(text.text)) }
                 for key in command.words.dropFirst() {
-                    guard case .integer(let bits) = reader.next(), watches.versions[key] == nil else { continue }
-                    watches.versions[key] = Version(rawValue: UInt64(truncatingIfNeeded: bits))
+                    guard case .integer(let bits) = reader.next(), watches.keys.insert(key).inserted else { continue }
+                    watches.versions.append(
+                        .init(key: key, version: Version(rawValue: UInt64(truncatingIfNeeded: bits)))
+                    )
+                    watches.encodedBytes += Self.watchOverheadBytes.encoded + key.count
                 }
                 if watches.since.isNone { watches.since = response.version }
+                if !database.hasRunSharded { watches.hasUnshardedKeys = true }
                 watches.database = client.database
                 watches.unconfirmedCount -= 1
                 client.reply.ok()
             }
         }
     }
+
+    /// Makes the next EXEC abort, because a WATCH was refused before it has reached `watch`.
+    func noteFailedWatch() { watches.unconfirmedCount += 1 }
 
     func unwatch() {
         reset()
@@ -115,23 +132,25 @@ final class Transaction {
     }
 
     func enqueue(_ info: CommandInfo, _ arguments: Arguments) throws(ErrorReply) {
-        guard info.isAllowedInMulti else { throw ErrorReply("ERR Command not allowed inside a transaction") }
+        guard info.isAllowedInMulti else { throw ErrorReply("LIMIT Command not allowed inside a transaction") }
         if info.session == .select, let database = try? ConnectionCommands.database(arguments[1]) {
-            guard database == queue.database || queue.commands.count == queue.localCount else {
-                throw Self.twoDatabases
-            }
+            guard database == queue.database || queue.remote.count == 0 else { throw Self.twoDatabases }
             queue.database = database
         }
-        if !info.isInterpreted { queue.localCount += 1 }
-        guard queue.localCount <= Self.maxLocalCommands else {
+        guard info.isInterpreted || queue.local.count < Self.maxLocalCommands else {
             throw ErrorReply(
-                "ERR a transaction may have at most \(Self.maxLocalCommands) connection commands",
+                "LIMIT a transaction may have at most \(Self.maxLocalCommands) connection commands",
                 limit: .request
             )
         }
         let command = Command(info, arguments)
-        try charge(command)
-        queue.commands.append(command)
+        try requireRoom(for: command.encodedBytes)
+        if info.isInterpreted {
+            queue.remote.append(command)
+        } else {
+            queue.local.append((queue.count, command))
+            queue.localBytes += command.heldBytes
+        }
         client.reply.queued()
     }
 
@@ -149,31 +168,34 @@ final class Transaction {
         guard isOpen else { throw ErrorReply("ERR EXEC without MULTI") }
         let queue = queue
         let watches = watches
-        client.collectedBytes = heldBytes
+        client.collectedBytes = encodedBytes
         reset()
         if queue.hasRejectedCommand {
-            client.redirector?.noteDiscarded(queue.commands)
+            client.redirector?.noteDiscarded(queue.remote)
             throw ErrorReply("EXECABORT Transaction discarded because of previous errors.")
         }
         guard watches.database ?? queue.database == queue.database else { throw Self.twoDatabases }
         let database = try Database(client, number: queue.database)
         guard watches.unconfirmedCount == 0 else { return client.reply.nullArray() }
 
-        let remote = queue.commands.filter(\.info.isInterpreted)
-        var options = RunRequest(watched: watches.versions.map { .init(key: $0, version: $1) })
+        var options = RunRequest(watched: watches.versions)
         options.watchVersion = watches.since
-        // In a fixed order, so that a simulation can replay it.
-        options.watched.sort { $0.key.lexicographicallyPrecedes($1.key) }
-        database.run(remote.isEmpty ? [Command("ping")] : remote, options: options) { [client] response in
+        database.run(
+            queue.remote.count == 0 ? EncodedCommands([Command("ping")]) : queue.remote,
+            options: options,
+            ifSharded: watches.hasUnshardedKeys ? { [client] in client.reply.nullArray() } : nil
+        ) { [client] response in
             if response.isConditionFailed { return client.reply.nullArray() }
-            client.reply.array(queue.commands.count)
+            client.reply.array(queue.count)
             response.value.withUnsafeBytes { replies in
                 var reader = ReplyReader(replies)
-                for command in queue.commands {
-                    if command.info.isInterpreted {
-                        client.relay(reader.skip() ?? ErrorReply.malformedReply)
-                    } else {
+                var local = queue.local[...]
+                for index in 0..<queue.count {
+                    if local.first?.index == index {
+                        let command = local.removeFirst().command
                         command.withArguments { execute(command.info, $0) }
+                    } else {
+                        client.relay(reader.skip() ?? ErrorReply.malformedReply)
                     }
                 }
             }

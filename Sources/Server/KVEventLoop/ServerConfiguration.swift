@@ -45,7 +45,7 @@ package struct ServerConfiguration: Sendable {
     /// An incomplete frame up to this size is not charged to the memory budget.
     static let freeInputBytes = 4096
 
-    var connectionLimit: Int { maxConnections ?? OpenFileLimit.maxConnections }
+    package var connectionLimit: Int { maxConnections ?? OpenFileLimit.maxConnections }
     var reservedLimit: Int { reservedConnections ?? min(64, connectionLimit / 4) }
 
     package init(host: String, port: UInt16, threadCount: Int = 1, limits: Limits = Limits()) {

@@ -167,7 +167,7 @@ def test_the_key_commands_take_a_database(cluster: Cluster, database: int) -> No
 def test_a_script_that_scans_is_not_blamed_on_its_key(cluster: Cluster) -> None:
     with RedisCaller(cluster, "n1") as redis:
         redis.set("innocent", "1")
-        assert redis.ask("EVAL", "return redis.call('keys', '*')", 1, "innocent").code == "ERR"
+        assert redis.ask("EVAL", "return redis.call('keys', '*')", 1, "innocent").code == "LIMIT"
     (remedy,) = (found["remedy"] for found in cluster.problems("script_fails") if "scan_in_script" in found["summary"])
     assert "cannot call KEYS" in remedy and not any(word in remedy for word in ("trim", "delete", "UNLINK"))
     assert "innocent" not in cluster.run("top").split("Failed scripts")[1]

@@ -196,7 +196,7 @@ def test_slots_share_a_connection(cluster: Cluster, first: Wire, sharded: int) -
 
     steps = ["EVAL return(redis.call('incr',KEYS[1])) 1 {}", "SETRANGE {} 500000000 x", "INCR {}", "MSET {} 1 a 1"]
     replies = first.ask(*(step.format(key) for step in steps for key in keys))
-    assert replies == [reply for reply in (":21", "-ERR", ":22", "-CROSSSLOT") for _ in keys]
+    assert replies == [reply for reply in (":21", "-LIMIT", ":22", "-CROSSSLOT") for _ in keys]
 
 
 def test_no_request_fails_in_a_rolling_restart(own: Cluster) -> None:

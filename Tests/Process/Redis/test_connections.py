@@ -63,7 +63,7 @@ def test_inline_commands_and_single_bytes(wire: Wire) -> None:
 def test_malformed_input_ends_only_its_connection(wire: Wire, client: redis.Redis, garbage: bytes) -> None:
     wire.socket.sendall(encode("SET", "a", 1) + garbage)
     assert wire.read() == "+OK"
-    assert wire.read().startswith("-ERR Protocol error")
+    assert wire.read().startswith("-LIMIT a command" if b"400000000" in garbage else "-ERR Protocol error")
     assert wire.read() == ""
     assert client.get("a") == b"1"
 
@@ -76,7 +76,7 @@ def test_a_client_that_never_reads_is_closed_at_the_memory_budget() -> None:
             greedy.send(*["ECHO " + "x" * 100_000] * 500)
         assert modest.ask("SET a 1") == ["+OK"]
         too_long = "x" * ((1 << 20) + 1)
-        assert modest.ask("INCR a", f"SET a {too_long}", "INCR a") == [":2", "-ERR", ":3"]
+        assert modest.ask("INCR a", f"SET a {too_long}", "INCR a") == [":2", "-LIMIT", ":3"]
 
 
 @pytest.mark.core
@@ -91,8 +91,8 @@ def test_hello_and_reset(wire: Wire) -> None:
 def test_transactions(wire: Wire) -> None:
     assert wire.ask("EXEC", "DISCARD", "MULTI", "MULTI", "EXEC") == ["-ERR", "-ERR", "+OK", "-ERR", "[]"]
     assert wire.ask("MULTI", "SET a 1", "UNWATCH", "PING", "INCR a", "EXEC")[-1] == "[+OK +OK +PONG :2]"
-    for refused in ("NOSUCH", "GET", "KEYS *", "SELECT 1"):
-        assert wire.ask("MULTI", "INCR a", refused, "EXEC", "GET a")[2:] == ["-ERR", "-EXECABORT", "2"]
+    for refused, code in {"NOSUCH": "-ERR", "GET": "-ERR", "KEYS *": "-LIMIT", "SELECT 1": "-LIMIT"}.items():
+        assert wire.ask("MULTI", "INCR a", refused, "EXEC", "GET a")[2:] == [code, "-EXECABORT", "2"]
     assert wire.ask("MULTI", "SELECT 7", "DISCARD", "GET a")[-1] == "2"
     assert wire.ask("MULTI", "SELECT 7", "GET a", "EXEC", "GET a")[-2:] == ["[+OK $-1]", "$-1"]
 

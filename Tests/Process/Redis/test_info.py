@@ -85,3 +85,32 @@ def test_the_fields_that_libraries_read(cluster: Cluster, client: redis.Redis) -
             "they count",
             lambda: [client.info("stats")[f"pubsub_{kind}"] for kind in ("channels", "patterns")] == [2, 1],
         )
+
+
+def test_a_durable_node_reports_its_log(client: redis.Redis) -> None:
+    assert client.info("persistence")["aof_enabled"] == 1
+    assert client.config_get("append*") == {"appendonly": "yes", "appendfsync": "always"}
+    assert int(client.config_get("maxclients")["maxclients"]) == client.info("clients")["maxclients"] > 0
+    with Cluster(1, shard_map=[["n1"]], redis=True, etcd_members=0, disks=False) as in_memory:
+        assert connect(in_memory).info("persistence")["aof_enabled"] == 0
+        assert connect(in_memory).config_get("appendonly") == {"appendonly": "no"}
+
+
+def test_client_list_shows_what_each_connection_does(cluster: Cluster, client: redis.Redis) -> None:
+    def fields(name: str, *wanted: str) -> list[str]:
+        line = next(line for line in client.client_list() if line["name"] == name)
+        return [line[field] for field in wanted]
+
+    with Wire(cluster) as subscriber, Wire(cluster) as writer, Wire(cluster) as waiter:
+        subscriber.ask("HELLO 3 SETNAME subscriber", "SUBSCRIBE a", "SUBSCRIBE b", "PSUBSCRIBE c*")
+        assert fields("subscriber", "flags", "sub", "psub", "multi", "resp") == ["P", "2", "1", "-1", "3"]
+        writer.ask("CLIENT SETNAME writer", "CLIENT SETINFO LIB-NAME mine", "MULTI", "GET a", "GET b")
+        assert fields("writer", "flags", "multi", "lib-name") == ["x", "2", "mine"]
+        line = waiter.ask("CLIENT SETNAME waiter", "SELECT 5", "CLIENT INFO")[-1]
+        own = dict(field.split("=") for field in line.split())
+        assert (own["db"], own["flags"]) == ("5", "N")
+        # valkey-py fails unless each of these is an integer.
+        numbers = "id age idle db sub psub multi qbuf qbuf-free obl argv-mem oll omem tot-mem".split()
+        assert all(int(own[name]) >= -1 for name in numbers)
+        waiter.send("BLPOP absent 0")
+        eventually("it waits", lambda: fields("waiter", "flags", "cmd") == ["b", "blpop"])

@@ -70,6 +70,16 @@ def test_waiters_notice_that_their_database_becomes_sharded(small: Cluster) -> N
         assert channel.read() == "[message news m]"
 
 
+def test_a_watch_from_before_the_database_became_sharded_aborts(small: Cluster) -> None:
+    with Wire(small) as wire, connect(small, db=4) as client:
+        wire.ask("SELECT 4", "WATCH k")
+        client.set("k", 1)
+        client.delete("k")
+        small.run("redis", "shard", 4)
+        assert wire.ask("MULTI", "INCR k", "EXEC")[-1] == "*-1"
+        assert wire.ask("WATCH k", "MULTI", "INCR k", "EXEC")[-1] == "[:1]"
+
+
 def test_a_long_word_is_not_normalized(small: Cluster) -> None:
     """Comparing all of these combining marks as text would take hours."""
     word = "a" + "\u0301" * 400_000 + "\u0316" * 400_000
@@ -82,6 +92,7 @@ def test_a_command_has_a_limit_on_its_words(small: Cluster) -> None:
         for name in ("WATCH", "SUBSCRIBE", "UNSUBSCRIBE", "SUNIONSTORE"):
             wire.send(name + " a" * (1 << 17))
             assert "131071 arguments" in wire.read()
+        assert wire.ask("MULTI", "GET a", "EXEC")[-1] == "*-1"
     assert "request" in str(small.problems("redis_limit"))
 
 

@@ -46,7 +46,7 @@ def test_transactions_and_scripts_share_runs(cluster: Cluster, database: int, wi
 def test_a_limit_undoes_only_its_own_transaction(wire: Wire, culprit: str) -> None:
     before, failing, after = (["MULTI", "INCR {t}a", step, "EXEC"] for step in ("INCR {t}c", culprit, "INCR {t}c"))
     replies = wire.ask(*before, *failing, *after, "MGET {t}a {t}b {t}c")
-    assert replies[3::4] + replies[-1:] == ["[:1 :1]", "-ERR", "[:2 :2]", "[2 $-1 2]"]
+    assert replies[3::4] + replies[-1:] == ["[:1 :1]", "-LIMIT", "[:2 :2]", "[2 $-1 2]"]
 
 
 def test_a_lone_transaction_is_answered_in_one_packet(wire: Wire) -> None:

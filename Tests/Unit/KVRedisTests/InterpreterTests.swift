@@ -39,7 +39,7 @@ struct InterpreterTests {
         try database.ask("HSET k a bc")
         #expect(database.stored == [0xFF, 0x52, 0x44, 0x53, 1, 1, 0, 0, 0, 1, 0, 0, 0, 97, 2, 0, 0, 0, 98, 99])
         database.stored.removeLast()
-        #expect(try database.ask("HLEN k").hasPrefix("-ERR the key holds a damaged collection"))
+        #expect(try database.ask("HLEN k").hasPrefix("-LIMIT the key holds a damaged collection"))
         try database.ask("SET k a")
         #expect(database.stored == [97])
     }
@@ -58,7 +58,7 @@ struct InterpreterTests {
         let failure = #expect(throws: RunFailure.self) { try database.run(commands, atomic: true) }
         guard case .limit(let limit) = failure else { throw try #require(failure) }
         #expect(limit.kind == kind && counted == [kind])
-        #expect(replies == [":1", "-ERR \(limit.message)", ":1"])
+        #expect(replies == [":1", "-LIMIT \(limit.message)", ":1"])
     }
 
     @Test func anErrorThatRedisHasTooFailsOnlyItsCommand() throws {
@@ -90,7 +90,7 @@ struct InterpreterTests {
         let commands = Array(repeating: "GET k", count: 10)
         #expect(try database.run(commands).remaining == 8)
         #expect(throws: RunFailure.limit(ExceededLimit(.reply))) { try database.run(commands, atomic: true) }
-        #expect(try database.ask("MGET k k k k k k k k").hasPrefix("-ERR the reply would be too large"))
+        #expect(try database.ask("MGET k k k k k k k k").hasPrefix("-LIMIT the reply would be too large"))
     }
 
     @Test func workIsBounded() throws {
@@ -120,7 +120,7 @@ struct InterpreterTests {
             cpuNanoseconds: { time.add(30_000_000, ordering: .relaxed).newValue }
         )
         let reply = try Database(clocks: slow).ask("EXISTS" + String(repeating: " k", count: 10_000))
-        #expect(reply == "-ERR \(ExceededLimit(.work).message)")
+        #expect(reply == "-LIMIT \(ExceededLimit(.work).message)")
     }
 
     @Test func aCommandWithTooManyWordsIsNotParsed() {

@@ -199,7 +199,7 @@ struct LargeCollectionTests {
         try fill("SADD k", 0..<20)
         database.stored.withUnsafeBytes { database.set(Bytes(literal: "copy"), in: .key, to: $0, expiresAt: 0) }
         for command in ["SMEMBERS copy", "SADD copy a", "RENAME copy other", "SUNION copy"] {
-            #expect(try database.ask(command).hasPrefix("-ERR the key holds a damaged collection"))
+            #expect(try database.ask(command).hasPrefix("-LIMIT the key holds a damaged collection"))
         }
         try database.words("DEL k")
         database.collect()

@@ -37,6 +37,7 @@ provide_tools() {
     provide_prometheus
     provide_redis_server
     provide_haproxy
+    provide_phpredis
     provide_go
     provide_grpc_ruby
     provide_grpc_example

@@ -11,6 +11,7 @@
 provide_redis_server
 provide_etcd
 provide_haproxy
+provide_phpredis
 provide_python
 provide_server
 "${pytest[@]}" Tests/Process/Redis "$@"

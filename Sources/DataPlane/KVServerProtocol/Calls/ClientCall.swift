@@ -55,8 +55,7 @@ package struct ClientCall: BitwiseCopyable, Sendable {
 package struct CallOutcome: BitwiseCopyable, Sendable, Equatable {
     private static let redisCodes = [
         "ERR", "TRYAGAIN", "INDETERMINATE", "OOM", "NOPERM", "NOAUTH", "WRONGPASS", "WRONGTYPE", "CROSSSLOT",
-        "NOSCRIPT",
-        "EXECABORT",
+        "NOSCRIPT", "EXECABORT", "LIMIT",
     ]
     /// The names of all outcomes, by `index`.
     static let names = StatusCode.allCases.map(\.name) + redisCodes

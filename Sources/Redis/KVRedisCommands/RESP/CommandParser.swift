@@ -42,6 +42,8 @@ package final class CommandParser {
 
     /// The most words of a command that a node executes. Parsing them is one step, and each takes some memory.
     package static var maxWords: Int { 1 << 17 }
+    /// Why a command counts as malformed although Redis would accept it.
+    package static var tooManyWords: String { "too many arguments" }
     private static var maxArgumentBytes: Int { 512 << 20 }
     private static var usualCapacity: Int { 1024 }
 
@@ -70,7 +72,9 @@ package final class CommandParser {
         progress = Progress()
         if !isResumed {
             if let problem = Self.readHeader("*", from: input, at: &offset, into: &count) { return problem }
-            guard count <= maxArguments else { return .malformed("invalid multibulk length") }
+            guard count <= maxArguments else {
+                return .malformed(count <= Int32.max ? Self.tooManyWords : "invalid multibulk length")
+            }
             count = max(count, 0)
         }
         for index in 0..<count {

@@ -109,7 +109,7 @@ package final class ScriptWorker {
 
     private func execute(_ command: Arguments, reply: ReplyWriter) {
         // The script has already failed, and its cached pages may contradict each other.
-        if let exceededLimit { return reply.error("ERR \(exceededLimit.message)") }
+        if let exceededLimit { return reply.error(exceededLimit.reply) }
         if keyspace.isReadOnly || lua.forbidsWrites, CommandTable.find(name: command[0])?.writes == true {
             return reply.error("ERR Write commands are not allowed from read-only scripts.")
         }
@@ -118,7 +118,7 @@ package final class ScriptWorker {
         }
         do throws(ExceededLimit) { try interpreter.execute(command, in: keyspace, reply: reply) } catch {
             exceededLimit = error
-            reply.error("ERR \(error.message)")
+            reply.error(error.reply)
         }
         keyspace.endCommand()
     }

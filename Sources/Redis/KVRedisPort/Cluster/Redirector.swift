@@ -77,12 +77,10 @@ final class Redirector {
 
     /// Call it when EXEC discards these commands. If MOVED is the cause, the client sends all of them again, so queued
     /// commands of their slots must follow.
-    func noteDiscarded(_ commands: [Command]) {
+    func noteDiscarded(_ commands: EncodedCommands) {
         guard let redirection = transactionRedirection.take(), queue.removedBytes < redirection.until else { return }
-        for command in commands {
-            command.withArguments { arguments in
-                command.info.forEachKey(in: arguments) { pending[HashSlot.of(key: $0)] = redirection }
-            }
+        commands.forEach { info, arguments in
+            info.forEachKey(in: arguments) { pending[HashSlot.of(key: $0)] = redirection }
         }
     }
 

@@ -8,6 +8,7 @@ extension Node {
         var statistics = redis.statistics
         statistics.expiredKeys = table.settings.expiredRedisKeys.load(ordering: .relaxed)
         statistics.process = process
+        statistics.isDurable = log != nil
         return statistics
     }
 }

@@ -187,7 +187,7 @@ final class RedisDataCaller {
                 // The shard was recovered during this pipeline, and cannot tell whether that has undone a change.
                 expected += ["_"]
             } else if queued.contains(where: \.exceedsLimit) {
-                expected += ["-ERR"]
+                expected += ["-LIMIT"]
             } else {
                 if let fault = fault(ofTransaction: queued, last) { return fault }
                 expected += last.words

@@ -54,7 +54,7 @@ struct RedisStep {
     static func constant(_ words: [String], _ reply: String) -> RedisStep { RedisStep(words) { _, _ in [reply] } }
 
     static func beyondLimit(_ words: [String]) -> RedisStep {
-        var step = constant(words, "-ERR")
+        var step = constant(words, "-LIMIT")
         step.exceedsLimit = true
         return step
     }

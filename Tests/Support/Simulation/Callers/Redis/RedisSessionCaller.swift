@@ -91,9 +91,11 @@ final class RedisSessionCaller {
                 add(["MULTI": "+OK", "SELECT \(other)": "+QUEUED", count: "+QUEUED", "EXEC": "+OK \(increment())"])
             case 7:
                 let refused = ["SELECT \(other)", "KEYS *", "SUBSCRIBE c", "INCR"].randomElement(using: &random)!
-                add(["MULTI": "+OK", count: "+QUEUED", refused: "-ERR", "EXEC": "-EXECABORT"])
+                let code = refused == "INCR" ? "-ERR" : "-LIMIT"
+                add(["MULTI": "+OK", count: "+QUEUED", refused: code, "EXEC": "-EXECABORT"])
             case 8:
-                add(["WATCH \(key)": "+OK", "SELECT \(other)": "+OK", "MULTI": "+OK", count: "+QUEUED", "EXEC": "-ERR"])
+                add(["WATCH \(key)": "+OK", "SELECT \(other)": "+OK"])
+                add(["MULTI": "+OK", count: "+QUEUED", "EXEC": "-LIMIT"])
                 database = other
             case 9:
                 add(["MULTI": "+OK", count: "+QUEUED"])
@@ -127,9 +129,10 @@ final class RedisSessionCaller {
     }
 
     /// Bytes after which the port must reply with an error, and close the connection.
+    private static let longCommand = "*1\r\n$100000000\r\n"
     private static let garbage = [
         "*1\r\n+PING\r\n", "*x\r\n", "*1\r\n$-2\r\n", "*1\r\n$4\r\nPINGPONG\r\n", "ECHO \"open\r\n", "ECHO 'a'b\r\n",
-        "*1\r\n$100000000\r\n", "POST / HTTP/1.1\r\n",
+        longCommand, "POST / HTTP/1.1\r\n",
     ]
 
     private let clients: RedisClients
@@ -152,7 +155,7 @@ final class RedisSessionCaller {
         var (commands, expected) = (dialogue.commands, dialogue.replies)
         let garbage = clients.random.chance(0.3) ? Self.garbage.randomElement(using: &clients.random) : nil
         if garbage != nil {
-            expected.append(["-ERR"])
+            expected.append([garbage == Self.longCommand ? "-LIMIT" : "-ERR"])
         } else if clients.random.chance(0.3) {
             commands += [["QUIT"], ["PING"]]
             expected += [["+OK"], RedisReply.lost.words]
@@ -164,7 +167,7 @@ final class RedisSessionCaller {
             for (index, reply) in replies.enumerated() {
                 if reply.isRefusal || reply.isInDoubt { return }
                 // A subscriber may be disconnected at any time.
-                if case .error(let text) = reply, text.hasPrefix("ERR this subscriber") { return }
+                if case .error(let text) = reply, text.hasPrefix("LIMIT this subscriber") { return }
                 clients.count(.redis)
                 if reply.words.filter({ !$0.isEmpty }) == expected[index] { continue }
                 // Before AUTH, a command that is too long gets this error instead.

@@ -279,7 +279,7 @@ struct RedisSteps {
             ("EVALSHA \(digest) 0", "-NOSCRIPT"), ("EVAL run 1", "-ERR"), ("EVAL run -1", "-ERR"),
             ("EVAL nonsense 0", "-ERR"), ("SCRIPT KILL", "-ERR"), ("SCRIPT LOAD", "-ERR"),
             ("COMMAND GETKEYS eval run 1 a b", "a"), ("COMMAND GETKEYS ping", "-ERR"), ("CONFIG REWRITE", "-ERR"),
-            ("CONFIG SET notify-keyspace-events En", "-ERR"),
+            ("CONFIG SET notify-keyspace-events En", "-LIMIT"),
         ]
         let (line, ordinaryPart) = pick(commands)
         let clusterPart = ["HELLO": "mode cluster", "CLUSTER NODES": "myself"][line] ?? ordinaryPart
@@ -309,6 +309,16 @@ struct RedisSteps {
                 return returnsOld ? [old.string ?? "_"] : reply
             }
         case 3: return RedisStep(["MGET", key, other]) { model, _ in [key, other].map { model[$0].string ?? "_" } }
+        case 4 where random.chance(0.3):
+            let condition = pick([[], ["NX"], ["XX"]])
+            return RedisStep(["MSETEX", "2", key, text, other, "b", "KEEPTTL"] + condition) { model, _ in
+                if [key, other].contains(where: { condition == [model[$0].exists ? "NX" : "XX"] }) { return 0.asReply }
+                for (name, string) in [(key, text), (other, "b")] {
+                    let deadline = model[name].deadline
+                    _ = Self.replace(&model[name], with: string, deadline: deadline)
+                }
+                return 1.asReply
+            }
         case 4:
             let overwrites = random.chance(0.5)
             return RedisStep([overwrites ? "MSET" : "MSETNX", key, text, other, "b"]) { model, _ in

@@ -23,7 +23,7 @@ struct LoadHistory {
     /// The caller's own errors, without those that belong to a client's normal work, such as NOSCRIPT.
     private static let refusals: Set = [
         "UNAUTHENTICATED", "PERMISSION_DENIED", "INVALID_ARGUMENT", "ERR", "NOPERM", "NOAUTH", "WRONGPASS", "WRONGTYPE",
-        "CROSSSLOT",
+        "CROSSSLOT", "LIMIT",
     ]
 
     /// The calls of one port in one sample.
