@@ -217,7 +217,14 @@ package enum CommandTable {
                 command("lrem", 4, .write, run: ListCommands.remove),
                 command("lset", 4, .write, run: ListCommands.set),
                 command("linsert", 5, .write, run: ListCommands.insert),
-                command("blpop", -3, [.write, .noScript], session: .blpop, run: ListCommands.tryPop),
+                command(
+                    "blpop",
+                    -3,
+                    [.write, .noScript],
+                    keys: .through(last: -2),
+                    session: .blpop,
+                    run: ListCommands.tryPop
+                ),
             ]
         case .sortedSets:
             [

@@ -30,7 +30,7 @@ package struct ExceededLimit: Error, Equatable {
             case .scriptWorker: "check the node's log to see why it cannot start a script worker"
             case .value: "split the value, or raise --max-value-bytes with shardkv settings"
             case .key, .pattern: "change the script to use a shorter \(rawValue)"
-            case .blockingKeys: "change the script to pop from one key at a time"
+            case .blockingKeys: "change the script to pop from fewer keys"
             case .damagedCollection: "a native client has changed one of its collections; restore or delete that key"
             case .collection, .request, .reply, .work, .scriptTime, .scriptMemory:
                 hasKey
@@ -76,7 +76,7 @@ package struct ExceededLimit: Error, Equatable {
         case .request: ("the transaction is too large (limit \(bound) bytes)", "split it")
         case .reply: ("the reply would be too large", "read fewer values at once, or raise --max-value-bytes")
         case .work: ("the commands need too much time or memory for one atomic step", "split them")
-        case .blockingKeys: ("ShardKV's BLPOP takes only one key", "use a connection for each key")
+        case .blockingKeys: ("BLPOP has more than \(bound) keys", "wait for them on several connections")
         case .scanInScript:
             (
                 "This Redis command is not allowed from script",

@@ -121,7 +121,9 @@ package final class TLSContext: Sendable {
         if result == 1 { return }
         let reason = TLSError.takeReason()
         let isAboutContent = ![0, X509_R_KEY_VALUES_MISMATCH, X509_R_KEY_TYPE_MISMATCH].contains(reason.number)
-        throw TLSError("\(what) cannot be used: \(reason.text)\(isAboutContent ? " (expected PEM, in UTF-8 with LF or CRLF)" : "")")
+        throw TLSError(
+            "\(what) cannot be used: \(reason.text)\(isAboutContent ? " (expected PEM, in UTF-8 with LF or CRLF)" : "")"
+        )
     }
 
     /// OpenSSL would search a file of any length for a certificate.

@@ -19,7 +19,7 @@ $long = str_repeat('x', 70000);
 $calls = [
     'key' => fn() => $redis->set($long, 1),
     'value' => fn() => $redis->setRange('k', 100000000, 'x'),
-    'blpop' => fn() => $redis->rawCommand('BLPOP', 'a', 'b', 1),
+    'blpop' => fn() => $redis->rawCommand('BLPOP', ...range(0, 129)),
     'scan in a script' => fn() => $redis->eval('return redis.pcall("keys", "*")'),
     'select in a script' => fn() => $redis->eval('return redis.call("select", 1)'),
     'load in a script' => fn() => $redis->eval('return loadstring("return 1")()'),
@@ -52,6 +52,18 @@ def test_phpredis_throws_our_own_refusals(plain: Cluster) -> None:
     outcomes = json.loads(subprocess.run(words, capture_output=True, check=True, timeout=60).stdout)
     assert outcomes == {name: False if name.startswith("unknown") else "LIMIT" for name in outcomes}
     assert len(outcomes) == 11
+
+
+def test_phpredis_waits_for_several_lists(plain: Cluster) -> None:
+    """Its blPop returns false for every error, which MediaWiki's semaphore takes for a free slot."""
+    node = plain.nodes["n1"]
+    script = """$redis = new Redis(); $redis->connect($argv[1], (int) $argv[2]); $redis->rPush('slots', 'one');
+        echo json_encode([$redis->blPop(['wakeup', 'slots'], 1), $redis->blPop(['wakeup', 'slots'], 1)]);"""
+    words = [require_tool("php"), "-r", script, node.host, str(node.redis_port)]
+    assert json.loads(subprocess.run(words, capture_output=True, check=True, timeout=60).stdout) == [
+        ["slots", "one"],
+        [],
+    ]
 
 
 def test_a_header_with_millions_of_arguments_is_a_limit(cluster: Cluster) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 import redis
-from harness import Cluster
+from harness import Cluster, eventually
 from servers import connect
 from wire import Wire
 
@@ -125,6 +125,29 @@ def test_blpop(cluster: Cluster, client: redis.Redis, database: int) -> None:
         assert {first.read(), second.read()} == {"[q a]", "[q b]"}
         assert first.read() == second.read() == "+PONG"
     assert client.lrange("q", 0, -1) == ["c"]
+
+
+def test_blpop_of_several_lists(cluster: Cluster, client: redis.Redis, database: int) -> None:
+    def wait_until_blocked(node: str) -> None:
+        with connect(cluster, node) as asking:
+            eventually("it waits", lambda: any(each["flags"] == "b" for each in asking.client_list()))
+
+    with Wire(cluster, "n2") as both, Wire(cluster, "n2") as second:
+        assert both.ask(f"SELECT {database}", "BLPOP {q}a {q}b 0.05") == ["+OK", "*-1"]
+        assert both.ask("RPUSH {q}b 1", "RPUSH {q}a 2", *["BLPOP {q}a {q}b 0"] * 2)[2:] == ["[{q}a 2]", "[{q}b 1]"]
+        # The older waiter can take only one of the two items, and must not keep its turn for the other.
+        both.send("BLPOP {q}a {q}b 0")
+        wait_until_blocked("n2")
+        assert second.ask(f"SELECT {database}") == ["+OK"]
+        second.send("BLPOP {q}b 0")
+        client.pipeline().rpush("{q}b", 3).rpush("{q}a", 4).execute()
+        assert (both.read(), second.read()) == ("[{q}a 4]", "[{q}b 3]")
+        both.send("BLPOP {q}a {q}b 0", "PING")
+        wait_until_blocked("n2")
+        client.set("{q}a", "no list")
+        client.rpush("{q}b", 5)
+        assert (both.read(), both.read()) == ("[{q}b 5]", "+PONG")
+        assert both.ask("BLPOP {q}a {q}b 0") == ["-WRONGTYPE"]
 
 
 def test_keys_of_several_slots(cluster: Cluster, sharded: int) -> None:

@@ -24,7 +24,9 @@ import Testing
         #expect(try server.call(GetRequest(key: key)).value == [1])
     }
 
-    @Test(arguments: [(Method.set, 5), (.delete, 3), (.increment, 5), (.touch, 5), (.transact, 5), (.lock, 5), (.run, 5)])
+    @Test(arguments: [
+        (Method.set, 5), (.delete, 3), (.increment, 5), (.touch, 5), (.transact, 5), (.lock, 5), (.run, 5),
+    ])
     func aCallIDDoesNotLoseItsFields(method: Method, number: UInt8) throws {
         let payload = field(number, [2 << 3, 1]) + field(number, [])
         #expect(try refusal(method, payload)?.message.contains("appears twice") == true)

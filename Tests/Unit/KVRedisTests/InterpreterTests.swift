@@ -49,7 +49,7 @@ struct InterpreterTests {
         let long = String(repeating: "x", count: 70_000)
         let culprits: [ExceededLimit.Kind: String] = [
             .value: "SETRANGE s 500000000 x", .pattern: "SSCAN k 0 MATCH \(long)",
-            .blockingKeys: "BLPOP a b 0", .scriptWorker: "EVAL x 0",
+            .blockingKeys: "BLPOP \(String(repeating: "a ", count: 129))0", .scriptWorker: "EVAL x 0",
         ]
         let commands = ["SADD k a", try #require(culprits[kind]), "SCARD k"]
         var counted: [ExceededLimit.Kind] = []

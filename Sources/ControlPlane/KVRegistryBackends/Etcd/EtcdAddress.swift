@@ -14,7 +14,8 @@ package struct EtcdAddress: Sendable, Hashable, CustomStringConvertible {
         let path = rest.dropFirst(hosts.count).split(separator: "/").joined(separator: "/")
         prefix = path.isEmpty ? "shardkv" : path
         endpoints = hosts.split(separator: ",", omittingEmptySubsequences: false).compactMap(Self.endpoint(_:))
-        guard !hosts.isEmpty, text.last?.isWhitespace == false, endpoints.count == hosts.count(where: { $0 == "," }) + 1 else {
+        guard !hosts.isEmpty, text.last?.isWhitespace == false, endpoints.count == hosts.count(where: { $0 == "," }) + 1
+        else {
             throw RegistryError(
                 .unusable,
                 "\(text) is not a valid etcd address; expected etcd://HOST:PORT,HOST:PORT/PREFIX"

@@ -130,7 +130,8 @@ struct EtcdCall {
         let failures = zip(endpoints, members).map { "\($0): \($1.failure)" }.joined(separator: "; ")
         // A member that has no quorum takes requests, and does not answer them.
         let areRunning = members.count > 1 && members.allSatisfy(\.isRunning)
-        let advice = areRunning ? "; each address takes connections, so if its members have no leader, \(Self.peerAdvice)" : ""
+        let advice =
+            areRunning ? "; each address takes connections, so if its members have no leader, \(Self.peerAdvice)" : ""
         let error = RegistryError(.unavailable, "etcd does not answer (\(failures))\(advice)", isInDoubt: isInDoubt)
         return [.fail(error, isAway: true)]
     }

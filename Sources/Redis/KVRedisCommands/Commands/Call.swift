@@ -116,9 +116,13 @@ struct Call {
 
     /// Stores the collection of the command's key, and tells subscribers how it has changed.
     func store(_ collection: StoredCollection, after event: KeyEvent) throws {
+        try store(collection, at: key, after: event)
+    }
+
+    func store(_ collection: StoredCollection, at key: Bytes, after event: KeyEvent) throws {
         try store(collection)
-        note(event)
-        if collection.isEmpty { note(.del) }
+        keyspace.note(event, of: key)
+        if collection.isEmpty { keyspace.note(.del, of: key) }
     }
 
     /// Calls `write` for the items with these ranks, or for all. It stops with an error once the reply is too large.

@@ -25,6 +25,9 @@ enum ListCommands {
         if !range.isEmpty { try call.store(list, after: end == .left ? .lpop : .rpop) }
     }
 
+    /// Each key of a waiting BLPOP has a watch of its own.
+    private static let maxBlockingKeys = 128
+
     /// One attempt of BLPOP. The session does the waiting.
     static func tryPop(_ call: Call) throws {
         guard let timeout = FloatText(call[call.count - 1])?.double() else {
@@ -32,14 +35,18 @@ enum ListCommands {
         }
         guard timeout >= 0 else { throw CommandError("ERR timeout is negative") }
         guard timeout * 1000 < Double(Int.max - call.now) else { throw CommandError("ERR timeout is out of range") }
-        guard call.count == 3 else { throw ExceededLimit(.blockingKeys) }
-        var list = try call.collection(.list)
-        if list.isEmpty { return call.reply.nullArray() }
-        call.reply.array(2)
-        call.reply.bulk(call.key)
-        try call.list(list, 0..<1) { call.reply.bulk($0.name) }
-        try list.remove(0..<1)
-        try call.store(list, after: .lpop)
+        guard call.count - 2 <= maxBlockingKeys else { throw ExceededLimit(.blockingKeys, maxBlockingKeys) }
+        for index in 1..<call.count - 1 {
+            let key = call[index]
+            var list = try call.collection(.list, at: key)
+            if list.isEmpty { continue }
+            call.reply.array(2)
+            call.reply.bulk(key)
+            try call.list(list, 0..<1) { call.reply.bulk($0.name) }
+            try list.remove(0..<1)
+            return try call.store(list, at: key, after: .lpop)
+        }
+        call.reply.nullArray()
     }
 
     static func get(_ call: Call) throws {

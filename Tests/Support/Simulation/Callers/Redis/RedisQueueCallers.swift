@@ -45,7 +45,9 @@ final class RedisQueueCallers {
         return { [self] done in
             let (begin, wait) = (cluster.instant(), UInt64(clients.random.number(1...30)) * 100)
             let calm = cluster.checkers?.calmPeriod
-            pool().send([["BLPOP", "jobs", "\(Double(wait) / 1000)"]], waitMilliseconds: wait) { [self] replies in
+            // The other list stays empty.
+            let lists = wait % 300 == 0 ? ["{jobs}urgent", "jobs"] : ["jobs"]
+            pool().send([["BLPOP"] + lists + ["\(Double(wait) / 1000)"]], waitMilliseconds: wait) { [self] replies in
                 let span = Span(begin, cluster.instant())
                 if replies[0] == .null {
                     // Clocks drift, and count whole milliseconds.

@@ -242,7 +242,7 @@ struct RedisSteps {
         let (key, absent) = (key(letter), key("u", 0))
         switch random.number(1...10) {
         case 1: return .beyondLimit(["SETRANGE", absent, "100000000", "v"])
-        case 2: return .beyondLimit(["BLPOP", absent, absent, "1"])
+        case 2: return .beyondLimit(["BLPOP"] + repeatElement(absent, count: 129) + ["1"])
         case 3:
             return .constant(Self.words(pick(["NOSUCH K", "DEL", "GETDEL K K", "RPUSH K"]), key), "-ERR").outsideMulti
         default: return .constant(Self.words(pick(Self.mistakes[letter]!), key), "-ERR")
