@@ -74,7 +74,7 @@ package struct MembershipStatus: Sendable {
     package var redisMasters: RedisMasters? {
         guard isRegistered, roster.registrations[known.node]?.node.redisAddress != nil else { return nil }
         let names = (map?.nodes.keys.sorted() ?? [known.node]).filter {
-            roster.registrations[$0]?.node.redisAddress != nil && policy?.removed.contains($0) != true
+            roster.registrations[$0]?.node.redisClusterAddress != nil && policy?.removed.contains($0) != true
         }
         // Such a node must not claim all slots. It is more likely that all others serve.
         let isAlone = 2 * links.calledNodes.count(where: links.isLost) > links.calledNodes.count && isCutOff
@@ -89,11 +89,12 @@ package struct MembershipStatus: Sendable {
             return .init(name: name, clusterAddress: cluster, ordinaryAddress: ordinary, isServing: isServing)
         }
         let nodes = names.compactMap(describe)
-        // MOVED to an address that several ports share, such as a load balancer's, could lead back to its sender.
+        // MOVED to an address that several ports share, such as a load balancer's, could lead back to its sender. So
+        // each node then names only itself.
         let serving = nodes.filter(\.isServing)
         let ownAddresses = Set(serving.map(\.clusterAddress)).subtracting(serving.map(\.ordinaryAddress))
-        let isComplete = nodes.count == names.count && ownAddresses.count == serving.count
-        var masters = RedisMasters(own: describe(known.node), nodes: nodes, isComplete: isComplete)
+        let listed = ownAddresses.count == serving.count ? nodes : nodes.filter { $0.name == known.node }
+        var masters = RedisMasters(own: describe(known.node), nodes: listed)
         masters.isCutOff = isAlone
         return masters
     }

@@ -47,7 +47,7 @@ final class Discovery: Sendable {
     private static let maxAliasBytes = 256
 
     private let topologyOfKey: @Sendable ([UInt8]) -> RedisTopology
-    /// Non-standard master names that clients have asked for, the most recent last. They all refer to database 0.
+    /// Non-standard master names that clients have asked for, the most recent last. They name the same node as `db0`.
     private let aliases = Mutex<[String]>([])
 
     init(_ topologyOfKey: @escaping @Sendable ([UInt8]) -> RedisTopology) { self.topologyOfKey = topologyOfKey }
@@ -55,7 +55,7 @@ final class Discovery: Sendable {
     func topology(of database: Int) -> RedisTopology { topologyOfKey(RedisPartition(whole: database).tag) }
 
     /// The address of each database's master.
-    var masters: [NodeAddress?] { Self.databaseNames.indices.map(master) }
+    var masters: [NodeAddress?] { Self.databaseNames.indices.map { try? master(in: topology(of: $0)).address } }
 
     /// Whether the node at this address still executes commands, as far as this one can tell.
     func isWorking(_ address: NodeAddress) -> Bool {
@@ -64,21 +64,18 @@ final class Discovery: Sendable {
         return topology.addresses.contains { $0.value == address && !failed.contains($0.key) }
     }
 
-    func master(of database: Int) -> NodeAddress? { try? servers(in: topology(of: database))[0].address }
-
     func masterNames(of database: Int) -> [String] {
         [Self.databaseNames[database]] + (database == 0 ? ["mymaster"] + aliases.withLock { $0 } : [])
     }
 
-    /// The shard's nodes that have a Redis port, the master first. If there are none, it returns this node instead.
-    func servers(in topology: RedisTopology) throws(ErrorReply) -> [Server] {
+    /// The first of the shard's nodes that has a Redis port. If there is none, it returns this node instead.
+    private func master(in topology: RedisTopology) throws(ErrorReply) -> Server {
         var members = topology.members
         if topology.isOutOfService, members.first == topology.node { members.append(members.removeFirst()) }
-        for names in [members, [topology.node]] {
-            let servers = names.compactMap(topology.server)
-            if !servers.isEmpty { return servers }
+        guard let master = (members + [topology.node]).lazy.compactMap(topology.server).first else {
+            throw ErrorReply("LOADING this node is starting")
         }
-        throw ErrorReply("LOADING this node is starting")
+        return master
     }
 
     // MARK: Sentinel
@@ -91,7 +88,7 @@ final class Discovery: Sendable {
         let name = arguments[2].word
         remember(name)
         let topology = topology(ofMaster: name)
-        let master = try servers(in: topology)[0].address
+        let master = try master(in: topology).address
         switch arguments[1] {
         case "get-master-addr-by-name": return [.text(master.host), "\(master.port)"]
         case "master": return try describeMaster(name)
@@ -118,12 +115,12 @@ final class Discovery: Sendable {
 
     private func describeMaster(_ name: String) throws(ErrorReply) -> Reply {
         let topology = topology(ofMaster: name)
-        let servers = try servers(in: topology)
+        let master = try master(in: topology)
         let counts: [(String, Reply)] = [
             ("num-slaves", "0"), ("num-other-sentinels", "\(topology.addresses.count - 1)"),
             ("quorum", "1"),
         ]
-        return .map(fields(of: servers[0], name: name, role: "master") + counts)
+        return .map(fields(of: master, name: name, role: "master") + counts)
     }
 
     private func fields(of server: Server, name: String, role: Reply) -> [(String, Reply)] {

@@ -90,8 +90,9 @@ final class Dispatcher {
             case .config: try Introspection(client).config(arguments, mayWait: !isInTransaction)
             case .slowlog: try client.port.slowLog.execute(arguments, for: client)
             case .wait: try Introspection(client).wait(arguments)
+            case .sentinel where client.port.isForCluster: throw ErrorReply(CommandTable.unknownCommandError(arguments))
             case .sentinel: try client.port.discovery.sentinel(arguments).write(to: reply)
-            case .cluster: try ClusterDescription(at: client.port).reply(to: arguments).write(to: reply)
+            case .cluster: try ClusterDescription.reply(to: arguments, at: client.port).write(to: reply)
 
             case .multi: try transaction.begin()
             case .discard: try transaction.discard()

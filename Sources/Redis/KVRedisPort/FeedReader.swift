@@ -19,6 +19,8 @@ final class FeedReader {
     /// The feed's database, if that was not sharded when the subscription began.
     private let ordinaryDatabase: Int?
     private var watch: WatchRequest
+    /// Nil unless the feed has key events for a client of the Cluster port.
+    private var eventSlots: EventSlots?
     private var call: UInt32?
     private var failingSince: MonotonicTime?
     /// The messages, by key, that the node has found so far in a scan of its table. They wait for the end of the scan,
@@ -64,6 +66,9 @@ final class FeedReader {
         case let database?: feed = Feed(source.kind, database: database, isSharded: isSharded, name: source.prefix)
         }
         watch = feed.request
+        guard client.port.isForCluster, source.kind.hasKeyEvents else { return }
+        eventSlots = EventSlots(client.port.host.masters)
+        client.port.host.noteClusterClient()
     }
 
     func cancel() {
@@ -94,7 +99,7 @@ final class FeedReader {
         if answer.beginAgain { return end(Self.gap) }
         watch.cursor = answer.cursor
         failingSince = nil
-        var changes = answer.changes
+        var changes = eventSlots?.select(answer.changes, of: feed, client.port.host.masters) ?? answer.changes
         if !answer.isExistingComplete || !unordered.isEmpty {
             for change in exchange(&changes, with: []) where unordered.updateValue(change, forKey: change.key) == nil {
                 unorderedBytes += 128 + change.key.count + change.value.count

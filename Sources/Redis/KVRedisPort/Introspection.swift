@@ -41,6 +41,7 @@ struct Introspection {
         let settings =
             Self.settings + [
                 ("maxmemory", "\(client.port.host.memory.limit)"), ("notify-keyspace-events", events.letters),
+                ("cluster-enabled", client.port.isForCluster ? "yes" : "no"),
             ]
         let found = settings.filter { name, _ in patterns.contains { Array(name.utf8).withUnsafeBytes($0.matches) }
         }

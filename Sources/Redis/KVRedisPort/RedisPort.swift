@@ -27,14 +27,25 @@ package protocol RedisHost: Sendable {
     func topology(of key: [UInt8]) -> RedisTopology
     /// Called when the port itself refuses a command because of a limit that Redis lacks.
     func noteExceeded(_ limit: ExceededLimit.Kind)
-    /// Called when a connection of the Cluster port first uses a key.
+    /// Called when a connection of the Cluster port first uses a key, or subscribes to key events.
     func noteClusterClient()
 }
 
 /// The port for the Redis protocol, RESP2 and RESP3. Any node accepts commands for any key, and forwards them if
 /// necessary.
 package struct RedisPort: Port {
+    /// How clients may connect. CLUSTER SHARDS assumes the same of the other nodes.
+    package struct Transports: Sendable {
+        let hasPlain: Bool
+        let hasTLS: Bool
+
+        package static let plain = Self(hasPlain: true, hasTLS: false)
+        package static let tls = Self(hasPlain: false, hasTLS: true)
+        package static let both = Self(hasPlain: true, hasTLS: true)
+    }
+
     package let isHTTP2 = false
+    let transports: Transports
     let host: any RedisHost
     let discovery: Discovery
     let fence: SentinelFence
@@ -47,8 +58,9 @@ package struct RedisPort: Port {
     /// slots begins a connection as any client does.
     private(set) var isForCluster = false
 
-    package init(host: any RedisHost) {
+    package init(host: any RedisHost, transports: Transports = .plain) {
         self.host = host
+        self.transports = transports
         layouts = DatabaseLayouts(host.shardedDatabases)
         statistics = PortStatistics(startedAt: host.now)
         let fence = SentinelFence()
@@ -70,10 +82,7 @@ package struct RedisPort: Port {
     var mode: String { isForCluster ? "cluster" : "standalone" }
 
     /// The slots whose keys this port lists and counts.
-    var listedSlots: SlotSet {
-        guard isForCluster, case let masters = host.masters, masters.isAnnounced else { return .all }
-        return SlotMap(masters).ownSlots
-    }
+    var listedSlots: SlotSet { isForCluster ? SlotSet(ownIn: host.masters) : .all }
 
     package func makeSession(_ context: SessionContext, configuration: ServerConfiguration) -> any PortSession {
         RedisSession(Client(context, port: self, limit: configuration.requestLimit), configuration)

@@ -54,7 +54,9 @@ package struct RedisListener: Sendable {
 
     /// The ordinary port comes first.
     func configurations(for node: Node, _ security: ServerSecurity) -> [ListenerConfiguration] {
-        let port = RedisPort(host: NodeAsRedisHost(node: node))
+        let first = security.bestListener(at: ordinary.listen)
+        let transports: RedisPort.Transports = first.credentials == nil ? .plain : first.acceptsPlain ? .both : .tls
+        let port = RedisPort(host: NodeAsRedisHost(node: node), transports: transports)
         return zip([ordinary, cluster].compactMap(\.self), [port, port.forClusterClients]).map { endpoint, port in
             var listener = security.bestListener(at: endpoint.listen)
             listener.translator = port

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 import signal
 import time
@@ -14,6 +15,7 @@ import redis
 from harness import Cluster, Network, eventually
 from redis.crc import key_slot
 from servers import client_options
+from test_discovery import primary_first
 from wire import Wire
 
 KEYS = "b", "c", "a"
@@ -50,7 +52,7 @@ class StubbornClient(ExitStack):
         super().__init__()
         self._cluster, self._tries_others = cluster, tries_others
         self._counts = dict.fromkeys(KEYS, 0)
-        self._read_slots(cluster.nodes["n1"].redis_port)
+        self._read_slots(cluster.nodes["n1"].redis_cluster_port)
 
     def _read_slots(self, port: int) -> None:
         self.close()
@@ -100,9 +102,7 @@ def first(cluster: Cluster, client: redis.Redis) -> Iterator[Wire]:
 @pytest.mark.core
 def test_a_library_finds_three_masters(cluster: Cluster, first: Wire, protocol: int) -> None:
     seed = cluster.nodes["n2"]
-    # redis-py needs only CLUSTER SLOTS, so either port works as its seed.
-    port = seed.redis_cluster_port if protocol == 3 else seed.redis_port
-    with redis.RedisCluster(seed.host, port, protocol=protocol, **client_options(cluster)) as client:
+    with redis.RedisCluster(seed.host, seed.redis_cluster_port, protocol=protocol, **client_options(cluster)) as client:
         assert {node.port for node in client.get_primaries()} == set(read_slots(first).values())
         assert {node.port for node in client.get_replicas()} == {node.redis_port for node in cluster.nodes.values()}
         assert len({node["node_id"] for node in client.cluster_nodes().values()}) == 6
@@ -115,24 +115,15 @@ def test_a_library_finds_three_masters(cluster: Cluster, first: Wire, protocol: 
         assert client.mget_nonatomic(KEYS) == [None] * 3
 
 
-def test_all_ports_give_the_same_answer(cluster: Cluster, first: Wire) -> None:
-    expected = first.ask("CLUSTER SLOTS", "CLUSTER SHARDS")
-    for node in cluster.nodes.values():
-        for is_enabled, port in enumerate([node.redis_port, node.redis_cluster_port]):
-            with Wire(cluster, port=port) as wire:
-                assert wire.ask("CLUSTER SLOTS", "CLUSTER SHARDS") == expected
-                assert f"cluster_enabled:{is_enabled}" in wire.ask("INFO cluster")[0]
-
-
-def test_only_the_cluster_port_answers_cluster_nodes(cluster: Cluster, first: Wire) -> None:
-    """A standalone StackExchange.Redis client would split its pipelines between the listed nodes."""
+def test_all_listed_servers_give_the_same_shards(cluster: Cluster, first: Wire) -> None:
+    slots, shards = first.ask("CLUSTER SLOTS", "CLUSTER SHARDS")
     for name, node in cluster.nodes.items():
-        with Wire(cluster, name) as standalone, Wire(cluster, port=node.redis_cluster_port) as wire:
+        with Wire(cluster, name) as standalone, master(cluster, name) as wire:
+            assert standalone.ask("CLUSTER SLOTS", "CLUSTER SHARDS") == ["-ERR", shards]
+            assert wire.ask("CLUSTER SLOTS", "CLUSTER SHARDS") == [slots, shards]
             own_id, lines = wire.ask("CLUSTER MYID", "CLUSTER NODES")
             assert f"{own_id} {node.host}:{node.redis_cluster_port}@0 myself," in lines
-            replica_id, refusal = standalone.ask("CLUSTER MYID", "CLUSTER NODES")
-            assert f"{replica_id} {node.host}:{node.redis_port}@0 slave" in lines
-            assert refusal == "-ERR"
+            assert f" {node.host}:{node.redis_port}@0 slave {own_id} " in lines
 
 
 def test_only_the_cluster_port_redirects(cluster: Cluster, first: Wire) -> None:
@@ -140,7 +131,7 @@ def test_only_the_cluster_port_redirects(cluster: Cluster, first: Wire) -> None:
     assert first.read() == f"-MOVED 15495 127.0.0.1:{cluster.nodes['n3'].redis_cluster_port}"
     assert first.ask("INCR b", "INCR c", "INCR b") == [":1", "-MOVED", ":2"]
     with Wire(cluster) as ordinary:
-        assert ordinary.ask("CLUSTER SLOTS", "INCR a", "INCR c")[1:] == [":1", ":1"]
+        assert ordinary.ask("CLUSTER SHARDS", "INCR a", "INCR c")[1:] == [":1", ":1"]
     with Wire(cluster, port=cluster.nodes["n1"].redis_cluster_port, token=False) as anonymous:
         assert anonymous.ask("GET a", "GET b") == ["-NOAUTH"] * 2
 
@@ -162,6 +153,46 @@ def test_any_master_takes_a_message(cluster: Cluster, first: Wire) -> None:
         subscriber.ask("SUBSCRIBE a")
         assert first.ask("PUBLISH a hello")[0].startswith(":")
         assert subscriber.read() == "[message a hello]"
+
+
+def subscribe(cluster: Cluster, node: str, channel: str) -> Wire:
+    wire = master(cluster, node)
+    assert wire.ask(f"PSUBSCRIBE {channel}") == [f"[psubscribe {channel} :1]"]
+    return wire
+
+
+def read_events(subscriber: Wire, end: str) -> list[str]:
+    """The keys of the events before the first one whose key begins with `end`, or before the connection closes."""
+    keys = (message.rstrip("]").split()[-1] for message in iter(subscriber.read, ""))
+    return list(itertools.takewhile(lambda key: not key.startswith(end), keys))
+
+
+def test_the_masters_together_report_each_key_event_once(cluster: Cluster, first: Wire, database: int) -> None:
+    channel = f"__keyevent@{database}__:set"
+    with ExitStack() as stack, Wire(cluster) as writer, Wire(cluster) as standalone:
+        subscribers = [stack.enter_context(subscribe(cluster, name, channel)) for name in cluster.nodes]
+        standalone.ask(f"SUBSCRIBE {channel}")
+        # Only the events of one slot keep their order in a sharded database.
+        writer.ask(f"SELECT {database}", *(f"SET {name} 1" for key in KEYS for name in (key, f"end{{{key}}}")))
+        assert [read_events(subscriber, "end") for subscriber in subscribers] == [[key] for key in KEYS]
+        assert len({standalone.read() for _ in range(6)}) == 6
+
+
+def test_no_key_event_is_lost_while_slots_move(own: Cluster) -> None:
+    """The node that stops is not the database's primary, whose change may end the subscriptions."""
+    primary, other, leaving = primary_first(own)
+    wait_for_masters(own, *own.nodes)
+    with ThreadPoolExecutor() as pool, ExitStack() as stack, Wire(own, primary) as writer:
+        subscribers = [stack.enter_context(subscribe(own, name, "__keyevent@0__:set")) for name in own.nodes]
+        readings = [pool.submit(read_events, subscriber, "end") for subscriber in subscribers]
+        change = pool.submit(lambda: (own.stop(leaving), wait_for_masters(own, primary, other)))
+        written: list[str] = []
+        while not change.done():
+            written.append(f"key{len(written)}")
+            assert writer.ask(f"SET {written[-1]} 1") == ["+OK"]
+        change.result()
+        writer.ask(*(f"SET end{{{key}}} 1" for key in KEYS))
+        assert {key for reading in readings for key in reading.result()} == set(written)
 
 
 def test_the_masters_together_have_each_key_once(cluster: Cluster, first: Wire, database: int) -> None:
@@ -262,12 +293,19 @@ def test_an_abandoned_scan_hides_no_keys_from_the_next(own: Cluster) -> None:
         assert sorted(found) == sorted(re.findall(r"\w+", fresh.ask("KEYS *")[0]))
 
 
-def test_a_shared_address_is_not_announced() -> None:
+def test_nodes_that_share_an_address_name_only_themselves() -> None:
     options = {"redis_cluster_address": "balancer:6380"}
     with Cluster(2, redis=True, etcd_members=0, shard_map=[["n1", "n2"]], options=options) as cluster:
-        ordinary = {node.redis_port for node in cluster.nodes.values()}
-        with master(cluster, "n1") as wire:
-            eventually("the master is an ordinary port", lambda: set(read_slots(wire).values()) < ordinary)
+        for name in cluster.nodes:
+            with master(cluster, name) as wire:
+                eventually("the node has all slots", lambda: read_slots(wire) == {range(16384): 6380})
+                assert wire.ask(*(f"GET {key}" for key in KEYS)) == ["$-1"] * 3
+
+
+def test_a_cluster_port_without_an_address_says_so() -> None:
+    cluster = Cluster(1, redis=True, etcd_members=0, shard_map=[["n1"]], options={"redis_address": "gateway:6379"})
+    with cluster, master(cluster, "n1") as wire:
+        assert wire.ask("CLUSTER SLOTS", "INCR a") == ["-CLUSTERDOWN", ":1"]
 
 
 def test_a_node_that_hangs_loses_its_slots_until_it_wakes(own: Cluster) -> None:
@@ -302,23 +340,13 @@ def test_nodes_that_disagree_redirect_nobody() -> None:
         assert read_slots(wires[0]) == read_slots(wires[1])
 
 
-def test_the_ports_are_announced_only_while_all_nodes_have_one(own: Cluster) -> None:
-    wait_for_masters(own, *own.nodes)
-    node = own.nodes["n3"]
-    environment = node.environment
-    with StubbornClient(own) as client, master(own, "n1") as wire:
-        own.stop("n3")
-        node.environment = {}
-        own.start("n3")
-        own.wait_ready()
-        eventually("n1 gives up its slots", lambda: wire.ask("GET b") == ["-MOVED"])
-        client.count()
-        assert list(client.slots) == [range(16384)]
-        assert client.slots[range(16384)] in {each.redis_port for each in own.nodes.values()}
-        # When ioredis loses the master, it picks one of the other listed servers at random for each command.
-        with Wire(own) as standalone:
-            assert standalone.ask("CLUSTER SLOTS")[0].count(node.host) == 2
+def test_a_node_without_a_cluster_port_is_no_master(own: Cluster) -> None:
     own.stop("n3")
-    node.environment = environment
+    own.nodes["n3"].environment = {}
     own.start("n3")
-    wait_for_masters(own, *own.nodes)
+    own.wait_ready()
+    with master(own, "n1") as wire:
+        eventually("n3 is not listed", lambda: wire.ask("CLUSTER NODES")[0].count("@") == 4)
+    wait_for_masters(own, "n1", "n2")
+    with StubbornClient(own) as client:
+        client.count()

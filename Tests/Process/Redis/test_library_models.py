@@ -11,7 +11,6 @@ import pytest
 import redis
 from harness import Cluster, eventually
 from servers import connect
-from test_cluster_port import read_slots, wait_for_masters
 from test_discovery import primary_first
 from wire import Wire
 
@@ -54,18 +53,6 @@ def test_the_standalone_port_lists_no_replicas(cluster: Cluster) -> None:
         with Wire(cluster, name) as wire:
             assert wire.ask("ROLE", "SENTINEL replicas db0", "SENTINEL slaves db0") == ["[master :0 []]", "[]", "[]"]
             assert "mode standalone role master" in wire.ask("HELLO 2")[0]
-
-
-def test_a_cluster_client_may_refresh_its_topology_from_any_listed_server(cluster: Cluster) -> None:
-    """Jedis and ioredis send CLUSTER SLOTS. Lettuce and Redisson send CLUSTER NODES, and skip servers that refuse."""
-    wait_for_masters(cluster, *cluster.nodes)
-    with Wire(cluster, port=cluster.nodes["n1"].redis_cluster_port) as seed:
-        ports, slots = listed_ports(seed), read_slots(seed)
-    assert len(ports) == 6
-    for port in ports:
-        with Wire(cluster, port=port) as wire:
-            assert listed_ports(wire) == (ports if port in slots.values() else set())
-            assert read_slots(wire) == slots
 
 
 def read_new_master(subscriber: Wire, name: str) -> int:

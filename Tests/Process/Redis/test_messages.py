@@ -212,7 +212,8 @@ def test_subscribers_and_cluster_clients_see_a_failover(own: Cluster) -> None:
     primary, other, _ = primary_first(own)
     client = connect(own, other)
     dead = f"{own.nodes[primary].host}:{own.nodes[primary].redis_cluster_port}"
-    epoch = int(client.execute_command("CLUSTER INFO")["cluster_current_epoch"])
+    seed = redis.Redis(own.nodes[other].host, own.nodes[other].redis_cluster_port, **client_options(own))
+    epoch = int(seed.execute_command("CLUSTER INFO")["cluster_current_epoch"])
     with Wire(own, other) as sentinel, Wire(own, other) as news, Wire(own, other) as events:
         sentinel.ask("PSUBSCRIBE *")
         news.ask("PSUBSCRIBE news*")
@@ -227,11 +228,11 @@ def test_subscribers_and_cluster_clients_see_a_failover(own: Cluster) -> None:
         client.set("login", 1, px=2000)
         event = events.read()
         assert event == "[message __keyevent@0__:expired login]" or "may have missed messages" in event
-    with redis.Redis(own.nodes[other].host, own.nodes[other].redis_cluster_port, **client_options(own)) as seed:
+    with seed:
         eventually("the node is listed as failed", lambda: not seed.execute_command("CLUSTER NODES")[dead]["connected"])
         node = seed.execute_command("CLUSTER NODES")[dead]
+        assert int(seed.execute_command("CLUSTER INFO")["cluster_current_epoch"]) > epoch
     assert (node["flags"], node["slots"], node["connected"]) == ("master,fail", [], False)
-    assert int(client.execute_command("CLUSTER INFO")["cluster_current_epoch"]) > epoch
     assert client.info("replication")["connected_slaves"] == 1
 
 

@@ -15,7 +15,7 @@ extension RedisMasters {
                 isServing: !away.contains($0)
             )
         }
-        self.init(own: nodes[0], nodes: nodes, isComplete: true)
+        self.init(own: nodes[0], nodes: nodes)
         self.isAgreed = isAgreed
     }
 }
@@ -38,7 +38,7 @@ struct SlotMapTests {
     }
 
     @Test func aStopMovesOnlyTheSlotsOfItsNode() {
-        #expect(SlotMap(RedisMasters(count: 3)).ownSlots.ranges == [0..<5462])
-        #expect(SlotMap(RedisMasters(away: [3])).ownSlots.ranges == [0..<5462, 10923..<13654])
+        #expect(SlotSet(ownIn: RedisMasters(count: 3)).ranges == [0..<5462])
+        #expect(SlotSet(ownIn: RedisMasters(away: [3])).ranges == [0..<5462, 10923..<13654])
     }
 }

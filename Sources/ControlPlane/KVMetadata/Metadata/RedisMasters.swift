@@ -21,24 +21,23 @@ package struct RedisMasters: Sendable {
 
     /// The node whose opinion this is, or nil if it has no Cluster port.
     package let own: Node?
-    /// The nodes of the shard map that are not being removed, sorted by name.
+    /// The nodes of the shard map that have a Cluster port and are not being removed, sorted by name.
     package let nodes: [Node]
     /// Those of them that serve.
     package let masters: [Node]
-    /// Whether clients are told of the Cluster ports.
-    package let isAnnounced: Bool
     /// Whether all masters have reported the same opinion, so that none of them would send a redirected client back.
     package var isAgreed = false
     /// Whether this node has lost most others, and cannot serve.
     package var isCutOff = false
 
-    /// - Parameter isComplete: whether every node with a Redis port has a Cluster port too.
-    package init(own: Node? = nil, nodes: [Node] = [], isComplete: Bool = false) {
+    package init(own: Node? = nil, nodes: [Node] = []) {
         self.own = own
         self.nodes = nodes
         masters = nodes.filter(\.isServing)
-        isAnnounced = isComplete && !masters.isEmpty
     }
+
+    /// Whether there is a Cluster port to tell clients of.
+    package var isAnnounced: Bool { !masters.isEmpty }
 
     /// Whether this node is the master of some slots.
     package var hasSlots: Bool { isAnnounced && own?.isServing == true }

@@ -11,76 +11,74 @@ struct ClusterDescription {
     private struct Shard {
         let slots: SlotSet
         let master: Server
-        let replicas: [Server]
+        /// The standalone port of the master's node. Some clients read only from replicas, and phpredis 6.1 crashes if
+        /// a master without one redirects it to a new node.
+        let replica: Server
     }
 
     private let shards: [Shard]
-    /// The servers without slots. Redis Cluster keeps listing a dead master, and clients close their connections to it
+    /// The masters that are away. Redis Cluster keeps listing a dead master, and clients close their connections to it
     /// when they see that it has failed.
-    private let others: [Server]
-    private let failed: Set<String>
+    private let failed: [Server]
     private let myself: Server?
     private let epoch: UInt64
-    private let isAtClusterPort: Bool
+    private let transports: RedisPort.Transports
 
-    init(at port: RedisPort) throws(ErrorReply) {
-        let topology = port.discovery.topology(of: 0)
+    /// Answers CLUSTER at either port.
+    static func reply(to arguments: Arguments, at port: RedisPort) throws(ErrorReply) -> Reply {
         let known = port.host.masters
-        epoch = topology.view
-        isAtClusterPort = port.isForCluster
-        // A node that is not among the known ones still names itself, by its ordinary port.
-        myself = (port.isForCluster ? known.own.map(Self.clusterPort) : nil) ?? topology.server(topology.node)
-        guard known.isAnnounced else {
-            // The primary of database 0 serves all slots at its standalone port. Clients need one replica, to refresh
-            // the topology when the master is down. With more, ioredis would spread its commands over them
-            // indefinitely, because no standalone port replies MOVED.
-            let servers = try port.discovery.servers(in: topology)
-            let replicas = servers.dropFirst().filter { !topology.lost.contains($0.name) }
-            shards = [Shard(slots: .all, master: servers[0], replicas: Array(replicas.prefix(1)))]
-            others = topology.lost.subtracting([servers[0].name]).sorted().compactMap(topology.server)
-            failed = topology.lost
-            return
+        // Clients such as valkey-go take any server that answers for a Cluster. Only valkey-swift needs an answer from
+        // the replicas, because a majority of all listed servers must agree on the shards.
+        guard port.isForCluster || arguments[1].spells("shards") && known.own != nil && known.isAnnounced else {
+            throw ErrorReply("ERR This instance has cluster support disabled")
         }
-        // A node's ordinary port is its master's replica. Some clients read only from replicas, and phpredis 6 cannot
-        // follow MOVED to a new node from a master that has none.
+        if arguments.count == 3, arguments[1].spells("keyslot") { return .integer(HashSlot.of(key: arguments[2])) }
+        // An empty list would make some clients forget the other nodes.
+        guard known.isAnnounced else { throw ErrorReply("CLUSTERDOWN this node knows of no Cluster port that serves") }
+        return try Self(known, at: port).reply(to: arguments)
+    }
+
+    private init(_ known: RedisMasters, at port: RedisPort) {
+        let topology = port.discovery.topology(of: 0)
+        epoch = topology.view
+        transports = port.transports
+        // A node that announces no Cluster port still names itself, by its standalone port.
+        myself = known.own.map(Self.clusterPort) ?? topology.server(topology.node)
         shards = known.masters.map { node in
             let replica = Server(name: node.name, address: node.ordinaryAddress)
-            return Shard(slots: SlotMap(known).slots(of: node), master: Self.clusterPort(of: node), replicas: [replica])
+            return Shard(slots: SlotMap(known).slots(of: node), master: Self.clusterPort(of: node), replica: replica)
         }
-        let away = known.nodes.filter { !$0.isServing }.map(Self.clusterPort)
-        others = away
-        failed = Set(away.map(\.name))
+        failed = known.nodes.filter { !$0.isServing }.map(Self.clusterPort)
     }
 
     private static func clusterPort(of node: RedisMasters.Node) -> Server {
         Server(name: "\(node.name) cluster", address: node.clusterAddress)
     }
 
-    func reply(to arguments: Arguments) throws(ErrorReply) -> Reply {
+    private func reply(to arguments: Arguments) throws(ErrorReply) -> Reply {
         switch (arguments[1], arguments.count) {
-        case ("keyslot", 3): return .integer(HashSlot.of(key: arguments[2]))
         case ("myid", 2): return myself.map { .text($0.id) } ?? .null
         case ("slots", 2): return .array(slotRanges)
         case ("shards", 2): return .array(shards.map(describe))
-        case ("nodes", 2):
-            // StackExchange.Redis also asks standalone servers. It would spread its commands over all listed standalone
-            // ports, and they would lose their order.
-            guard isAtClusterPort else {
-                throw ErrorReply("ERR CLUSTER NODES is disabled at this port; use the node's Redis Cluster port")
-            }
-            return .verbatim(nodeLines.joined())
-        case ("info", 2):
-            let slots = RedisPartition.slotCount
-            let fields = [
-                "state:ok", "slots_assigned:\(slots)", "slots_ok:\(slots)", "slots_pfail:0", "slots_fail:0",
-                "known_nodes:\(listed.count)", "size:\(shards.count)", "current_epoch:\(epoch)", "my_epoch:\(epoch)",
-            ]
-            return .verbatim(fields.map { "cluster_\($0)\r\n" }.joined())
+        case ("nodes", 2): return .verbatim(nodeLines.joined())
+        case ("info", 2): return .verbatim(infoLines.map { $0 + "\r\n" }.joined())
         default: throw .unknownSubcommand(arguments)
         }
     }
 
-    private var listed: [Server] { shards.flatMap { [$0.master] + $0.replicas } + others }
+    /// The nodes have no cluster bus, so its counters stay 0.
+    private var infoLines: [String] {
+        let slots = RedisPartition.slotCount
+        let fields = [
+            "state:ok", "slots_assigned:\(slots)", "slots_ok:\(slots)", "slots_pfail:0", "slots_fail:0",
+            "nodes_pfail:0", "nodes_fail:\(failed.count)", "voting_nodes_pfail:0", "voting_nodes_fail:0",
+            "known_nodes:\(listed.count)", "size:\(shards.count)", "current_epoch:\(epoch)", "my_epoch:\(epoch)",
+            "stats_messages_sent:0", "stats_messages_received:0",
+        ]
+        return fields.map { "cluster_\($0)" } + ["total_cluster_links_buffer_limit_exceeded:0"]
+    }
+
+    private var listed: [Server] { shards.flatMap { [$0.master, $0.replica] } + failed }
 
     private func bounds(of range: Range<Int>) -> [Reply] {
         [.integer(range.lowerBound), .integer(range.upperBound - 1)]
@@ -89,8 +87,10 @@ struct ClusterDescription {
     private var slotRanges: [Reply] {
         var ranges: [(slots: Range<Int>, servers: [Reply])] = []
         for shard in shards {
-            let servers = [shard.master] + shard.replicas
-            let replies: [Reply] = servers.map { [.text($0.address.host), .integer($0.address.port), .text($0.id)] }
+            // The map is for a server's other names, and ours have none.
+            let replies: [Reply] = [shard.master, shard.replica].map {
+                [.text($0.address.host), .integer($0.address.port), .text($0.id), .map([])]
+            }
             ranges += shard.slots.ranges.map { ($0, replies) }
         }
         ranges.sort { $0.slots.lowerBound < $1.slots.lowerBound }
@@ -98,32 +98,30 @@ struct ClusterDescription {
     }
 
     private func describe(_ shard: Shard) -> Reply {
-        let nodes = ([shard.master] + shard.replicas).enumerated().map { index, server -> Reply in
-            [
-                "id": .text(server.id), "port": .integer(server.address.port), "ip": .text(server.address.host),
-                "endpoint": .text(server.address.host), "role": index == 0 ? "master" : "replica",
-                "replication-offset": 1, "health": failed.contains(server.name) ? "fail" : "online",
-            ]
-        }
+        let nodes = [describe(shard.master, role: "master"), describe(shard.replica, role: "replica")]
         return ["slots": .array(shard.slots.ranges.flatMap(bounds)), "nodes": .array(nodes)]
     }
 
+    private func describe(_ server: Server, role: Reply) -> Reply {
+        var fields: [(String, Reply)] = [("id", .text(server.id))]
+        if transports.hasPlain { fields.append(("port", .integer(server.address.port))) }
+        if transports.hasTLS { fields.append(("tls-port", .integer(server.address.port))) }
+        fields += [("ip", .text(server.address.host)), ("endpoint", .text(server.address.host)), ("role", role)]
+        return .map(fields + [("replication-offset", 1), ("health", "online")])
+    }
+
     private var nodeLines: [String] {
-        var lines: [String] = []
-        for shard in shards {
-            lines.append(line(shard.master, slots: shard.slots.ranges))
-            lines += shard.replicas.map { line($0, master: shard.master) }
-        }
+        var lines = shards.flatMap { [line($0.master, slots: $0.slots.ranges), line($0.replica, master: $0.master)] }
         // Clients look for a line with `myself`.
         if let myself, !listed.contains(where: { $0.name == myself.name }) {
             lines.append(line(myself, master: shards[0].master))
         }
-        return lines + others.map { line($0) }
+        return lines + failed.map { line($0) }
     }
 
     private func line(_ server: Server, master: Server? = nil, slots: [Range<Int>] = []) -> String {
         let isMyself = server.name == myself?.name
-        let hasFailed = failed.contains(server.name) && !isMyself
+        let hasFailed = !isMyself && failed.contains { $0.name == server.name }
         let flags = "\(isMyself ? "myself," : "")\(master == nil ? "master" : "slave")\(hasFailed ? ",fail" : "")"
         let address = "\(server.address.host):\(server.address.port)"
         let link = hasFailed ? "disconnected" : "connected"

@@ -106,10 +106,8 @@ final class Redirector {
     }
 
     private func target(of info: CommandInfo, _ arguments: Arguments, slot: Int, in scope: Scope) -> NodeAddress? {
-        guard scope != .watchedTransaction else { return nil }
+        guard known.isAnnounced, scope != .watchedTransaction else { return nil }
         guard known.isAgreed else { return scope == .restOfTransaction ? nil : standingTarget(of: slot) }
-        // As during a rollback, when the Cluster ports are about to close.
-        guard known.isAnnounced else { return port.discovery.master(of: 0) }
         let master = SlotMap(known).master(of: slot)
         if master.name == known.own?.name { return nil }
         guard known.hasSlots else { return master.clusterAddress }
@@ -123,8 +121,7 @@ final class Redirector {
     /// A slot that has got MOVED keeps going to its home while the masters disagree about other nodes, so that the rest
     /// of a pipeline does not overtake. That makes no circle: without agreement, no node redirects its own home.
     private func standingTarget(of slot: Int) -> NodeAddress? {
-        guard known.isAnnounced, movedSlots.contains(UInt16(slot)),
-            known.nodes.elementsEqual(agreedNodes, by: { $0.name == $1.name })
+        guard movedSlots.contains(UInt16(slot)), known.nodes.elementsEqual(agreedNodes, by: { $0.name == $1.name })
         else { return nil }
         let home = SlotMap(known).homeNode(of: slot)
         return home.isServing && home.name != known.own?.name ? home.clusterAddress : nil

@@ -32,8 +32,6 @@ struct SlotMap {
         return SlotSet(ranges: ranges.filter { !$0.isEmpty })
     }
 
-    var ownSlots: SlotSet { known.own.map(slots) ?? SlotSet(ranges: []) }
-
     private func home(_ index: Int) -> Range<Int> { Self.slots.part(index, of: known.nodes.count) }
 }
 
@@ -43,23 +41,26 @@ struct SlotSet: Equatable {
 
     let ranges: [Range<Int>]
 
-    /// The result's ranges may overlap, so it is only for `select`.
+    /// The result's ranges may overlap, so it is only for `contains` and `select`.
     func union(_ other: SlotSet) -> SlotSet { SlotSet(ranges: ranges + other.ranges.filter { !ranges.contains($0) }) }
 
+    func contains(_ slot: Int) -> Bool { ranges.contains { $0.contains(slot) } }
+
     /// Returns the keys that are in these slots.
-    func select(_ keys: [[UInt8]]) -> [[UInt8]] {
-        if self == .all { return keys }
-        return keys.filter { key in
-            let slot = key.hashSlot
-            return ranges.contains { $0.contains(slot) }
-        }
-    }
+    func select(_ keys: [[UInt8]]) -> [[UInt8]] { self == .all ? keys : keys.filter { contains($0.hashSlot) } }
 
     /// These slots' share of a database's number of keys, because shards do not count keys by slot. The shares of all
     /// masters add up to exactly `total`.
     func share(of total: Int) -> Int {
         func share(below slot: Int) -> Int { total * slot / RedisPartition.slotCount }
         return ranges.reduce(0) { $0 + share(below: $1.upperBound) - share(below: $1.lowerBound) }
+    }
+}
+
+extension SlotSet {
+    /// The slots of the node whose opinion this is. While it knows no master, it answers for all of them.
+    init(ownIn known: RedisMasters) {
+        self = known.isAnnounced ? known.own.map(SlotMap(known).slots) ?? SlotSet(ranges: []) : .all
     }
 }
 

@@ -20,7 +20,7 @@ package final class RedisMasterTracker: Sendable {
     func update(from status: MembershipStatus) {
         guard var next = status.redisMasters else { return }
         let (last, lastHash) = state.withLock { $0 }
-        let hash = next.nodes == last.nodes && next.isAnnounced == last.isAnnounced ? lastHash : Self.hash(of: next)
+        let hash = next.nodes == last.nodes ? lastHash : Self.hash(of: next)
         next.isAgreed = next.masters.allSatisfy { $0 == next.own || status.mastersHash(of: $0.name) == hash }
         state.withLock { $0 = (next, hash) }
     }

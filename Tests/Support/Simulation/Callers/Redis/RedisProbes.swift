@@ -97,10 +97,7 @@ final class RedisProbes {
         try expect("SENTINEL GET-MASTER-ADDR-BY-NAME other", "\(members(of: 0)[0]) \(port)", on: connection)
         try expect("SENTINEL REPLICAS db\(database)", "", on: connection)
         try expect("WAIT 1 0", ":\(own.count - 1)", on: connection)
-        let slots = try call("CLUSTER SLOTS", on: connection).words
-        guard slots.starts(with: [":0", ":16383", members(of: 0)[0]]),
-            slots.allSatisfy({ !nodes.contains($0) || members(of: 0).contains($0) })
-        else { throw Objection(text: "CLUSTER SLOTS gives \(slots) for \(members(of: 0))") }
+        try expect("CLUSTER SLOTS", "-ERR", on: connection)
         let sentinels = try call("SENTINEL SENTINELS mymaster", on: connection).words
         if nodes.count(where: sentinels.contains) != nodes.count - 1 {
             throw Objection(text: "SENTINEL SENTINELS gives \(sentinels) of \(nodes)")

@@ -272,9 +272,9 @@ struct RedisSteps {
             ("INFO clients stats replication keyspace", "role:master"), ("INFO persistence", "loading:0"),
             ("CONFIG GET data*", "databases 16"),
             ("CONFIG SET notify-keyspace-events Ex", "+OK"), ("COMMAND INFO get", "get :2 +readonly"),
-            ("COMMAND GETKEYS mset a 1 b 2", "a b"), ("COMMAND LIST", "zscan"), ("CLUSTER KEYSLOT a", ":15495"),
-            ("CLUSTER SLOTS", port), ("CLUSTER SHARDS", port), ("CLUSTER NODES", "-ERR"),
-            ("CLUSTER INFO", "cluster_state:ok"), ("SENTINEL GET-MASTER-ADDR-BY-NAME db1", port),
+            ("COMMAND GETKEYS mset a 1 b 2", "a b"), ("COMMAND LIST", "zscan"), ("CLUSTER KEYSLOT a", "-ERR"),
+            ("CLUSTER SLOTS", "-ERR"), ("CLUSTER SHARDS", "-ERR"), ("CLUSTER NODES", "-ERR"),
+            ("CLUSTER INFO", "-ERR"), ("SENTINEL GET-MASTER-ADDR-BY-NAME db1", port),
             ("SENTINEL MASTER cache", port), ("SENTINEL MASTERS", "mymaster"), ("SCRIPT EXISTS \(digest)", ":0"),
             ("EVALSHA \(digest) 0", "-NOSCRIPT"), ("EVAL run 1", "-ERR"), ("EVAL run -1", "-ERR"),
             ("EVAL nonsense 0", "-ERR"), ("SCRIPT KILL", "-ERR"), ("SCRIPT LOAD", "-ERR"),
@@ -282,11 +282,19 @@ struct RedisSteps {
             ("CONFIG SET notify-keyspace-events En", "-ERR"),
         ]
         let (line, ordinaryPart) = pick(commands)
-        let clusterPart = ["HELLO": "mode cluster", "CLUSTER NODES": "myself"][line] ?? ordinaryPart
+        // No simulated node announces its Cluster port, so none redirects, and there are no masters to describe.
+        let clusterPart =
+            switch line {
+            case "HELLO": "mode cluster"
+            case "CLUSTER KEYSLOT a": ":15495"
+            case _ where line.hasPrefix("CLUSTER"): "-CLUSTERDOWN"
+            case _ where line.hasPrefix("SENTINEL"): "-ERR"
+            default: ordinaryPart
+            }
         return RedisStep(line.asCommand) { model, reply in
             let part = model.isAtClusterPort ? clusterPart : ordinaryPart
             // A node that has not read the registry yet knows no address.
-            let isStarting = reply == ["-LOADING"] && (line.hasPrefix("CLUSTER") || line.hasPrefix("SENTINEL"))
+            let isStarting = reply == ["-LOADING"] && line.hasPrefix("SENTINEL")
             return isStarting || reply.joined(separator: " ").firstRange(of: part) != nil ? reply : [part]
         }
     }
