@@ -19,20 +19,20 @@ def redis_program(name: str, may_be_valkey: bool = True) -> str:
     return valkey or require_tool(f"redis-{name}")
 
 
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
 @contextmanager
 def real_redis(folder: Path, *options: object, may_be_valkey: bool = True) -> Iterator[int]:
     """Runs Valkey or Redis on 127.0.0.1, and yields its port."""
     port = free_port()
-
-    def is_listening() -> bool:
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", port)) == 0
-
     folder.mkdir(exist_ok=True)
     program = redis_program("server", may_be_valkey)
     command = [program, "--bind", "127.0.0.1", "--port", port, "--dir", folder, "--save", ""]
     with Process(*command, *options, log=folder / "redis.log"):
-        eventually("Redis listens", is_listening)
+        eventually("Redis listens", lambda: is_listening(port))
         yield port
 
 
