@@ -20,7 +20,7 @@ def connect(mode, endpoints):
         return redis.Redis(*addresses[0], **options)
     options |= {"ssl": True, "ssl_ca_certs": os.environ["SHARDKV_TLS_CA"]}
     if mode == "Sentinel":
-        return redis.Sentinel(addresses, sentinel_kwargs=options, **options).master_for("db0")
+        return redis.Sentinel(addresses, sentinel_kwargs=options, **options).master_for("db0", db=0)
     return redis.RedisCluster(startup_nodes=[redis.cluster.ClusterNode(*address) for address in addresses], **options)
 
 

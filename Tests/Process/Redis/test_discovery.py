@@ -30,6 +30,8 @@ def test_sentinel_clients(cluster: Cluster, client: redis.Redis, protocol: int) 
     assert sentinels.master_for("mymaster").set("a", 1)
     assert sentinels.discover_slaves("db0") == []
     assert sentinels.slave_for("db0").get("a") == b"1"
+    assert sentinels.master_for("db1").get("a") == b"1", "the master's name selects no database"
+    assert sentinels.master_for("db1", db=1).get("a") is None
     assert len({sentinels.discover_master(f"db{number}") for number in range(16)}) > 1
 
 
