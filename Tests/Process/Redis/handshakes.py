@@ -196,8 +196,8 @@ def slots_by_version(session: Session) -> Conclusions:
     return {"becomes": "a standalone client" if "CLUSTER" in reply.text.upper() else reply}
 
 
-def other_subcommands(session: Session) -> Conclusions:
-    return {"CLUSTER KEYSLOT": session.ask("CLUSTER KEYSLOT a"), "answers MYID": session.accepts("CLUSTER MYID")}
+def identity(session: Session) -> Conclusions:
+    return {"answers MYID": session.accepts("CLUSTER MYID")}
 
 
 Probe = Callable[[Session], Conclusions]
@@ -217,7 +217,7 @@ LIBRARIES: dict[str, tuple[int, list[Probe]]] = {
     "StackExchange.Redis": (2, [library_name, sentinel, role, mode, nodes]),
     "phpredis and Predis": (2, [slots]),
     "redis-rb": (3, [greeting, role, nodes, key_positions]),
-    "redis-cli": (2, [mode, cluster_state, other_subcommands]),
+    "redis-cli": (2, [mode, cluster_state, identity]),
 }
 """The protocol of each library, and its probes: those of its Cluster client too, which users may point at any port."""
 

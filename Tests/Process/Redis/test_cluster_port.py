@@ -119,7 +119,7 @@ def test_all_listed_servers_give_the_same_shards(cluster: Cluster, first: Wire) 
     slots, shards = first.ask("CLUSTER SLOTS", "CLUSTER SHARDS")
     for name, node in cluster.nodes.items():
         with Wire(cluster, name) as standalone, master(cluster, name) as wire:
-            assert standalone.ask("CLUSTER SLOTS", "CLUSTER SHARDS") == ["-ERR", shards]
+            assert standalone.ask("CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER KEYSLOT a") == ["-ERR", shards, ":15495"]
             assert wire.ask("CLUSTER SLOTS", "CLUSTER SHARDS") == [slots, shards]
             own_id, lines = wire.ask("CLUSTER MYID", "CLUSTER NODES")
             assert f"{own_id} {node.host}:{node.redis_cluster_port}@0 myself," in lines

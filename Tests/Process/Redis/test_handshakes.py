@@ -26,7 +26,7 @@ ACCEPTED: dict[tuple[str, str], tuple[object, str]] = {
 
 MISSING_FIELDS = {
     "CLUSTER SHARDS.id": "Valkey 9 added it. Clients of the Redis 7.0 that HELLO names may reject unknown fields.",
-    "HELLO.modules.": "Valkey 9 lists its Lua engine, and the port has no modules.",
+    "HELLO.modules": "Valkey 9 lists its Lua engine, and the port has no modules.",
     "CLUSTER INFO.cluster_stats_": "The nodes have no cluster bus.",
 }
 """The beginnings of the fields that the Cluster port may lack, and why."""
@@ -139,7 +139,7 @@ def test_the_cluster_port_has_the_same_fields(pairs: dict[str, Pair], protocol: 
     assert {field for field in ours - theirs if not field.startswith("CLUSTER INFO")} == set()
 
 
-def test_a_node_without_a_cluster_port_refuses_all_of_cluster() -> None:
+def test_a_node_without_a_cluster_port_describes_no_cluster() -> None:
     with Cluster(1, shard_map=[["n1"]], redis=True, etcd_members=0, secure=False, disks=False, start=False) as cluster:
         cluster.nodes["n1"].environment = {}
         cluster.start()

@@ -26,13 +26,13 @@ struct ClusterDescription {
 
     /// Answers CLUSTER at either port.
     static func reply(to arguments: Arguments, at port: RedisPort) throws(ErrorReply) -> Reply {
+        if arguments.count == 3, arguments[1].spells("keyslot") { return .integer(HashSlot.of(key: arguments[2])) }
         let known = port.host.masters
-        // Clients such as valkey-go take any server that answers for a Cluster. Only valkey-swift needs an answer from
+        // Clients such as valkey-go turn to Cluster mode if a server describes one. Only valkey-swift needs that from
         // the replicas, because a majority of all listed servers must agree on the shards.
         guard port.isForCluster || arguments[1].spells("shards") && known.own != nil && known.isAnnounced else {
             throw ErrorReply("ERR This instance has cluster support disabled")
         }
-        if arguments.count == 3, arguments[1].spells("keyslot") { return .integer(HashSlot.of(key: arguments[2])) }
         // An empty list would make some clients forget the other nodes.
         guard known.isAnnounced else { throw ErrorReply("CLUSTERDOWN this node knows of no Cluster port that serves") }
         return try Self(known, at: port).reply(to: arguments)

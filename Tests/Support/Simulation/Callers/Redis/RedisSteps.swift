@@ -272,7 +272,7 @@ struct RedisSteps {
             ("INFO clients stats replication keyspace", "role:master"), ("INFO persistence", "loading:0"),
             ("CONFIG GET data*", "databases 16"),
             ("CONFIG SET notify-keyspace-events Ex", "+OK"), ("COMMAND INFO get", "get :2 +readonly"),
-            ("COMMAND GETKEYS mset a 1 b 2", "a b"), ("COMMAND LIST", "zscan"), ("CLUSTER KEYSLOT a", "-ERR"),
+            ("COMMAND GETKEYS mset a 1 b 2", "a b"), ("COMMAND LIST", "zscan"), ("CLUSTER KEYSLOT a", ":15495"),
             ("CLUSTER SLOTS", "-ERR"), ("CLUSTER SHARDS", "-ERR"), ("CLUSTER NODES", "-ERR"),
             ("CLUSTER INFO", "-ERR"), ("SENTINEL GET-MASTER-ADDR-BY-NAME db1", port),
             ("SENTINEL MASTER cache", port), ("SENTINEL MASTERS", "mymaster"), ("SCRIPT EXISTS \(digest)", ":0"),
@@ -286,7 +286,7 @@ struct RedisSteps {
         let clusterPart =
             switch line {
             case "HELLO": "mode cluster"
-            case "CLUSTER KEYSLOT a": ":15495"
+            case "CLUSTER KEYSLOT a": ordinaryPart
             case _ where line.hasPrefix("CLUSTER"): "-CLUSTERDOWN"
             case _ where line.hasPrefix("SENTINEL"): "-ERR"
             default: ordinaryPart
