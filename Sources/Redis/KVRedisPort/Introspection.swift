@@ -45,6 +45,7 @@ struct Introspection {
                 ("maxmemory", "\(client.port.host.memory.limit)"), ("notify-keyspace-events", events.letters),
                 ("appendonly", client.port.host.statistics.isDurable ? "yes" : "no"),
                 ("maxclients", "\(client.maxConnections)"),
+                ("cluster-enabled", client.port.isForCluster ? "yes" : "no"),
             ]
         let found = settings.filter { name, _ in patterns.contains { Array(name.utf8).withUnsafeBytes($0.matches) }
         }
