@@ -122,7 +122,10 @@ let luaPrelude = #"""
 
     local function to_number(...)
       local text, base = ...
-      if type(text) == "string" and (base or 10) == 10 and find(text, "^%s*[-+]?0[bB]") then return nil end
+      -- LuaJIT reads 0b1. The comparison spares most numbers the search.
+      if type(text) == "string" and text < "1" and (base or 10) == 10 and find(text, "^%s*[-+]?0[bB]") then
+        return nil
+      end
       return tonumber(...)
     end
 
