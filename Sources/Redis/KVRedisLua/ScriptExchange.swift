@@ -206,9 +206,14 @@ struct ScriptExchange {
         case .event: if let event = KeyEvent(name: change.value) { keyspace.note(event, of: change.key) }
         case .setTreeRecord: keyspace.set(change.key, in: .tree, to: change.value, expiresAt: 0)
         case .deleteTreeRecord: keyspace.delete(change.key, in: .tree)
-        case _ where keyspace.find(change.key, in: .key) == nil: break
+        case .expire where keyspace.find(change.key, in: .key) == nil: break
         case .expire: keyspace.expire(change.key, in: .key, at: change.expiresAt)
-        case .delete: keyspace.delete(change.key, in: .key)
+        case .delete:
+            // The script may have created the key itself. A WATCH must see that too, so it needs a tombstone.
+            if keyspace.find(change.key, in: .key) == nil {
+                keyspace.set(change.key, in: .key, to: .empty, expiresAt: 0)
+            }
+            keyspace.delete(change.key, in: .key)
         }
     }
 }

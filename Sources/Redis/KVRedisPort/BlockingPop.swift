@@ -14,13 +14,9 @@ final class BlockingPop {
     private var client: Client { database.client }
     /// Whether the command has begun to wait. From then on, a key that is not a list causes no error, as in Redis.
     private var isBlocked = false
-    /// The calls of the current wait, one for each list.
-    private var calls: [UInt32] = []
+    /// The pending calls of the current wait, by the index of their list.
+    private var calls: [Int: UInt32] = [:]
     private var lists: ArraySlice<[UInt8]> { command.words.dropFirst().dropLast() }
-    /// The keys of the lists' feeds. They change if the database becomes sharded.
-    private var feedKeys: [[UInt8]] {
-        lists.map { Feed(.pushes, in: database.partition(slot: $0.hashSlot), name: $0).key }
-    }
 
     /// The arguments are not validated here: the first attempt to pop reports any error in them.
     init(_ info: CommandInfo, _ arguments: Arguments, in database: Database) {
@@ -63,35 +59,60 @@ final class BlockingPop {
     }
 
     private func wait(since version: Version) {
-        wait(feedKeys.map { WatchRequest(key: $0, after: version, withExisting: version.isNone) })
-    }
-
-    private func wait(_ watches: [WatchRequest]) {
         let now = client.port.host.now
         guard now < deadline else { return client.reply.nullArray() }
         if !exchange(&isBlocked, with: true) { client.port.statistics.blockedClients.add(1, ordering: .relaxed) }
         client.meter.isBlocked = true
         client.meter.showCurrent(of: client)
         client.listing.activity.withLock { $0.isBlocked = true }
-        calls = watches.indices.map { index in
-            var watch = watches[index]
-            watch.waitMilliseconds = Int(clamping: deadline.milliseconds(since: now))
-            return client.calls.send(watch, for: .waiting) { [self] in endWait(watches, by: $0, ofList: index) }
+        for (index, list) in lists.enumerated() {
+            let partition =
+                database.hasRunSharded ? database.partition(slot: list.hashSlot) : .init(whole: database.number)
+            let key = Feed(.pushes, in: partition, name: list).key
+            poll(WatchRequest(key: key, after: version, withExisting: version.isNone), ofList: index, now: now)
         }
     }
 
-    /// The first answer ends the whole wait. A cancelled watcher passes its turn on (F3).
-    private func endWait(_ watches: [WatchRequest], by result: Result<WatchResponse, RPCError>, ofList index: Int) {
-        calls.remove(at: index)
-        for call in calls { client.calls.cancel(call) }
-        switch result {
-        case .success(let answer) where !answer.beginAgain && answer.changes.isEmpty:
-            var next = watches
-            next[index] = WatchRequest(key: watches[index].key, cursor: answer.cursor)
-            database.learnLayout { [self] in feedKeys == next.map(\.key) ? wait(next) : attempt() }
-        case .failure(let error) where error.code != .unavailable:
-            client.fail(ErrorReply(error, mayHaveWritten: false))
-        default: attempt()
+    private func poll(_ watch: WatchRequest, ofList index: Int, now: MonotonicTime) {
+        guard now < deadline else { return endWait(then: client.reply.nullArray) }
+        var watch = watch
+        watch.waitMilliseconds = Int(clamping: deadline.milliseconds(since: now))
+        send(watch, ofList: index) { [self, key = watch.key] result in
+            switch result {
+            case .success(let answer) where !answer.beginAgain && answer.changes.isEmpty:
+                let next = WatchRequest(key: key, cursor: answer.cursor)
+                if index == 0, !database.hasRunSharded { return checkLayout(before: next) }
+                poll(next, ofList: index, now: client.port.host.now)
+            case .failure(let error) where error.code != .unavailable:
+                endWait { client.fail(ErrorReply(error, mayHaveWritten: false)) }
+            default: endWait(then: attempt)
+            }
         }
+    }
+
+    /// Sharding changes the keys of the lists, so their old feeds would stay silent. The next attempt learns of it.
+    private func checkLayout(before watch: WatchRequest) {
+        send(RunRequest(database: database.number, readOnly: true), ofList: 0) { [self] result in
+            if case .failure(let error) = result, error.reason == .shardedDatabase { return endWait(then: attempt) }
+            poll(watch, ofList: 0, now: client.port.host.now)
+        }
+    }
+
+    private func send<Request: RequestMessage>(
+        _ request: Request,
+        ofList index: Int,
+        _ completion: @escaping (Result<Request.Response, RPCError>) -> Void
+    ) {
+        calls[index] = client.calls.send(request, for: .waiting) { [self] result in
+            calls[index] = nil
+            completion(result)
+        }
+    }
+
+    /// A cancelled watcher passes its turn on (F3).
+    private func endWait(then next: () -> Void) {
+        for call in calls.values.sorted() { client.calls.cancel(call) }
+        calls = [:]
+        next()
     }
 }

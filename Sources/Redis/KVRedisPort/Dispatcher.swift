@@ -91,7 +91,7 @@ final class Dispatcher {
             case .wait: try Introspection(client).wait(arguments)
             case .sentinel where client.port.isForCluster: throw ErrorReply(CommandTable.unknownCommandError(arguments))
             case .sentinel: try client.port.discovery.sentinel(arguments).write(to: reply)
-            case .cluster: try ClusterDescription.reply(to: arguments, at: client.port).write(to: reply)
+            case .cluster: try ClusterDescription.reply(to: arguments, of: client).write(to: reply)
 
             case .multi: try transaction.begin()
             case .discard: try transaction.discard()

@@ -21,7 +21,8 @@ struct Scans {
     // MARK: Reading
 
     func scan(_ arguments: Arguments) throws(ErrorReply) {
-        guard let cursor = UInt64(arguments[1].word), cursor < 1 << 53 else { throw ErrorReply("ERR invalid cursor") }
+        guard let cursor = UInt64(arguments[1].word) else { throw ErrorReply("ERR invalid cursor") }
+        guard cursor < 1 << 53 else { throw ErrorReply("LIMIT invalid cursor: no SCAN of ShardKV has returned it") }
         var pattern = Glob?.none
         var count = 10
         var type = String?.none

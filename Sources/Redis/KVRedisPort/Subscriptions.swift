@@ -30,6 +30,8 @@ final class Subscriptions {
     /// A subscription without a reader counts as one.
     private var readerCount = 0
     private(set) var patternCount = 0
+    /// What the current command has removed, and not yet confirmed.
+    private var removed: [Confirmation] = []
     private var subscriptions: [Topic.Name: Subscription] = [:]
     /// The subscribed topics that cover `MessageScope.switchMaster`.
     private var sentinelTopics: [Topic.Name: Topic] = [:]
@@ -152,27 +154,22 @@ final class Subscriptions {
         var names = Self.names(in: arguments, arePatterns: fromPatterns)
         if names.isEmpty { names = subscriptions.keys.filter { $0.isPattern == fromPatterns } }
         if names.isEmpty { confirm("unsubscribe", nil, isPattern: fromPatterns, count: subscriptions.count) }
-        remove(names[...], confirming: true) {}
+        remove(names[...]) { [self] removed in
+            for (name, count) in removed { confirm("unsubscribe", name.text, isPattern: fromPatterns, count: count) }
+        }
     }
 
-    func removeAll(then next: @escaping () -> Void) {
-        remove(Array(subscriptions.keys)[...], confirming: false, then: next)
-    }
+    func removeAll(then next: @escaping () -> Void) { remove(Array(subscriptions.keys)[...]) { _ in next() } }
 
-    /// Removes one batch at a time, so that other connections get their turns.
-    private func remove(_ names: ArraySlice<Topic.Name>, confirming: Bool, then next: @escaping () -> Void) {
-        let batch = names.prefix(Self.maxRemovals).map { name -> Confirmation in
+    /// Removes one batch in each turn, so that other connections get theirs. Then it waits for the other nodes.
+    private func remove(_ names: ArraySlice<Topic.Name>, then next: @escaping ([Confirmation]) -> Void) {
+        for name in names.prefix(Self.maxRemovals) {
             remove(name)
-            return (name, subscriptions.count)
+            removed.append((name, subscriptions.count))
         }
-        whenReported { [self] in
-            for (name, count) in batch where confirming {
-                confirm("unsubscribe", name.text, isPattern: name.isPattern, count: count)
-            }
-            let rest = names.dropFirst(batch.count)
-            if rest.isEmpty { return next() }
-            client.calls.continueInTurn { self.remove(rest, confirming: confirming, then: next) }
-        }
+        let rest = names.dropFirst(Self.maxRemovals)
+        guard rest.isEmpty else { return client.calls.continueInTurn { self.remove(rest, then: next) } }
+        whenReported { [self] in next(exchange(&removed, with: [])) }
     }
 
     private func remove(_ name: Topic.Name) {

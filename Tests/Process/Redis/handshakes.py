@@ -196,6 +196,15 @@ def slots_by_version(session: Session) -> Conclusions:
     return {"becomes": "a standalone client" if "CLUSTER" in reply.text.upper() else reply}
 
 
+def shards_as_a_probe(session: Session) -> Conclusions:
+    """Before 1.0.49 they ask a server of version 7 for its shards, after they have given their name."""
+    answers = set()
+    for name in ("rueidis", "valkey"):
+        session.ask(f"CLIENT SETINFO LIB-NAME {name}")
+        answers.add(session.accepts("CLUSTER SHARDS"))
+    return {"becomes a Cluster client": answers}
+
+
 def identity(session: Session) -> Conclusions:
     return {"answers MYID": session.accepts("CLUSTER MYID")}
 
@@ -207,6 +216,7 @@ LIBRARIES: dict[str, tuple[int, list[Probe]]] = {
     "GLIDE": (3, [greeting, library_name, role, slots]),
     "go-redis": (3, [greeting, maintenance, library_name, slots, key_positions]),
     "valkey-go and rueidis": (3, [greeting, tracking, library_name, slots_by_version]),
+    "older valkey-go and rueidis": (3, [greeting, shards_as_a_probe]),
     "redigo": (2, [role]),
     "valkey-swift": (3, [greeting, library_name, role, shards]),
     "ioredis": (2, [library_name, readiness, cluster_state, slots]),

@@ -106,6 +106,14 @@ def test_watch(wire: Wire, client: redis.Redis) -> None:
     assert wire.ask("WATCH a new", "SET other 1", "DEL other a new", "MULTI", "EXEC")[-1] == "[]"
     for key in ("a", "new"):
         assert wire.ask(f"WATCH {key}", f"SET {key} 1", f"DEL {key}", "MULTI", "EXEC")[-1] == "*-1"
+    for calls, reply in [
+        ("redis.call('set', 'new', 1) redis.call('del', 'new')", "*-1"),
+        ("redis.call('rpush', 'new', 1) redis.call('lpop', 'new')", "*-1"),
+        ("redis.call('del', 'new') redis.call('zremrangebyscore', 'new', 0, 1) redis.call('srem', 'new', 1)", "[]"),
+    ]:
+        assert wire.ask("WATCH new") == ["+OK"]
+        client.eval(calls, 1, "new")
+        assert wire.ask("MULTI", "EXEC")[-1] == reply
     assert wire.ask("WATCH a", "INCR a", "UNWATCH", "MULTI", "EXEC")[-1] == "[]"
 
 

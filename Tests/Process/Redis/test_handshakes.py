@@ -18,7 +18,7 @@ ACCEPTED: dict[tuple[str, str], tuple[object, str]] = {
     ("standalone", "may cache"): (False, "No port tracks keys. The library refuses to start without DisableCache."),
     ("cluster", "may cache"): (False, "As at the standalone port."),
     ("standalone", "answers SENTINEL"): (True, "Each node is a sentinel. The library then takes its mode from INFO."),
-    ("standalone", "CLUSTER SHARDS"): (None, "valkey-swift counts the replicas' votes. No other client probes so."),
+    ("standalone", "CLUSTER SHARDS"): (None, "valkey-swift counts the replicas' votes. rueidis is refused by name."),
     ("cluster", "replicas answer CLUSTER SLOTS"): ({False}, "A replica is a standalone port. Clients ask another."),
     ("cluster", "replicas answer CLUSTER NODES"): ({False}, "As for CLUSTER SLOTS."),
 }

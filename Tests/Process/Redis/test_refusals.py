@@ -24,6 +24,8 @@ $calls = [
     'select in a script' => fn() => $redis->eval('return redis.call("select", 1)'),
     'load in a script' => fn() => $redis->eval('return loadstring("return 1")()'),
     'killed script' => fn() => $redis->eval('return string.rep("a", 2 ^ 30)'),
+    'digest' => fn() => $redis->rawCommand('DELEX', 'k', 'IFDEQ', 'x'),
+    'cursor' => fn() => $redis->rawCommand('SCAN', 2 ** 53),
     'events' => fn() => $redis->config('SET', 'notify-keyspace-events', 'En'),
     'unknown command' => fn() => $redis->rawCommand('NOSUCH'),
     'unknown subcommand' => fn() => $redis->rawCommand('CLIENT', 'TRACKING', 'on'),
@@ -51,7 +53,7 @@ def test_phpredis_throws_our_own_refusals(plain: Cluster) -> None:
     words = [require_tool("php"), "-r", PHP, node.host, str(node.redis_port)]
     outcomes = json.loads(subprocess.run(words, capture_output=True, check=True, timeout=60).stdout)
     assert outcomes == {name: False if name.startswith("unknown") else "LIMIT" for name in outcomes}
-    assert len(outcomes) == 11
+    assert len(outcomes) == 13
 
 
 def test_phpredis_waits_for_several_lists(plain: Cluster) -> None:

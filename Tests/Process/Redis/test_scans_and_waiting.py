@@ -148,6 +148,10 @@ def test_blpop_of_several_lists(cluster: Cluster, client: redis.Redis, database:
         client.rpush("{q}b", 5)
         assert (both.read(), both.read()) == ("[{q}b 5]", "+PONG")
         assert both.ask("BLPOP {q}a {q}b 0") == ["-WRONGTYPE"]
+        both.send(f"BLPOP {' '.join(f'{{q}}{number}' for number in range(128))} 0")
+        wait_until_blocked("n2")
+        client.rpush("{q}127", 6)
+        assert both.read() == "[{q}127 6]"
 
 
 def test_keys_of_several_slots(cluster: Cluster, sharded: int) -> None:

@@ -93,7 +93,8 @@ enum StringCommands {
         if call.count == 2 { return KeyCommands.delete(call) }
         guard call.count == 4 else { throw call.arityError }
         guard call[2].spells("ifeq") || call[2].spells("ifne") else {
-            throw CommandError("ERR Invalid condition. ShardKV supports only IFEQ and IFNE")
+            let code = call[2].spells("ifdeq") || call[2].spells("ifdne") ? "LIMIT" : "ERR"
+            throw CommandError("\(code) Invalid condition. ShardKV supports only IFEQ and IFNE")
         }
         try delete(call, comparingWith: call[3], ifEqual: call[2].spells("ifeq"))
     }

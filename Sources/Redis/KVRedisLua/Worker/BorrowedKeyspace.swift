@@ -146,7 +146,8 @@ final class BorrowedKeyspace: Keyspace {
 
     func delete(_ name: Bytes, in space: RecordSpace) {
         if space == .tree { return queued.add(Change(kind: .deleteTreeRecord, key: name)) }
-        replace(entry(name, in: space), with: nil, expiresAt: 0)
+        let entry = entry(name, in: space)
+        if entry.value != nil { replace(entry, with: nil, expiresAt: 0) }
     }
 
     func note(_ event: KeyEvent, of key: Bytes) {

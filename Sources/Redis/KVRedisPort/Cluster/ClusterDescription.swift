@@ -3,6 +3,7 @@ internal import KVRedisCommands
 import KVRedisKeys
 internal import KVShardMap
 internal import KVWire
+internal import Synchronization
 
 /// The Redis Cluster that clients see, and the replies to CLUSTER that describe it.
 struct ClusterDescription {
@@ -24,13 +25,19 @@ struct ClusterDescription {
     private let epoch: UInt64
     private let transports: RedisPort.Transports
 
+    /// The names by which rueidis and valkey-go introduce themselves. Before 1.0.49 they probe with CLUSTER SHARDS.
+    private static let probingLibraries = ["rueidis", "valkey"]
+
     /// Answers CLUSTER at either port.
-    static func reply(to arguments: Arguments, at port: RedisPort) throws(ErrorReply) -> Reply {
+    static func reply(to arguments: Arguments, of client: Client) throws(ErrorReply) -> Reply {
+        let port = client.port
         if arguments.count == 3, arguments[1].spells("keyslot") { return .integer(HashSlot.of(key: arguments[2])) }
         let known = port.host.masters
         // Clients such as valkey-go turn to Cluster mode if a server describes one. Only valkey-swift needs that from
         // the replicas, because a majority of all listed servers must agree on the shards.
-        guard port.isForCluster || arguments[1].spells("shards") && known.own != nil && known.isAnnounced else {
+        let isProbe = probingLibraries.contains(client.listing.identity.withLock { $0.libraryName })
+        let isVote = arguments[1].spells("shards") && !isProbe && known.own != nil && known.isAnnounced
+        guard port.isForCluster || isVote else {
             throw ErrorReply("ERR This instance has cluster support disabled")
         }
         // An empty list would make some clients forget the other nodes.
