@@ -27,8 +27,8 @@ import Testing
     @Test(arguments: [
         (Method.set, 5), (.delete, 3), (.increment, 5), (.touch, 5), (.transact, 5), (.lock, 5), (.run, 5),
     ])
-    func aCallIDDoesNotLoseItsFields(method: Method, number: UInt8) throws {
-        let payload = field(number, [2 << 3, 1]) + field(number, [])
+    func aCallIDDoesNotLoseItsFields(method: Method, number: Int) throws {
+        let payload = field(UInt8(number), [2 << 3, 1]) + field(UInt8(number), [])
         #expect(try refusal(method, payload)?.message.contains("appears twice") == true)
     }
 
