@@ -245,7 +245,7 @@ package struct Rollout {
         "read journalctl -u shardkv-etcd on the etcd hosts, and check that port \(Inventory.Port.etcdClient) is "
         + "reachable from the hosts and this machine, and port \(Inventory.Port.etcdPeer) from the hosts; "
         + "\"rejected connection\" there means that a host connects from another address than the one in its "
-        + "certificate, which is the one given to shardkv setup"
+        + "certificate, which is its address in the cluster folder"
 
     private func waitForMembers(_ hosts: [Inventory.Host], of etcd: EtcdRegistry) async throws {
         try await wait(for: "etcd on \(hosts.map(\.address.rawValue).listed)", Self.etcdAdvice) {

@@ -82,6 +82,6 @@ def test_a_watch_follows_a_shard_that_gets_a_node_and_loses_it(cluster: Cluster,
 
 def test_check_warns_of_unknown_fields() -> None:
     node = {"address": "a", "port": 1, "zone": "z", "rack": "r"}
-    document = {"numShards": 1, "hashtags": True, "nodes": {"n1": node}, "shards": {}}
+    document = {"numShards": 1, "comment": True, "nodes": {"n1": node}, "shards": {}}
     report = json.loads(call(server_program(), "shardmap", "check", "--json", "-", given=json.dumps(document)))
-    assert [note.partition(": unknown field")[0] for note in report["notes"]] == ['"hashtags"', 'nodes."n1"."rack"']
+    assert [note.partition(": unknown field")[0] for note in report["notes"]] == ['"comment"', 'nodes."n1"."rack"']

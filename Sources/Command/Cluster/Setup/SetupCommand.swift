@@ -272,7 +272,7 @@ struct SetupCommand: ParsableCommand {
                 case .revoked: "not renewed: \(name), which is revoked"
                 case .missing:
                     "not renewed: \(name), which has no certificate in clients/. To issue one, run "
-                        + "shardkv setup client \([target.folder, name].quotedForShell)"
+                        + "shardkv setup client \(target.folder.quotedForShell) \(name.quotedForShell)"
                 }
             }
             let nothing = "nothing to hand out: no client has a certificate"
