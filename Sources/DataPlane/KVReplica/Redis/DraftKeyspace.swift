@@ -226,7 +226,8 @@ final class DraftKeyspace: Keyspace {
     /// - Parameter firstWatch: the shard's version at the transaction's first WATCH.
     func hasChanged(_ key: Bytes, since watched: UInt64, firstWatch: Version) -> Bool {
         guard let item = item(key, in: .key) else { return true }
-        let wasAbsent = watched == 0 || Self.isComplement(watched) && !Self.isComplement(version)
+        // A restore sends 0 without a WATCH, and asks only that the key is absent now.
+        let wasAbsent = watched == 0 ? !firstWatch.isNone : Self.isComplement(watched) && !Self.isComplement(version)
         guard wasAbsent, !item.hasValue else { return item.version.rawValue != watched }
         let absentAt = Version(rawValue: watched == 0 ? 0 : ~watched)
         // A rebuild of the registry has lowered the versions, so a later write may have a smaller one.
