@@ -67,7 +67,8 @@ def test_bad_conditions_write_nothing(cluster: Cluster, client: redis.Redis) -> 
     client.set("k", "a")
     client.sadd("set", "a")
     with Wire(cluster) as wire:
-        assert set(wire.ask("SET k b IFEQ", "SET k b XX IFEQ a", "DELEX k IFEQ", "DELEX k IFDNE a")) == {"-ERR"}
+        assert set(wire.ask("SET k b IFEQ", "SET k b XX IFEQ a", "DELEX k IFEQ", "DELEX k IF a")) == {"-ERR"}
+        assert wire.ask("DELEX k IFDNE a") == ["-LIMIT"]
         assert set(wire.ask("SET k b IFNE", "SET k b IFEQ a IFNE b", "MSETEX 2 k b", "MSETEX 0 k b")) == {"-ERR"}
         assert set(wire.ask("MSETEX 1 k b EX 0", "MSETEX 1 k b GET", "MSETEX 1 k b NX XX")) == {"-ERR"}
         assert set(wire.ask("SET set b IFEQ a", "SET set b IFNE a", "DELIFEQ set a", "DELEX set IFNE b")) == {
