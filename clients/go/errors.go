@@ -44,7 +44,7 @@ var (
 	ErrClosed = errors.New("shardkv: the client is closed")
 )
 
-// Error describes a failed call by its last attempt. docs/reference/grpc.md lists the codes and reasons.
+// Error describes a failed call by its last attempt. docs/guides/grpc.md lists the codes and reasons.
 type Error struct {
 	Code       codes.Code
 	Reason     string // Such as "MEMORY_FULL", or empty.

@@ -38,7 +38,7 @@ groups:
           summary: "No node in cluster {{ $labels.job }} is responding"
 
       # A node has crashed or was killed at least three times in 20 minutes. Clean restarts do not count.
-      # Action: Read the [node's log](docs/reference/status.md#logs) with `journalctl -u shardkv@NODE`. Check
+      # Action: Read the [node's log](docs/guides/monitor.md#logs) with `journalctl -u shardkv@NODE`. Check
       # `journalctl -k` for the kernel's OOM killer.
       - alert: ShardKVCrashLoop
         expr: resets(shardkv_since_crash_seconds[20m]) >= 3
@@ -48,7 +48,7 @@ groups:
 
       # Shards have failed over in the last 15 minutes. The handover during a graceful shutdown does not count as a
       # failover.
-      # Action: Find the cause in the [recent events](docs/reference/status.md#events) of `shardkv status`.
+      # Action: Find the cause in the [recent events](docs/guides/monitor.md#events) of `shardkv status`.
       - alert: ShardKVFailover
         expr: max by (job) (increase(shardkv_events_total{kind="failover"}[15m])) > 0
         labels: { severity: warning }
@@ -68,7 +68,7 @@ groups:
 
       # A node is running, but is still copying shards or cannot serve requests.
       # Action: Request `/readyz` on the node's admin port to see the reason. See
-      # [Readiness](docs/reference/status.md#readiness).
+      # [Readiness](docs/guides/monitor.md#readiness).
       - alert: ShardKVNotReady
         expr: shardkv_ready == 0
         for: 10m
@@ -98,7 +98,7 @@ groups:
 
       # The cluster would not tolerate the loss of a particular host, zone or etcd member.
       # Action: Run `shardkv status` and follow the remedy that it prints. See
-      # [Fault tolerance](docs/reference/status.md#fault-tolerance).
+      # [Fault tolerance](docs/guides/monitor.md#fault-tolerance).
       - alert: ShardKVSinglePointOfFailure
         expr: max by (job) (shardkv_problem{kind="single_point_of_failure"})
         for: 15m
@@ -107,7 +107,7 @@ groups:
           summary: "One more failure can stop writes. Run shardkv status"
 
       # A certificate that a node depends on expires within 14 days, or has already expired.
-      # Action: [Renew the certificates](docs/guides/rotate-certificates.md#renew-certificates).
+      # Action: [Renew the certificates](docs/guides/security.md#renew-certificates).
       - alert: ShardKVCertificateExpires
         expr: shardkv_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: { severity: warning }
@@ -148,7 +148,7 @@ groups:
             rejects writes
 
       # A Redis database uses more than 90% of its memory limit. At the limit, the database rejects new data.
-      # Action: [Delete keys or raise the database's limit](docs/guides/troubleshooting.md#when-memory-is-full).
+      # Action: [Delete keys or raise the limit](docs/guides/troubleshooting.md#when-a-redis-database-is-full).
       - alert: ShardKVDatabaseNearlyFull
         expr: max by (job, database) (shardkv_database_memory_bytes / shardkv_database_memory_limit_bytes) > 0.9
         for: 5m
@@ -250,7 +250,7 @@ groups:
       # More than 0.2 requests per second fail with a server-side error. A single failover is too short to trigger this
       # alert.
       # Action: For `RESOURCE_EXHAUSTED` or `OOM`, check memory and load. For `INTERNAL` or `DATA_LOSS`, read the node's
-      # log and report the bug. For other [errors](docs/reference/errors.md), run `shardkv status`.
+      # log and report the bug. For other [errors](docs/guides/clients.md#errors), run `shardkv status`.
       - alert: ShardKVErrors
         expr: >
           sum by (instance, port, code) (rate(shardkv_request_errors_total{
@@ -289,7 +289,7 @@ groups:
           summary: "An event loop on {{ $labels.instance }} is busy {{ $value | humanizePercentage }} of the time"
 
       # Some nodes have a different tokens file, or run without `--tokens`.
-      # Action: [Distribute the tokens file to all hosts](docs/guides/manage-tokens.md).
+      # Action: [Distribute the tokens file to all hosts](docs/guides/security.md#check-that-every-node-has-the-change).
       - alert: ShardKVTokensDiffer
         expr: max by (job, nodes) (shardkv_problem{kind="tokens_differ"})
         for: 2m

@@ -3,7 +3,7 @@ internal import KVClient
 internal import KVWire
 internal import Synchronization
 
-/// Reports a client's metrics, which docs/reference/swift-client.md lists, through swift-metrics. It caches one metric
+/// Reports a client's metrics, which docs/guides/swift-client.md lists, through swift-metrics. It caches one metric
 /// object for each combination of label values.
 final class ClientMetrics: ClientObserver {
     private struct Name: Hashable {

@@ -34,7 +34,7 @@ package struct RedisImport: Sendable {
     /// The advice for a source that could evict keys. It omits `noeviction`, with which a full source refuses writes.
     static let memoryAdvice =
         "raise the source's maxmemory by that much, plus what its writers will add; if the source is a cache that is "
-        + "always full, import a dump instead (docs/reference/redis-import.md#free-memory-at-the-source)"
+        + "always full, import a dump instead (docs/guides/migrate-from-redis.md#free-memory-at-the-source)"
 
     private let source: Source
     private let choice: Choice

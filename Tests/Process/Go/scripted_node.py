@@ -1,4 +1,4 @@
-"""A node that gives the answers of a scenario of docs/reference/errors.md, at a native port and at a gRPC port."""
+"""A node that gives the answers of a scenario of error_scenarios.txt, at a native port and at a gRPC port."""
 
 from __future__ import annotations
 

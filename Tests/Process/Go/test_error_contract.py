@@ -1,4 +1,4 @@
-"""The Swift, Python, Go and C clients follow docs/reference/errors.md."""
+"""The Swift, Python, Go and C clients follow docs/guides/clients.md#errors."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ def read_scenarios(client: str) -> list[Scenario]:
         usual, _, special = cell.rstrip(")").partition(" (")
         return special.removeprefix(f"{client}: ") if special.startswith(f"{client}: ") else usual
 
-    section = (ROOT / "docs/reference/errors.md").read_text().split("## Scenarios")[1]
-    _, *rows = (line.strip("| ").split(" | ") for line in section.splitlines() if line.startswith("| "))
+    lines = Path(__file__).with_name("error_scenarios.txt").read_text().splitlines()
+    rows = [line.split(" | ") for line in lines if not line.startswith("#")]
     return [
         Scenario(title, answers.split(", "), own(end), int(own(ids)), int(most))
         for title, answers, end, ids, most in rows

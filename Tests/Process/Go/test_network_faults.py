@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import re
 import signal
 
 import pytest
@@ -13,10 +12,10 @@ from client_programs import STUB_PYTHON, STUBS
 from harness import ROOT, Cluster, Process, free_port
 from test_client_faults import ACTIVITIES, FAULTS, GRPC_CLIENTS, WAYS, check
 
-RUBY = "".join(re.findall("```ruby\n(.*?)```", (ROOT / "docs/guides/grpc.md").read_text(), re.DOTALL))
+RUBY = f"$stdout.sync = true; load '{ROOT}/examples/grpc/example.rb'; puts 'released'"
 RECIPES = {
     "Python": ([*STUB_PYTHON, ROOT / "examples/grpc/example.py"], "fencing token", "watch: logged out"),
-    "Ruby": (["ruby", "-I", STUBS, "-e", f"$stdout.sync = true\n{RUBY}puts 'released'"], "fencing token", "released"),
+    "Ruby": (["ruby", "-I", STUBS, "-e", RUBY], "fencing token", "released"),
     "C++": ([STUBS / "example"], None, "green"),
 }
 """The command, the line after which its node hangs (by default from the start), and its last line."""

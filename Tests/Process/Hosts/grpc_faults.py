@@ -45,9 +45,7 @@ def build(folder):
 
     plugin = f"--plugin=protoc-gen-grpc={shutil.which('grpc_ruby_plugin')}"
     call("protoc", f"--ruby_out={folder}", f"--grpc_out={folder}", plugin, *protoc)
-    page = (ROOT / "docs/guides/grpc.md").read_text()
-    (folder / "page.rb").write_text("".join(re.findall("```ruby\n(.*?)```", page, re.DOTALL)))
-    ruby = ["ruby", "-I", folder, folder / "page.rb"]
+    ruby = ["ruby", "-I", folder, EXAMPLES / "example.rb"]
     return (
         {"Python": [*python, HERE / "load.py"], "Go": [folder / "load"], "C": [folder / "c/load"]},
         {"Python": [*python, EXAMPLES / "example.py"], "Go": [folder / "example"], "Ruby": ruby},

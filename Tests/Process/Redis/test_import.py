@@ -492,7 +492,7 @@ def test_a_source_with_a_password_and_tls(target: Cluster, tmp_path: Path, monke
     with real_redis(tmp_path, *tls, "--requirepass", 'p@ss "word') as port:
         old = redis.Redis(port=port, password='p@ss "word')
         fill(old)
-        page = (ROOT / "docs/reference/redis-import.md").read_text()
+        page = (ROOT / "docs/guides/migrate-from-redis.md").read_text()
         needed = re.findall(r"ACL SETUSER mover on >PASSWORD (.*)", page)[0].split()
         old.execute_command("ACL", "SETUSER", "mover", "on", '>p@ss "word', *needed)
         url = f"rediss://mover:p%40ss%20%22word@127.0.0.1:{secure}"

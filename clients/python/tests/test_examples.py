@@ -24,7 +24,7 @@ ROOT = Path(__file__).parents[3]
 SWIFT_PROGRAMS = Path(os.environ.get("SHARDKV_FAKE_CLUSTER", str(BINARY))).absolute().parent
 """A whole build, which has the Swift examples. The server may come from another one."""
 PAGE = (ROOT / "examples" / "README.md").read_text(encoding="utf-8")
-SECTIONS = {part.partition("\n")[0]: part for part in PAGE.split("\n## ")[1:] if "```python" in part}
+SECTIONS = {part.partition("\n")[0]: part for part in PAGE.split("\n## ")[1:] if "$ python3 examples/" in part}
 """Tests/Process/Go/test_databases.py plays the section that has a Go program."""
 DONE = "the command is done"
 
@@ -99,11 +99,8 @@ def test_the_swift_program_prints_the_same(title: str, tmp_path: Path) -> None:
     play_through_a_failover(re.sub(r"python3 examples/\w+\.py", name, session), tmp_path)
 
 
-def test_the_code_of_the_page_is_that_of_the_programs() -> None:
-    assert len(SECTIONS) == 5 and PAGE.count("```") == 4 * len(SECTIONS) + 2
-    for section in SECTIONS.values():
-        (code,), (name,) = blocks("python", section), set(re.findall(r"\((\w+\.py)\)", section))
-        assert code in (ROOT / "examples" / name).read_text(encoding="utf-8")
+def test_every_block_of_the_page_is_played() -> None:
+    assert len(SECTIONS) == 5 and PAGE.count("```") == 2 * len(SECTIONS) + 2
 
 
 def test_the_calls_of_the_table_run(healthy: Cluster) -> None:

@@ -1,6 +1,6 @@
 # Tests the Go client with the race detector, on real servers and under faults. The Python recipe for gRPC
 # meets the same table of network faults, and those for Ruby and C++ a hung node. The Swift, Python, Go and C clients
-# run the scenarios of docs/reference/errors.md. The README's commands run in a new module. It installs Go.
+# run the scenarios of error_scenarios.txt. The README's commands run in a new module. It installs Go.
 #
 #   scripts/test.sh go [OPTION OF PYTEST…]
 #

@@ -1,7 +1,6 @@
 # Runs generated stubs in Python, Go and C on the reference cluster, while each node is killed, hangs and is cut off,
 # and all nodes restart. No increment may be lost or doubled, no lock may have two owners, and the fault of one node may
-# cause no gap longer than 5 s. It first runs the examples, and the Ruby of docs/guides/grpc.md. Needs root, and five
-# minutes.
+# cause no gap longer than 5 s. It first runs the examples. Needs root, and five minutes.
 #
 #   scripts/test.sh grpc-faults
 

@@ -85,7 +85,7 @@ typedef enum _Kv__ShardState {
     PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__SHARD_STATE)
 } Kv__ShardState;
 /*
- * What a write waits for before it is acknowledged; see docs/concepts/durability.md.
+ * What a write waits for before it is acknowledged; see docs/concepts/consistency.md.
  */
 typedef enum _Kv__Durability {
   /*
@@ -316,7 +316,7 @@ struct  Kv__LayoutReport
 
 
 /*
- * Something that has happened. It never has a key or a value. docs/reference/status.md lists the kinds.
+ * Something that has happened. It never has a key or a value. docs/guides/monitor.md lists the kinds.
  */
 struct  Kv__EventReport
 {

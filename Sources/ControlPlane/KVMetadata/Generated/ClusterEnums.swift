@@ -27,7 +27,7 @@ public enum ShardState: UInt8, Sendable, CaseIterable {
     }
 }
 
-/// What a write waits for before it is acknowledged; see docs/concepts/durability.md.
+/// What a write waits for before it is acknowledged; see docs/concepts/consistency.md.
 public enum DurabilityLevel: UInt8, Sendable, CaseIterable {
     /// In a change of the settings: keep the level.
     case sameLevel = 0
