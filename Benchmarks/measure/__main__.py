@@ -25,23 +25,13 @@ import application_clients
 import index
 import measure_tests
 from harness import HarnessError, etcd_program, install
-from harness.results import RESULTS, read_section, save_section
+from harness.results import RESULTS
+from long_runs import RECORDED, save_run
 from programs import VERSIONS, MeasureError, c_program, note, shardkv, valkey_server
 from report import Report
 from targets import MEASURED
 
 STEP_LIMIT_SECONDS = 15 * 60
-RECORDED = [
-    "simulation",
-    "chaos",
-    "drill",
-    "upgrade",
-    "fuzz",
-    "fuzz-address-sanitizer",
-    "address-sanitizer",
-    "thread-sanitizer",
-]
-"""The sections of docs/results that test scripts write."""
 
 
 def pattern(text: str) -> re.Pattern[str]:
@@ -68,9 +58,9 @@ def parser() -> argparse.ArgumentParser:
         for option, (kind, usual, quick, meaning) in figure.OPTIONS.items():
             command.add_argument(f"--{option}", type=kind, help=f"{meaning} [{usual}; quick: {quick}]")
     commands.add_parser("test", help="Tests this tool and the load generator, in a minute.")
-    commands.add_parser("index", help="Writes docs/results/README.md and the README's chart, as each --save does.")
-    recorder = commands.add_parser("record", help="Runs a test script, and saves its --result in docs/results.")
-    recorder.add_argument("section", choices=RECORDED)
+    commands.add_parser("index", help="Prints all targets, and writes the index and the chart, as each --save does.")
+    recorder = commands.add_parser("record", help="Runs a long test, and replaces its row in docs/results.")
+    recorder.add_argument("test", choices=RECORDED)
     recorder.add_argument("script", help="such as scripts/test.sh")
     recorder.add_argument("arguments", nargs=argparse.REMAINDER)
     return whole
@@ -152,14 +142,20 @@ def measure_all(options: argparse.Namespace) -> None:
 
 
 def record(options: argparse.Namespace) -> None:
-    """The script gets the section as a file, which it extends or replaces. A failed run is recorded too."""
+    """A failed run is recorded too, unless it ended without a result, as after a failed build."""
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder, "result.md")
-        file.write_text(read_section(options.section))
         code = subprocess.call(["env", options.script, *options.arguments, "--result", file])
-        save_section(options.section, file.read_text().replace(str(file), "FILE"))
+        if not file.exists():
+            raise MeasureError(f"the test ended with code {code} and without a result, so its row is unchanged")
+        save_run(options.test, options.arguments, file.read_text(), has_passed=code == 0)
     index.write()
     sys.exit(code)
+
+
+def show_index(_: argparse.Namespace) -> None:
+    print(index.all_targets())
+    index.write()
 
 
 def main() -> None:
@@ -173,7 +169,7 @@ def main() -> None:
         others = {
             "all": measure_all,
             "test": lambda _: measure_tests.run(),
-            "index": lambda _: index.write(),
+            "index": show_index,
             "record": record,
         }
         others.get(options.command, measure)(options)

@@ -2,76 +2,73 @@
 
 from __future__ import annotations
 
-import re
-
 from chart import Bar, panels
 from figures.workloads import DEFAULT, EQUAL, OURS, WITHOUT_SLACK
 from harness.results import RESULTS, link, read_section
-from report import markdown
-from tables import number, rows
+from report import table
+from tables import Row, number, rows
 from targets import LONG_RUNS, MEASURED, Target
 
-COLUMNS = ["Measurement", "Result", "Target", "Verdict", "Date", "Revision"]
+MET, MISSED = "met", "**missed**"
 PAGE = """# Results
 
-This page compares each measurement with its target, including the targets that ShardKV misses.
-`python3 Benchmarks/measure all` runs the [benchmarks](../../Benchmarks/README.md) and generates this page.
+| Page | What it measures |
+| --- | --- |
+| [Comparison](comparison.md) | Latency, CPU and memory, beside Valkey and etcd |
+| [Failures](failures.md) | Pauses, failed calls and lost writes in faults, disasters and upgrades |
+| [Capacity](capacity.md) | Memory, restarts, disk writes, overload, repair, instructions, migration and backups |
+| [Correctness](correctness.md) | Simulation, chaos, fuzzing, sanitizers and Redis compatibility |
+| [Stress experiments](experiments.md) | Short TTLs, mixed loads, a move of all shards and a hung replica |
 
-- Unless a page says otherwise, measurements use the *reference cluster*: three nodes with disks, etcd, TLS and tokens.
-- All servers and clients share one machine with two cores, so ratios are more reliable than absolute times.
-- If a measurement covers several cases, the table shows the worst case.
-- Each result applies only to the revision in its row.
+Unless a page says otherwise, measurements use the *reference cluster*: three nodes with disks, etcd, TLS and tokens,
+and the defaults of `shardkv init`. All servers and clients share one machine with two cores, so ratios are more
+reliable than absolute times. Runs alternate, and each ratio is the median of all pairs of runs, with the range in
+brackets. Ignore differences within that range.
 
-## Benchmarks
+Each section gives its command, whose `--help` has the rest of the method. Each page ends with its hardware and
+revisions. [Benchmarks](../../Benchmarks/README.md) explains how to measure again.
 
-{measured}
+## Targets
 
-## Long-running tests
+ShardKV meets {met} of {count} [targets](../../Benchmarks/measure/targets.py). This table has the main ones, and every
+one that is not met. If a measurement covers several cases, it shows the worst. The sections on
+[recoveries](failures.md#recoveries), [backups](capacity.md#moves) and [planted bugs](correctness.md#planted-bugs)
+have further targets, of which some are missed.
 
-[Testing](../internals/testing.md) explains how to run these tests.
-
-{long_runs}
-
-The pages on [disaster recovery](drill.md), [repair](repair.md), [backups](moves.md) and
-[planted bugs](simulation.md#planted-bugs) report further targets, including missed ones.
-
-## Other results
-
-- [Release tier](release.md): which of its steps have passed for 0.5.0.
-- [Redis compatibility](redis.md): tested libraries, random commands and third-party test suites.
-- [Migration, backups and sharding](moves.md): duration and effect on clients.
-- [Rejoining a nearly full cluster](turnover.md): a node returns after all sessions have been replaced.
-- [Disk write volume](capacity.md#disk-writes) at three request rates.
-- [Container and dashboard tests](tests.md).
-- [Design studies](design-studies.md): one-time measurements that support design decisions.
-
-For earlier runs and retired targets, including missed ones, see `docs/results` in commits 7e050190 and 413b309a.
+{targets}
 """
 
 
 def evaluate(target: Target, text: str) -> list[str]:
-    """The worst value in a section's text, the target, the verdict, the date and the revision."""
+    """The worst value in a section's text, the target, and the verdict."""
     sign, worst = ("≥", min) if target.is_minimum else ("≤", max)
     limit = f"{sign} {target.limit:,g}" if target.limit else "0"
     found = [row for row in rows(text, target.row) if row.get(target.column)]
     if not found:
-        return ["–", limit, "not yet measured", "–", "–"]
-    revision = found[-1].get("revision")
-    value = worst(number(row[target.column]) for row in found if row.get("revision") == revision)
-    if not revision:
-        named = re.search(r"shardkv [\d.]+(?:, |\+|; the checkout was at )([0-9a-f]{7,}(?:[-.]dirty)?)", text)
-        revision = named[1] if named else "not recorded"
-    date = re.search(r"(?m)^- `.*`, (\d{4}-\d\d-\d\d)", text)
+        return ["–", limit, "not yet measured"]
+    value = worst(number(row[target.column]) for row in found)
     is_met = value >= target.limit if target.is_minimum else value <= target.limit
-    return [f"{value:,g}", limit, "met" if is_met else "**missed**", date[1] if date else "–", revision]
+    return [f"{value:,g}", limit, MET if is_met else MISSED]
 
 
-def table(targets: dict[str, list[Target]]) -> str:
-    lines = [COLUMNS, ["---"] * len(COLUMNS)]
-    for section in targets:
-        text = read_section(section)
-        lines += [[f"[{target.name}]({link(section)})", *evaluate(target, text)] for target in targets[section]]
-    return "\n".join(map(markdown, lines))
+def verdicts() -> list[tuple[Target, Row]]:
+    found = []
+    for section, targets in (MEASURED | LONG_RUNS).items():
+        text = read_section(section).text
+        for target in targets:
+            cells = [f"[{target.name}]({link(section)})", *evaluate(target, text)]
+            found.append((target, dict(zip(["Measurement", "Result", "Target", "Verdict"], cells))))
+    return found
+
+
+def all_targets() -> str:
+    return table([row for _, row in verdicts()])
+
+
+def page() -> str:
+    found = verdicts()
+    shown = [row for target, row in found if target.is_headline or row["Verdict"] != MET]
+    return PAGE.format(met=sum(row["Verdict"] == MET for _, row in found), count=len(found), targets=table(shown))
 
 
 def loss_bars(text: str) -> list[Bar]:
@@ -82,7 +79,8 @@ def loss_bars(text: str) -> list[Bar]:
         if any("–" in row.values() for row in own):
             continue
         caption = f"{total['lost or undone']} of {total['acknowledged writes']}"
-        bars.append(Bar(total["servers"], number(caption), caption))
+        label = OURS if total["servers"] == OURS else "Valkey, default replication"
+        bars.append(Bar(label, number(caption), caption))
     return bars
 
 
@@ -92,7 +90,7 @@ def workload_bars(load: str, columns: list[str], unit: str = "ms") -> list[Bar]:
     A slack is not the default, so ShardKV's bar is that of the run without one.
     """
     labels = {WITHOUT_SLACK: OURS, DEFAULT: "Valkey, default replication", EQUAL: "Valkey, fsync always and WAIT 2"}
-    found, bars = {row["servers"]: row for row in rows(read_section("workloads"), f"^{load} ")}, []
+    found, bars = {row["servers"]: row for row in rows(read_section("workloads").text, f"^{load} ")}, []
     if WITHOUT_SLACK in found:
         del found[OURS]
     for store in sorted(found, key=lambda store: (store not in (OURS, WITHOUT_SLACK), store != DEFAULT)):
@@ -103,13 +101,13 @@ def workload_bars(load: str, columns: list[str], unit: str = "ms") -> list[Bar]:
 
 
 def get_bars() -> list[Bar]:
-    found = rows(read_section("redis-saturated"), "^GET ")
+    found = rows(read_section("redis-saturated").text, "^GET ")
     values = {store: number(row[f"{store}, µs"]) for row in found for store in ("ShardKV", "Valkey")}
     return [Bar(store, value, f"{value:.1f} µs") for store, value in values.items()]
 
 
 def chart() -> str:
-    losses, median = loss_bars(read_section("applications")), ["p50, µs"]
+    losses, median = loss_bars(read_section("applications").text), ["p50, µs"]
     groups = {
         "Acknowledged writes lost in a restart, a kill, a hang, a partition and a power cut": losses,
         "Median latency of 2,000 calls a second for sessions, counters and locks": workload_bars(
@@ -130,6 +128,5 @@ def chart() -> str:
 
 
 def write() -> None:
-    page = PAGE.format(measured=table(MEASURED), long_runs=table(LONG_RUNS))
-    (RESULTS / "README.md").write_text(page)
+    (RESULTS / "README.md").write_text(page())
     (RESULTS / "comparison.svg").write_text(chart())

@@ -14,14 +14,16 @@ from callgrind import instructions
 from figures.applications import Cell, Recovery, count_worse_recoveries, judge
 from figures.strain import count_drops
 from harness import ROOT, Cluster, eventually
-from harness.results import RESULTS, read_section, save_section
+from harness.results import RESULTS, Section, read_section, save_section
 from history import History, count_second_owners
-from index import evaluate
+from index import evaluate, page
+from long_runs import save_run
 from processes import Process
 from programs import MeasureError, c_program, shardkv
 from samples import in_turns, ratios, spread
 from servers import Server, listed, result
-from targets import MEASURED, Target
+from tables import rows
+from targets import LONG_RUNS, MEASURED, Target
 
 
 class BareCluster(Cluster):
@@ -138,14 +140,12 @@ class FigureTests(unittest.TestCase):
                 measure = [sys.executable, ROOT / "Benchmarks/measure", *command, "--quick", f"--save={folder}"]
                 ended = subprocess.run(measure, capture_output=True, text=True, check=False)
                 self.assertEqual(ended.returncode, 0, ended.stderr)
-                text = read_section(command[0], Path(folder))
+                text = read_section(command[0], Path(folder)).text
                 values = [evaluate(target, text)[0] for target in MEASURED[command[0]]]
                 self.assertEqual(len(values) - values.count("–"), figures, text)
 
 
 class InstructionTests(unittest.TestCase):
-    FIX = "- A write could be lost. This raises the instructions\n  of `SET` from 10,000 to 12,000.\n"
-
     def test_only_the_own_instructions_of_the_server_count(self) -> None:
         profile = "ob=/bin/shardkv\nfn=run\n0 7\ncob=/lib/libssl.so.3\ncfn=read\ncalls=1 0\n0 500\n0 1\n"
         profile += "ob=/lib/libssl.so.3\nfn=read\n0 500\nob=/lib/libc.so.6\nfn=syscall\n0 90\nfn=malloc\n0 20\n"
@@ -156,21 +156,20 @@ class InstructionTests(unittest.TestCase):
 
     def test_a_baseline_falls_but_does_not_creep_up(self) -> None:
         baseline, counts = {"a": 1000, "b": 1000, "gone": 1}, {"a": 900, "b": 1050, "new": 5}
-        self.assertEqual(renewed(baseline, counts, ""), {"a": 900, "b": 1000, "new": 5})
+        self.assertEqual(renewed(baseline, counts), {"a": 900, "b": 1000, "new": 5})
 
-    def test_a_baseline_rises_only_for_a_fix_in_the_changelog(self) -> None:
-        changelog = f"# Changelog\n\n## Unreleased\n\n### Fixed\n\n{self.FIX}"
-        self.assertEqual(renewed({"SET": 10_000}, {"SET": 12_000}, changelog), {"SET": 12_000})
-        for case, row, old, text in (
-            ("no entry", "SET", 10_000, changelog.replace(self.FIX, "")),
-            ("not a fix", "SET", 10_000, changelog.replace(self.FIX, f"### Removed\n\n{self.FIX}")),
-            ("an earlier release", "SET", 10_000, changelog.replace("### Fixed", "## 0.1.0\n\n### Fixed")),
-            ("another row", "GET", 10_000, changelog),
-            ("a second rise", "SET", 12_000, changelog),
-            ("another count", "SET", 10, changelog),
+    def test_a_baseline_rises_only_with_a_reason(self) -> None:
+        fix = {("SET", 10_000): "A write could be lost."}
+        self.assertEqual(renewed({"SET": 10_000}, {"SET": 12_000}, rises=fix), {"SET": 12_000})
+        for case, row, old, rises in (
+            ("no entry", "SET", 10_000, {}),
+            ("no reason", "SET", 10_000, {("SET", 10_000): ""}),
+            ("another row", "GET", 10_000, fix),
+            ("a second rise", "SET", 12_000, fix),
+            ("another count", "SET", 10, fix),
         ):
-            with self.subTest(case), self.assertRaisesRegex(MeasureError, f"`{row}` from {old:,} to 20,000"):
-                renewed({row: old}, {row: 20_000}, text)
+            with self.subTest(case), self.assertRaisesRegex(MeasureError, f'"{row}", {old:_}.* to 20,000'):
+                renewed({row: old}, {row: 20_000}, rises=rises)
 
 
 class HistoryTests(unittest.TestCase):
@@ -215,22 +214,53 @@ class ResultTests(unittest.TestCase):
     def test_a_section_replaces_only_itself(self) -> None:
         with tempfile.TemporaryDirectory() as name:
             folder = Path(name)
-            texts = {"fuzz": "# Fuzz\n\n## Part\nnew\n", "chaos": "# A\n", "thread-sanitizer": "# B\n"}
-            for section, text in [("fuzz", "# Old\n"), *reversed(texts.items())]:
-                save_section(section, text, folder)
-            self.assertEqual({section: read_section(section, folder) for section in texts}, texts)
+            sections = {
+                "applications": Section("# A\n\n## Part\nnew\n", ["2 cores", "Valkey 9"]),
+                "pauses": Section("# B\n", ["2 cores"]),
+                "strain": Section("# C\n", ["2 cores", "Valkey 9", "shardkv 1"]),
+            }
+            for section, content in [("applications", Section("# Old\n", ["1 core"])), *reversed(sections.items())]:
+                save_section(section, content, folder)
+            self.assertEqual({section: read_section(section, folder) for section in sections}, sections)
+            self.assertEqual((folder / "failures.md").read_text().count(" core"), 1)
+
+    def test_a_run_replaces_its_row_and_tells_whether_its_seeds_were_new(self) -> None:
+        result = "| seeds | operations | faults | violations |\n|---|---|---|---|\n| 7…9 | 1200 | 3 | {} |\n"
+        with tempfile.TemporaryDirectory() as name:
+            folder = Path(name)
+            save_section("random-tests", Section("# Tests\n\nThe method.", []), folder)
+            save_run("thread-sanitizer", ["sanitizers"], "A data race.\n", False, folder)
+            for arguments, violations, seeds in (([], 2, "7…9, new"), (["--seed=7"], 0, "7…9, chosen")):
+                save_run("chaos", arguments, result.format(violations), violations == 0, folder)
+                text = read_section("random-tests", folder).text
+                cells = [(row["seeds"], row["work"], row["violations"]) for row in rows(text)]
+                self.assertEqual(cells, [(seeds, "1,200 operations, 3 faults", str(violations)), ("–", "–", "1")])
+            self.assertIn("The method.", text)
+
+    def test_a_drill_replaces_its_measurements(self) -> None:
+        result = "| steps | violations |\n|---|---|\n| 4 | 0 |\n\n| measurement | result | target |\n|---|---|---|\n"
+        with tempfile.TemporaryDirectory() as name:
+            folder = Path(name)
+            save_section("recoveries", Section("# Recoveries", []), folder)
+            for seconds in (5, 6):
+                save_run("turnover", [], f"{result}| lost writes | 0 | 0 |\n| time | {seconds} | 9 |\n", True, folder)
+            saved = rows(read_section("recoveries", folder).text)
+            self.assertEqual([row.get("result") for row in saved], [None, "6"])
+
+    def test_the_index_is_current_and_finds_the_long_runs(self) -> None:
+        self.assertEqual((RESULTS / "README.md").read_text(), page())
+        for section, targets in LONG_RUNS.items():
+            self.assertNotIn("–", [evaluate(target, read_section(section).text)[0] for target in targets])
 
     def test_the_index_knows_every_page(self) -> None:
         index = (RESULTS / "README.md").read_text()
-        self.assertEqual([page.name for page in RESULTS.glob("*.md") if f"({page.name}" not in index], ["README.md"])
+        self.assertEqual([file.name for file in RESULTS.glob("*.md") if f"({file.name}" not in index], ["README.md"])
 
     def test_the_worst_row_decides(self) -> None:
         text = "| load | ms |\n| --- | --- |\n| a | 3 [2–9] |\n|  | 1,200 |\n| b | 5 |\n\n"
-        text += "- `measure a`, 2026-12-29, 1.0 minutes\n- shardkv 0.1.0+abc1234; the checkout was at def5678\n"
-        missed = ["1,200", "≤ 5", "**missed**", "2026-12-29", "abc1234"]
-        self.assertEqual(evaluate(Target("", "^a", "ms", 5), text), missed)
-        self.assertEqual(evaluate(Target("", "^b", "ms", 5), text)[:3], ["5", "≤ 5", "met"])
-        self.assertEqual(evaluate(Target("", "^a", "ms", 5, is_minimum=True), text)[:3], ["3", "≥ 5", "**missed**"])
+        self.assertEqual(evaluate(Target("", "^a", "ms", 5), text), ["1,200", "≤ 5", "**missed**"])
+        self.assertEqual(evaluate(Target("", "^b", "ms", 5), text), ["5", "≤ 5", "met"])
+        self.assertEqual(evaluate(Target("", "^a", "ms", 5, is_minimum=True), text), ["3", "≥ 5", "**missed**"])
         self.assertEqual(evaluate(Target("", "^c", "ms", 5), text)[2], "not yet measured")
 
     def test_pauses_are_summarized(self) -> None:

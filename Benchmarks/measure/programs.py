@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 
 from harness import ROOT, TOOLS, HarnessError, call, install
-from harness.results import revision
 
 VERSIONS: dict[str, str] = {}
 """The versions of the programs that this run used."""
@@ -29,7 +28,7 @@ def note(text: str) -> None:
 def shardkv() -> Path:
     named = os.environ.get("SHARDKV_BINARY")
     program = Path(named).resolve() if named else release_build()
-    VERSIONS["ShardKV"] = f"{call(program, '--version').strip()}; the checkout was at {revision()}"
+    VERSIONS["ShardKV"] = call(program, "--version").strip()
     return program
 
 
@@ -73,7 +72,7 @@ def valkey_server() -> list[object]:
             raise MeasureError("Valkey is missing: put valkey-server 9.1 or micromamba on the PATH")
         note("fetching valkey-server")
         call("micromamba", "create", "-y", "-p", TOOLS / "valkey-server", "-c", "conda-forge", "valkey-server=9.1")
-    VERSIONS["Valkey"] = call(program, "--version").strip()
+    VERSIONS["Valkey"] = call(program, "--version").partition(" sha=")[0].strip()
     return [program]
 
 

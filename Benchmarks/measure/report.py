@@ -6,12 +6,14 @@ import os
 import platform
 import shlex
 import sys
-import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from harness.results import save_section
-from programs import VERSIONS
+from harness.results import Section, save_section
+from programs import VERSIONS, note
+
+DETAILS = "\nDetails:\n"
+"""In a step's docstring, the rest of the method follows this line. Only `--help` prints that part."""
 
 
 class Report:
@@ -19,11 +21,11 @@ class Report:
 
     def __init__(self, about: str) -> None:
         """Begins with the title and the method, which `about` has in the form of a docstring."""
-        title, _, method = about.partition("\n")
+        title, _, method = about.partition(DETAILS)[0].partition("\n")
         self._lines: list[str] = []
         self._pictures: dict[str, tuple[str, str]] = {}
-        self._columns: list[str] = []
-        self._began, self._load = time.time(), os.getloadavg()[0]
+        self._previous_row: Mapping[str, object] = {}
+        self._load = os.getloadavg()[0]
         self._write(f"# {title.rstrip('.')}", *(["", method.strip()] if method.strip() else []))
 
     def _write(self, *lines: str) -> None:
@@ -31,32 +33,26 @@ class Report:
         print(*lines, sep="\n", flush=True)
 
     def text(self, text: str) -> None:
-        self._columns = []
+        self._previous_row = {}
         self._write("", text)
 
     def row(self, cells: Mapping[str, object]) -> None:
         """Adds a row from cells by column name. Different column names begin a new table."""
-        if list(cells) != self._columns:
-            self.text(markdown(cells))
-            self._write(markdown(["---"] * len(cells)))
-            self._columns = list(cells)
-        self._write(markdown(cells.values()))
+        if list(cells) != list(self._previous_row):
+            self.text(header(cells))
+        self._write(line(cells, self._previous_row))
+        self._previous_row = cells
 
     def picture(self, name: str, title: str, svg: str) -> None:
-        """Adds a picture, which appears after all tables."""
+        """Adds a picture, which appears after all tables. It replaces an earlier one with that name."""
         self._pictures[name] = (title, svg)
 
     def finish(self) -> None:
         """Shows the pictures, and says where this comes from."""
         if self._pictures:
             self.text("\n".join(f"![{title}]({name}.svg)" for name, (title, _) in self._pictures.items()))
-        minutes, load = (time.time() - self._began) / 60, f"{self._load:.1f} before, {os.getloadavg()[0]:.1f} after"
-        command = shlex.join(["python3", "Benchmarks/measure", *sys.argv[1:]])
-        facts = [
-            f"`{command}`, {time.strftime('%Y-%m-%d')}, {minutes:.1f} minutes",
-            f"{machine()}; load average {load}",
-        ]
-        self.text("\n".join(["## Test environment", "", *(f"- {fact}" for fact in [*facts, *VERSIONS.values()])]))
+        self.text(f"Command: `{shlex.join(['python3', 'Benchmarks/measure', *sys.argv[1:]])}`")
+        note("\n".join(["", *environment(), f"load average {self._load:.1f} before, {os.getloadavg()[0]:.1f} after"]))
 
     def save(self, folder: Path, name: str) -> None:
         """Replaces the section and its pictures."""
@@ -64,11 +60,29 @@ class Report:
             old.unlink()
         for picture, (_, svg) in self._pictures.items():
             (folder / f"{picture}.svg").write_text(svg)
-        save_section(name, "\n".join(self._lines) + "\n", folder)
+        save_section(name, Section("\n".join(self._lines), environment()), folder)
 
 
 def markdown(cells: Iterable[object]) -> str:
     return f"| {' | '.join(map(str, cells))} |"
+
+
+def header(cells: Mapping[str, object]) -> str:
+    return f"{markdown(cells)}\n{markdown(['---'] * len(cells))}"
+
+
+def line(cells: Mapping[str, object], previous: Mapping[str, object]) -> str:
+    """A table's row. Its first cell is empty if it repeats that of the previous row."""
+    (column, first), *others = cells.items()
+    return markdown(["" if previous.get(column) == first else first, *(cell for _, cell in others)])
+
+
+def table(rows: Sequence[Mapping[str, object]]) -> str:
+    return "\n".join([header(rows[0]), *map(line, rows, [{}, *rows])]) if rows else ""
+
+
+def environment() -> list[str]:
+    return [machine(), *VERSIONS.values()]
 
 
 def machine() -> str:

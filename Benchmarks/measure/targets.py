@@ -1,4 +1,4 @@
-"""The targets that docs/results/README.md lists, by the section of docs/results that has their figures."""
+"""The targets that `measure index` checks, by the section of docs/results that has their figures."""
 
 from __future__ import annotations
 
@@ -14,6 +14,8 @@ class Target(NamedTuple):
     column: str
     limit: float
     is_minimum: bool = False
+    is_headline: bool = False
+    """Whether docs/results/README.md shows the target even if it is met."""
 
 
 RATIO, MEDIAN = "ShardKV / Valkey", "p50, ShardKV / it"
@@ -28,9 +30,9 @@ ELSEWHERE = ".*(native|follower)"
 
 MEASURED = {
     "applications": [
-        Target("Applications: lost or undone writes", "^ShardKV", "lost or undone", 0),
+        Target("Applications: lost or undone writes", "^ShardKV", "lost or undone", 0, is_headline=True),
         Target("Applications: older keys lost", "^ShardKV", "older keys lost", 0),
-        Target("Applications: locks with two owners", "^ShardKV", "with two owners", 0),
+        Target("Applications: locks with two owners", "^ShardKV", "with two owners", 0, is_headline=True),
         Target("Applications: clients that recover only on Valkey", "^ShardKV", "recover only on Valkey", 0),
     ],
     "workloads": [
@@ -40,7 +42,7 @@ MEASURED = {
         Target("Median latency with TTL slack, relative to exact TTLs", "calls a second.*without", MEDIAN, 0.3),
     ],
     "redis-saturated": [
-        Target("Redis port CPU under full load, relative to Valkey: GET", "^GET", RATIO, 1.3),
+        Target("Redis port CPU under full load, relative to Valkey: GET", "^GET", RATIO, 1.3, is_headline=True),
         Target("Redis port CPU of the busiest server, relative to durable Valkey: SET", "^SET", RATIO, 0.9),
     ],
     "redis-scripts": [
@@ -53,7 +55,7 @@ MEASURED = {
         Target("Memory of a sorted set of 100,000 UUIDs, relative to Valkey", "", RATIO, 1.5),
     ],
     "pauses": [
-        Target("Longest Set when a host loses power, ms", SILENCE, "Set", 1300),
+        Target("Longest Set when a host loses power, ms", SILENCE, "Set", 1300, is_headline=True),
         Target("Longest Set when the etcd leader's host loses power, ms", ETCD_LEADER, "Set", 1800),
         Target(
             "Longest Get of an unchanged key when a host loses power, ms",
@@ -83,7 +85,7 @@ MEASURED = {
     ],
     "repair": [
         Target("Repair time at 1.5 times the capacity, relative to an idle cluster", "^1", "overloaded / idle", 4),
-        Target("The same repair time with four event loops", "^4", "overloaded / idle", 4),
+        Target("Repair time with four event loops, relative to an idle cluster", "^4", "overloaded / idle", 4),
     ],
     "data": [
         Target("Memory per 16-byte key with a 32-byte value, bytes", "", "ShardKV, bytes for a key", 95),
@@ -115,20 +117,13 @@ MEASURED = {
 """The steps of `measure all`, in their order. Each is a command, and a module of figures/ with PARTS by name."""
 
 LONG_RUNS = {
-    "drill": [
-        Target("Disaster recovery: lost writes", "^lost writes", "result", 0),
-        Target("Disaster recovery: undone reads", "^undone reads", "result", 0),
-        Target("Disaster recovery: torn transactions", "^torn", "result", 0),
-        Target("Disaster recovery: violated locks", "^locks", "result", 0),
-        Target("Disaster recovery: increments that counted twice", "^increments", "result", 0),
-        Target("Disaster recovery: steps that needed `recover`", "^steps", "result", 0),
+    "recoveries": [
+        Target("Violations in disaster recovery", "^(drill|turnover)", "violations", 0, is_headline=True),
+        Target("Violations in an upgrade and a rollback", "^upgrade", "violations", 0, is_headline=True),
     ],
-    "upgrade": [
-        Target("Upgrade and rollback: lost writes", "^lost writes", "result", 0),
-        Target("Upgrade and rollback: stale reads", "^stale reads", "result", 0),
-        Target("Upgrade and rollback: failed calls of our clients", "^failed calls of our", "result", 0),
-        Target("Upgrade and rollback: failed calls of Redis clients", "^failed calls of Redis", "result", 0),
+    "random-tests": [
+        Target("Violations in the simulation", "^simulation", "violations", 0),
+        Target("Violations in the chaos test", "^chaos", "violations", 0),
+        Target("Violations in fuzzing and with sanitizers", r"^(fuzz|\w+-sanitizer)", "violations", 0),
     ],
-    "simulation": [Target("Simulation: violations in the latest recorded run", "", "violations", 0)],
-    "chaos": [Target("Chaos: violations in the latest recorded run", "", "violations", 0)],
 }

@@ -1,10 +1,54 @@
-"""Application behavior during failures.
+"""Applications in five faults.
 
-This benchmark runs client libraries through five faults, on ShardKV and on Valkey. The reference cluster runs at 50%
-of its capacity. The kill is repeated with four event loops per node, at the same load. One Redis database of 100-byte
-values fills two thirds of the cluster. All clients use that database at the same time, with TLS and tokens.
+Client libraries run through five faults of the primary's host, at half of ShardKV's capacity, with one Redis database
+that fills two thirds of the cluster. A kill, a hang and a partition last 25 seconds, and a power cut hits all hosts.
+The *balancer* is HAProxy. Valkey has its default asynchronous replication, and detects a failure in 2 seconds.
 
 Each cell shows **the longest pause in seconds / failed calls / lost or undone writes**.
+
+Details:
+
+The kill is repeated with four event loops per node, at the same load. The values have 100 bytes. All clients use the
+database at the same time, with TLS and tokens.
+
+- A rolling restart stops and starts each server in turn. Valkey's primary first hands over to a replica.
+- A kill ends the process of the database's primary.
+- A hang suspends all processes on the primary's host.
+- A partition cuts the primary's host off from the other hosts, but not from the clients.
+- A power cut ends all processes on all hosts, and the file systems lose all data that was not fsynced. The hosts
+  restart immediately, so add the boot time of your own hosts.
+
+The kill, the hang and the partition each happen once and last `--seconds`. The results include the server's
+return. Each ShardKV host also runs an etcd member, so the failing host may be the etcd leader.
+
+The clients restart for each fault, with the failing host as their first address. ShardKV's clients use
+their defaults. The Redis libraries use their default retries and the manual's timeouts: 1 second to connect and 5
+seconds to read. go-redis would choose a sentinel at random, so it is given only the failing sentinel and discovers the
+others. node-redis 4 has neither a read timeout nor a Sentinel mode, and
+4.5 is unsafe behind a load balancer. The load balancer is HAProxy with the manual's
+configuration, which adds TLS. HAProxy prefers the failing host, so the fault affects all clients behind HAProxy.
+
+Each client sets a key, reads it back, and waits 50 ms. A client that waits for a timeout therefore has few failed
+calls. Each key receives two acknowledged writes with increasing values. Two more clients compete for a redis-py lock
+with a TTL of 1 second.
+
+- A *pause* is the time between two acknowledged writes.
+- A write is *lost or undone* if the key is missing or has an older value, when the client reads it or after the fault.
+- A client has *recovered* if the last 4 seconds had no failed call and at least three writes that were kept.
+- A client *recovers only on Valkey* if its mark († or ‡) is worse on ShardKV than on Valkey. If the case did not run on
+  Valkey, any mark counts.
+
+In addition, go-redis sends 50% GETs and 50% SETs of random keys. ShardKV's *capacity* is the
+throughput of 64 callers that each wait for their response. Every store is *offered* half of that rate, and *served* is
+the median rate per second over the whole run. Each node has `--memory`, and *full* is the used fraction of the memory
+available for records. Hosts are network namespaces with ext4 on loop devices. All servers and clients share the
+machine's cores, and the stores run one after another. The preloaded keys (*older keys*) are counted at the end.
+
+Valkey has the same keys, TLS, a password, and the default asynchronous replication. It fsyncs the AOF every
+second. The failure detection timeout is 2 seconds, instead of the default 30 seconds for Sentinel and 15 seconds for
+Cluster. The Sentinel deployment has a primary and two replicas. If a power cut leaves zeros at the end of an AOF, the
+benchmark truncates them, because Valkey would not start otherwise. The Cluster deployment has three primaries with one
+replica each, and shows which Cluster clients keep working while a server is down.
 """
 
 from __future__ import annotations
@@ -38,46 +82,6 @@ OPTIONS = {
     "seconds": (float, 25, 15, "the length of a kill, a hang or a partition"),
     "shards": SHARDS,
 }
-METHOD = """## Method
-
-- A **rolling restart** stops and starts each server in turn. Valkey's primary first hands over to a replica.
-- A **kill** ends the process of the database's primary.
-- A **hang** suspends all processes on the primary's host.
-- A **partition** cuts the primary's host off from the other hosts, but not from the clients.
-- A **power cut** ends all processes on all hosts, and the file systems lose all data that was not fsynced. The hosts
-  restart immediately, so add the boot time of your own hosts.
-
-The kill, the hang and the partition each happen once and last {seconds:g} seconds. The results include the server's
-return. Each ShardKV host also runs an etcd member, so the failing host may be the etcd leader.
-
-**Clients.** The clients restart for each fault, with the failing host as their first address. ShardKV's clients use
-their defaults. The Redis libraries use their default retries and the manual's timeouts: 1 second to connect and 5
-seconds to read. go-redis would choose a sentinel at random, so it is given only the failing sentinel and discovers the
-others. node-redis 4 has neither a read timeout nor a Sentinel mode, and
-[4.5 is unsafe behind a load balancer](redis.md#libraries). The load balancer is HAProxy with the manual's
-configuration, which adds TLS. HAProxy prefers the failing host, so the fault affects all clients behind HAProxy.
-
-Each client sets a key, reads it back, and waits 50 ms. A client that waits for a timeout therefore has few failed
-calls. Each key receives two acknowledged writes with increasing values. Two more clients compete for a redis-py lock
-with a TTL of 1 second.
-
-- A *pause* is the time between two acknowledged writes.
-- A write is *lost or undone* if the key is missing or has an older value, when the client reads it or after the fault.
-- A client has *recovered* if the last 4 seconds had no failed call and at least three writes that were kept.
-- A client *recovers only on Valkey* if its mark († or ‡) is worse on ShardKV than on Valkey. If the case did not run on
-  Valkey, any mark counts.
-
-**Background load.** In addition, go-redis sends 50% GETs and 50% SETs of random keys. ShardKV's *capacity* is the
-throughput of 64 callers that each wait for their response. Every store is *offered* half of that rate, and *served* is
-the median rate per second over the whole run. Each node has {memory} MiB, and *full* is the used fraction of the memory
-available for records. Hosts are network namespaces with ext4 on loop devices. All servers and clients share the
-machine's cores, and the stores run one after another. The preloaded keys (*older keys*) are counted at the end.
-
-**Valkey.** Valkey has the same keys, TLS, a password, and the default asynchronous replication. It fsyncs the AOF every
-second. The failure detection timeout is 2 seconds, instead of the default 30 seconds for Sentinel and 15 seconds for
-Cluster. The Sentinel deployment has a primary and two replicas. If a power cut leaves zeros at the end of an AOF, the
-benchmark truncates them, because Valkey would not start otherwise. The Cluster deployment has three primaries with one
-replica each, and shows which Cluster clients keep working while a server is down."""
 LEGEND = """† The client recovered only after the server returned.
 ‡ The client had still not recovered {patience} seconds after the server returned."""
 OURS, FOUR_LOOPS = "ShardKV", "ShardKV with four loops"
@@ -326,7 +330,7 @@ def take_through(store: Store, faults: list[str], options: Namespace, rate: int)
     return outcome
 
 
-def write(report: Report, outcomes: Mapping[str, Outcome], options: Namespace) -> None:
+def write(report: Report, outcomes: Mapping[str, Outcome]) -> None:
     for name, outcome in outcomes.items():
         for client in dict.fromkeys(client for client, _ in outcome.cells):
             cells = {fault: outcome.cells.get((client, fault), "–") for fault in FAULTS}
@@ -334,7 +338,6 @@ def write(report: Report, outcomes: Mapping[str, Outcome], options: Namespace) -
     report.text(LEGEND.format(patience=PATIENCE_SECONDS))
     if exits := [f"- On {name}, {text}" for name, outcome in outcomes.items() for text in outcome.exits]:
         report.text("\n".join(exits))
-    report.text("## Totals")
     ours = (OURS, FOUR_LOOPS)
     theirs = {place: cell for name in outcomes if name not in ours for place, cell in outcomes[name].cells.items()}
     for name, outcome in outcomes.items():
@@ -347,7 +350,6 @@ def write(report: Report, outcomes: Mapping[str, Outcome], options: Namespace) -
             "recover only on Valkey": count_worse_recoveries(outcome.cells, theirs) if name in ours else "–",
         }
         report.row({"servers": name, **totals})
-    report.text(METHOD.format(seconds=options.seconds, memory=options.memory))
     for name, outcome in outcomes.items():
         report.row({"servers": name, **outcome.conditions})
 
@@ -366,4 +368,4 @@ def measure(report: Report, options: Namespace, parts: Mapping[str, tuple[str, s
             faults = [fault for own, fault in parts.values() if own == name]
             outcomes[name] = take_through(store, faults, options, rate)
         rate = outcomes[name].rate
-    write(report, outcomes, options)
+    write(report, outcomes)

@@ -1,15 +1,19 @@
 """Ten million keys: memory, restart, catch-up and copy.
 
-Each node of the reference cluster holds all keys. Keys are 16 bytes, and values are 32 bytes. The servers, etcd and the
-load generator share the machine's cores.
+Each node holds all keys, which have 16 bytes and values of 32 bytes. ShardKV also stores a version and an expiry time,
+and Valkey does not. A *pause* suspends one node for 2 seconds under 1,000 Sets per second. For the *copy*, a fourth
+node joins under 1,000 Gets and 500 Sets per second.
+
+Details:
+
+The servers, etcd and the load generator share the machine's cores.
 
 - *Memory* is the resident memory of the largest node 15 seconds after the last write, minus that of the empty node.
-  ShardKV always stores a version and an expiry time. Valkey stores neither here, and has no replica and no log.
+  Valkey has no replica and no log.
 - A *restart* stops a node with SIGTERM. Time and CPU are measured from the next start until `shardkv status` reports
   `ready`.
-- A *pause* suspends one node for 2 seconds under 1,000 Sets per second. Time is measured from the end of the pause
-  until the node is an in-sync replica of all shards again. Copied bytes count keys, values and request IDs.
-- For the *copy*, a fourth node joins under 1,000 Gets and 500 Sets per second.
+- After a pause, time is measured until the node is an in-sync replica of all shards again. Copied bytes count keys,
+  values and request IDs.
 """
 
 from __future__ import annotations

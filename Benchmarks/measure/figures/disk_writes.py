@@ -1,11 +1,14 @@
 """Disk write volume.
 
-The reference cluster runs the [application workload](comparison.md#workloads) with 40,000 sessions. The nodes and etcd
-share an ext4 file system on a loop device. The results per host are a third of the device's counters, which include the
-file system's journal. The device is in memory, so few writes share an fsync. A slower disk receives fewer bytes.
+The [application workload](comparison.md#workloads) runs on ext4 in memory, so few writes share an fsync. A slower disk
+receives fewer bytes. *Sessions* is the volume of the values that clients write. At the fixed rates, checkpoints would
+add about 1 to the ratio.
 
-"Sessions" is the volume of the values that clients write, all of which every host stores. Only the closed-loop run
-spans several checkpoints. At the other rates, checkpoints would add about 1 to the ratio.
+Details:
+
+There are 40,000 sessions, all of which every host stores. The nodes and etcd share a file system on a loop device. The
+results per host are a third of the device's counters, which include the file system's journal. Only the closed-loop run
+spans several checkpoints.
 """
 
 from __future__ import annotations

@@ -1,13 +1,17 @@
-"""Stress experiments.
+"""Short TTLs, mixed loads, a move and a hang.
 
-These experiments cover short TTLs, a move of all shards, read-heavy and write-heavy workloads, and a hung replica. Each
-runs at its base rate (1×), and with 100 times the rate and keys (100×). `shardkv stress` checks every response and
-keeps up to 1,000 requests in flight. If the requested rate is not reached, the latencies reflect queueing. All
-latencies are in milliseconds.
+To repeat an experiment by hand, start a cluster with its shard map, and run `shardkv stress` with its options in
+another terminal. For example:
 
-The nodes use disks, etcd, TLS and tokens like the reference cluster, but follow the map files in `shardmaps/`. The move
-and the hang use four nodes with two replicas of eight shards. The other experiments use five nodes with three replicas
-of ten shards. The servers, etcd and the load generator share the machine's cores.
+```sh
+scripts/run-cluster.sh shardmaps/test-5-node.json --release --data-dir /tmp/experiment
+.build/bin/shardkv stress --shardmap shardmaps/test-5-node.json --duration 20s --get-qps 250 --set-qps 250 --ttl 2s
+```
+
+The measured nodes also use etcd, TLS and tokens, and the move and the hang begin with most keys set. Each experiment
+runs at its base rate with 1,000 keys (1×), and with 100 times the rate and keys (100×), with
+`--seed 7 --max-pending 1000`. Every response is checked. If the requested rate is not reached, the latencies reflect
+queueing.
 """
 
 from __future__ import annotations
@@ -16,18 +20,40 @@ import json
 import signal
 import time
 from argparse import Namespace
-from collections.abc import Iterator
-from functools import partial
+from collections.abc import Callable, Iterator, Mapping
 from statistics import median
+from typing import NamedTuple
 
 from harness import ROOT, Cluster
 from processes import prefer
-from programs import shardkv
+from programs import note, shardkv
 from report import Report
 from stress import Stress
 
 OPTIONS = {"seconds": (int, 20, 3, "of load in each run")}
+MIGRATED_MAP = "migrated-4-node"
 Load = dict[str, object]
+
+
+class Experiment(NamedTuple):
+    name: str
+    run: Callable[[Experiment, Report, Namespace], None]
+    shard_map: str
+    gets: int
+    sets: int
+    ttl_ms: int = 0
+    halfway: str = ""
+    """What a reader does in the middle of the run, to repeat the experiment."""
+    has_chart: bool = True
+
+    def recipe(self) -> dict[str, str]:
+        ttl = f"{self.ttl_ms}ms" if self.ttl_ms else "none"
+        return {
+            "experiment": self.name,
+            "shard map": f"[{self.shard_map}.json](../../shardmaps/{self.shard_map}.json)",
+            "options": f"`--get-qps {self.gets} --set-qps {self.sets} --ttl {ttl}`",
+            "halfway": self.halfway,
+        }
 
 
 def stored_map(name: str) -> list[list[str]]:
@@ -73,11 +99,12 @@ class MappedCluster(Cluster):
         return sum(node.process.cpu_seconds for node in self.nodes.values())
 
 
-def loads(options: Namespace, gets: int, sets: int, ttl: str) -> Iterator[tuple[int, Load]]:
+def loads(experiment: Experiment, options: Namespace) -> Iterator[tuple[int, Load]]:
     """The seed gives all loads the same keys."""
     for scale in (1,) if options.quick else (1, 100):
-        load = {"get_qps": gets * scale, "set_qps": sets * scale, "num_keys": 1000 * scale, "ttl": ttl, "seed": 7}
-        yield scale, {**load, "duration": f"{options.seconds}s"}
+        rates = {"get_qps": experiment.gets * scale, "set_qps": experiment.sets * scale}
+        keys = {"num_keys": 1000 * scale, "ttl": f"{experiment.ttl_ms}ms", "seed": 7}
+        yield scale, {**rates, **keys, "duration": f"{options.seconds}s"}
 
 
 def fill(cluster: MappedCluster, scale: int, load: Load) -> set[str]:
@@ -90,47 +117,48 @@ def fill(cluster: MappedCluster, scale: int, load: Load) -> set[str]:
     return keys
 
 
-def write(report: Report, name: str, scale: int, load: Load, stress: Stress, outcome: dict[str, str]) -> None:
+def write(report: Report, experiment: Experiment, scale: int, stress: Stress, outcome: dict[str, str]) -> None:
+    """Adds the run's row. Its chart replaces that of a lower rate."""
     # An interval of the log that an event falls into belongs to what came of it.
     marks = [0, *(second - 0.1 for second in stress.events.values()), 1e9]
     phases = [[latency for _, latency in stress.points("get", "p50_us", *times)] for times in zip(marks, marks[1:])]
-    asked = f"{load['get_qps']:,} + {load['set_qps']:,}"
-    rates = {"Gets + Sets a second": asked, "reached": f"{stress.summary['qps']:,.0f}"}
     between = " → ".join(f"{median(phase):.2f}" for phase in phases if phase)
-    cells = {**rates, **stress.row(), "p50 of a Get between events": between, **outcome}
-    report.row({"": f"{name}, {scale}×", **cells})
-    stress.draw(report, f"experiments-{name.replace(' ', '-')}-{scale}x", f"{name}, {scale}×")
+    cells = {"calls/s": f"{stress.summary['qps']:,.0f}", **stress.row(), "p50 of a Get between events": between}
+    title = f"{experiment.name}, {scale}×"
+    report.row({"": title, **cells, **outcome})
+    if experiment.has_chart:
+        stress.draw(report, f"experiments-{experiment.name.replace(' ', '-')}", title)
 
 
-def mix(name: str, gets: int, sets: int, ttl_ms: int, report: Report, options: Namespace) -> None:
-    for scale, load in loads(options, gets, sets, f"{ttl_ms}ms"):
-        with MappedCluster("test-5-node") as cluster:
+def mix(experiment: Experiment, report: Report, options: Namespace) -> None:
+    for scale, load in loads(experiment, options):
+        with MappedCluster(experiment.shard_map) as cluster:
             with Stress(cluster, **load) as stress:
-                if ttl_ms < 1000 * options.seconds:
-                    stress.events["first values expire"] = ttl_ms / 1000
+                if experiment.ttl_ms < 1000 * options.seconds:
+                    stress.events["first values expire"] = experiment.ttl_ms / 1000
             usage = cluster.usage()
-        write(report, name, scale, load, stress, {**usage, "at the end": ""})
+        write(report, experiment, scale, stress, {**usage, "at the end": ""})
 
 
-def move(report: Report, options: Namespace) -> None:
-    for scale, load in loads(options, gets=10, sets=10, ttl="0s"):
-        with MappedCluster("initial-4-node") as cluster:
+def move(experiment: Experiment, report: Report, options: Namespace) -> None:
+    for scale, load in loads(experiment, options):
+        with MappedCluster(experiment.shard_map) as cluster:
             before = fill(cluster, scale, load)
             with Stress(cluster, **load) as stress:
                 time.sleep(options.seconds / 2)
                 stress.mark("map replaced")
-                cluster.move("migrated-4-node")
+                cluster.move(MIGRATED_MAP)
                 cluster.wait_ready()
                 stress.mark("new owners serve")
             usage = cluster.usage()
             after, different = cluster.keys()
         found = f"{len(before - after)} of {len(before):,} keys lost, {len(different)} differ on replicas"
-        write(report, "all shards move", scale, load, stress, {**usage, "at the end": found})
+        write(report, experiment, scale, stress, {**usage, "at the end": found})
 
 
-def hang(report: Report, options: Namespace) -> None:
-    for scale, load in loads(options, gets=200, sets=50, ttl="0s"):
-        with MappedCluster("initial-4-node") as cluster:
+def hang(experiment: Experiment, report: Report, options: Namespace) -> None:
+    for scale, load in loads(experiment, options):
+        with MappedCluster(experiment.shard_map) as cluster:
             fill(cluster, scale, load)
             with Stress(cluster, **load) as stress:
                 time.sleep(options.seconds / 2)
@@ -143,14 +171,24 @@ def hang(report: Report, options: Namespace) -> None:
             cluster.wait_ready()
             seconds, different = time.monotonic() - began, cluster.keys()[1]
         found = f"n2 serves {seconds:.1f} s after it resumes, {len(different)} keys differ on replicas"
-        write(report, "a replica hangs", scale, load, stress, {**usage, "at the end": found})
+        write(report, experiment, scale, stress, {**usage, "at the end": found})
 
 
 PARTS = {
-    "ttl-2s": partial(mix, "time to live 2 s", 250, 250, 2000),
-    "ttl-500ms": partial(mix, "time to live 500 ms", 250, 250, 500),
-    "move": move,
-    "read-heavy": partial(mix, "read-heavy", 200, 10, 30_000),
-    "write-heavy": partial(mix, "write-heavy", 10, 50, 30_000),
-    "hang": hang,
+    "ttl-2s": Experiment("time to live 2 s", mix, "test-5-node", 250, 250, ttl_ms=2000),
+    "ttl-500ms": Experiment("time to live 500 ms", mix, "test-5-node", 250, 250, ttl_ms=500, has_chart=False),
+    "move": Experiment(
+        "all shards move", move, "initial-4-node", 10, 10, halfway=f"copy `{MIGRATED_MAP}.json` over the map"
+    ),
+    "read-heavy": Experiment("read-heavy", mix, "test-5-node", 200, 10, ttl_ms=30_000),
+    "write-heavy": Experiment("write-heavy", mix, "test-5-node", 10, 50, ttl_ms=30_000, has_chart=False),
+    "hang": Experiment("a replica hangs", hang, "initial-4-node", 200, 50, halfway="send SIGSTOP to n2"),
 }
+
+
+def measure(report: Report, options: Namespace, parts: Mapping[str, Experiment]) -> None:
+    for experiment in parts.values():
+        report.row(experiment.recipe())
+    for name, experiment in parts.items():
+        note(name)
+        experiment.run(experiment, report, options)

@@ -1,9 +1,11 @@
-"""Loading the data at a restart, compared with Valkey.
+"""Loading the data at a restart.
 
-One node of the reference cluster loads its checkpoint and its log, and a single Valkey server loads its snapshot. Both
-hold the same 16-byte keys with 32-byte values. CPU time is measured from the start of the process until it accepts
-connections. It excludes the node's catch-up with the other replicas, which the [restart](#data) above includes. Runs
-alternate, and the ratio is the median of all pairs of runs, with the range in brackets.
+One node loads its checkpoint and its log, and Valkey loads its snapshot, until they accept connections.
+
+Details:
+
+Both hold the same 16-byte keys with 32-byte values. CPU time is measured from the start of the process. It excludes the
+node's catch-up with the other replicas, which the restart of `measure data` includes.
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
 """Cost of additional nodes and of a failover.
 
-The reference cluster runs with three nodes and with nine. The servers share one core, and the load generator uses
-another. Two nodes are *partners* if they share a shard. CPU per Set is summed over all nodes, with 64 callers that
-write 200-byte sessions.
+Two nodes are *partners* if they share a shard. The CPU of a Set is summed over all nodes, with 64 callers.
+
+Details:
+
+The servers share one core, and the load generator uses another. The callers write 200-byte sessions.
 
 While a host fails and returns, the cluster receives 500 Sets per second. The count of etcd transactions includes the
 health check that each node writes every 3 seconds.

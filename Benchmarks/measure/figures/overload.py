@@ -1,10 +1,15 @@
-"""Overload, and what the metrics show.
+"""Overload.
 
-Calls arrive at a fixed rate, regardless of the responses: half Gets and half Sets of 200 B. Each attempt has a timeout
-of 1 s, and a failed call is retried twice. The *capacity* is the throughput of callers that each wait for their
-response. *Goodput* counts the calls that succeed in time, in the second half of a burst. The load then falls to half of
-the capacity, and the cluster has *recovered* when 90% of the calls succeed for three seconds in a row. Percentages are
-relative to the capacity. Each node has one event loop.
+Half Gets and half Sets arrive at a fixed multiple of the capacity, with a timeout of 1 second and two retries.
+*Goodput* counts the calls that succeed in time, and percentages are relative to the capacity. The nodes are slowed
+down, so the capacities are not those of a real host. A *shared* Redis connection looks like a deep pipeline, which is
+never shed, so it recovers quickly only from a short burst.
+
+Details:
+
+Values have 200 bytes, and each node has one event loop. The *capacity* is the throughput of callers that each wait for
+their response. Goodput is measured in the second half of a burst, which lasts 6 s by default. The load then falls to
+half of the capacity, and the cluster has *recovered* when 90% of the calls succeed for three seconds in a row.
 
 The native and gRPC ports are measured in *slow motion*, which emulates a core for each thread: threads get a fifth of a
 core, and the clocks of nodes and callers run five times slower. Rates and times are by those clocks, the registry is a
@@ -12,9 +17,8 @@ directory, and 3,000 callers determine the capacity. The Redis port is measured 
 share of a core in real time. In both cases, a pause replaces fsync.
 
 Calls share 30 connections. A Redis pool has up to 200 with one call each, and drops the calls that find none free. A
-shared Redis connection, here with 500 callers for the capacity, looks like a deep pipeline, which is never shed.
-Its batches grow with the backlog, so its goodput can exceed that capacity. It recovers quickly only from a short
-burst, such as the default of 6 s. After bursts of 10 s, an earlier run took over 15 s to recover.
+shared Redis connection has 500 callers for the capacity. Its batches grow with the backlog, so its goodput can exceed
+that capacity.
 
 A gRPC caller resets a stream at its timeout, so *answered late* misses most of the work that is wasted on that port.
 """

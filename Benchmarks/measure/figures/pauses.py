@@ -1,7 +1,12 @@
-"""Pauses during failures and maintenance.
+"""Pauses in failures and maintenance.
 
-This benchmark isolates the pauses that the servers cause. It uses little data, a light load, and clients that switch to
-a new primary immediately. For pauses with common client libraries, see the [application results](applications.md).
+This benchmark isolates the pauses that the servers cause, with little data, a light load, and clients that find a new
+primary immediately. The affected node is the *leader* of one Redis client's database, and a *follower* of the other's.
+No client writes the *resting* keys, and the *hot* key's Set has just started. Times are in milliseconds: the median and
+range of each round's longest call. *Slow* calls took over 50 ms, and a pause of about the *lag* is caused by the test
+machine.
+
+Details:
 
 Each host of the reference cluster runs a node and an etcd member. The failing host is not the etcd leader unless the
 event says so. A host that *vanishes* silently loses power for 4 seconds, after which *the server returns*. A host that
@@ -10,15 +15,13 @@ after 4 seconds. Three clients run at the same time:
 
 - The *native* client is the Python client with its defaults. The keys cover all shards, so the failing node is the
   primary for a third of the keys.
-- Two clients use the *Redis port*. The failing node is the primary of one client's database ("leader") and a follower
-  of the other's. Both clients ask a healthy node for the primary every 50 ms. A client that relies on a timeout would
-  wait for that timeout instead. Both also read from the primary, so the index omits the Gets sent to the failing node.
+- Two clients use the *Redis port*. They ask a healthy node for the primary every 50 ms. A client that relies on a
+  timeout would wait for that timeout instead. Both read from the primary, so the targets omit the Gets sent to the
+  failing node.
 
 Each client starts 150 calls per second on a fixed schedule, and latency is measured from the time at which a call is
-due. The calls are split equally among 200-byte Sets, Gets of *resting* keys that no client writes, and Gets of the
-*hot* key whose Set has just started. Times are in milliseconds, and show the median and range of each round's longest
-call. *Slow* calls took over 50 ms. *Lag* is the longest delay in the client's own schedule. A pause of about that
-length is caused by the test machine.
+due. The calls are split equally among 200-byte Sets and the two kinds of Gets. The lag is the longest delay in the
+client's own schedule.
 
 The checkpoint, the backup, and the addition and removal of a node are each measured once, on one host, with 500,000
 values of 32 bytes. Large Sets fill the log at 6 MB per second until the checkpoint starts. In these rows, "leader" only

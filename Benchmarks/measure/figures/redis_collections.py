@@ -1,15 +1,14 @@
 """Large Redis collections and pipelined transactions.
 
-The collections hold UUIDs in the reference cluster. Each request to a sliding window removes the oldest entry, counts
-the rest, adds an entry, and renews the TTL. Runs alternate, and each ratio is the median of all pairs of runs, with the
-range in brackets.
+The collections hold UUIDs. Each request to a sliding window removes the oldest entry, counts the rest, adds an entry,
+and renews the TTL. In the last table, one connection pipelines 1,000 pairs of writes at a time, with and without MULTI.
+There Valkey fsyncs before it replies, but has neither replicas nor TLS.
+
+Details:
 
 - *Memory* compares one node's allocation for records with Valkey's `used_memory`.
 - *CPU* covers all three servers and their child processes, which share the machine's cores with the load generator.
 - *Logged* counts all bytes that one replica passes to write system calls, including checkpoints.
-
-In the last table, one connection pipelines 1,000 pairs of writes at a time, with and without MULTI around each pair.
-Valkey fsyncs before it replies, but has neither replicas nor TLS.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
-"""CPU cost of the Redis port under full load, with equal guarantees.
+"""The Redis port under full load.
 
-The reference cluster is compared with a Valkey primary with two replicas, TLS, `appendfsync always`, and `WAIT 2` after
-each write. The servers share one core. On another core, 64 callers send one request at a time to the primary, with
-200-byte values.
+Valkey has two replicas, TLS, `appendfsync always`, and `WAIT 2` after each write. 64 callers send one request at a time
+to the primary, with 200-byte values. *Busy* is the share of their one core that the three servers use together.
 
-The table shows the CPU time of the busiest server, because that server limits a cluster on three hosts. *Busy* is the
-share of their core that the three servers use together: near 100%, the load saturates them. SETs also wait for the
-disk. Runs alternate, and each ratio is the median of all pairs of runs, with the range in brackets.
+Details:
+
+The callers use another core. The table shows the CPU time of the busiest server, because that server limits a cluster
+on three hosts. If the servers are nearly 100% busy, the load saturates them. SETs also wait for the disk.
 """
 
 from __future__ import annotations

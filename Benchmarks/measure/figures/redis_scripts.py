@@ -1,9 +1,12 @@
-"""CPU cost of long Lua scripts.
+"""Long Lua scripts.
 
-One node without a disk, TLS or tokens is compared with one Valkey server. CPU time covers the server and its child
-processes. The rate limiter script sums the entries of a sorted set, as Redisson's limiter does after a burst. A run
-that reaches the time limit of 100 ms counts as infinitely expensive. Runs alternate, and each ratio is the median of
-all pairs of runs, with the range in brackets.
+One node without a disk, TLS or tokens is compared with one Valkey server. The rate limiter sums the entries of a sorted
+set, as Redisson's does after a burst.
+
+Details:
+
+CPU time covers the server and its child processes. A run that reaches the time limit of 100 ms counts as infinitely
+expensive.
 """
 
 from __future__ import annotations

@@ -1,28 +1,25 @@
 """Repair of a wiped node under overload.
 
-One node is killed, and restarts 3 s later with an empty data directory. The repair lasts from that start until the node
-is an in-sync replica of all shards. It is timed on an idle cluster, and then while native callers offer 1.5 times the
-capacity of the healthy cluster, with the calls and retries of `measure overload`. In that case the node must also copy
-the callers' keys and request ids. The capacity is the throughput of 3,000 callers that each wait for their response.
+A node restarts with an empty data directory, and copies all shards: on an idle cluster, and while callers offer 1.5
+times the capacity. [Several event loops](../concepts/sizing.md#cpu) accept more writes, whose request IDs the repair
+must also copy.
+
+Details:
+
+The node is killed, and restarts 3 s later. The repair lasts from that start until the node is an in-sync replica of all
+shards. The native callers have the calls and retries of `measure overload`. The capacity is the throughput of 3,000
+callers that each wait for their response, in the healthy cluster.
 
 The callers have their own token. If they shared the operator's token, the status requests that detect the end of the
 repair would wait behind their calls, and could time out.
 
-Each thread gets a share of a core, so that a small machine can emulate large hosts. A few large shards are the harder
-case, because the pages of one shard are copied one after another.
+Each thread gets a share of a core, so that a small machine can emulate large hosts. Each node has two timer threads per
+event loop, as on a host with the recommended two cores per loop. With fewer, retries of forwarded writes can keep those
+threads so busy that the shard stays without a second in-sync replica.
 
-Each node has two timer threads per event loop, as on a host with the recommended two cores per loop.
-
-**One loop is the default, because four loops do not reliably meet the target with a single shard.** Four loops accept
-four times as many writes, so the shard collects hundreds of thousands of request ids, which the repair must also copy.
-Each replica removes old ids in one step, which takes up to 0.3 seconds of CPU time. A slowed node then stalls for
-seconds, and can be dropped and have to copy the ids again. Separate runs with four loops and a single shard, on a busy
-machine, gave these results:
-
-- With the settings of the table, two repairs each took 4.3 times the idle time.
-- With only two timer threads per node, the cluster was not fully replicated after 110 seconds. For the last 20 seconds
-  the shard had one in-sync replica and accepted no writes, while retries of forwarded writes kept those threads busy.
-- Without a CPU limit, on two shared cores, the repair took 16 seconds instead of 1.6, and no replica was dropped.
+A few large shards are the harder case, because the pages of one shard are copied one after another. With four loops, a
+single shard collects hundreds of thousands of request ids. Each replica removes old ids in one step, which takes up to
+0.3 seconds of CPU time. A slowed node then stalls for seconds, and can be dropped and have to copy the ids again.
 """
 
 from __future__ import annotations

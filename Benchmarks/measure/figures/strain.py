@@ -1,13 +1,17 @@
 """CPU starvation.
 
-Each of the reference cluster's three nodes gets a third of a core. A node runs for 33 ms, and SIGSTOP suspends it for
-the other two thirds of the time, like an exhausted CPU quota. Each core also runs a busy loop at the same priority as
-the nodes, etcd and the load generator. `shardkv stress` sends 200 Gets and 200 Sets per second with the default
-timeout, and checks every response.
+Each node gets a third of a core, like an exhausted CPU quota, under 200 Gets and 200 Sets per second. No node fails, so
+every dropped node is a false alarm.
 
-No node fails, so every dropped node is a false positive of failure detection. Drops are read from etcd's history: a
-node counts each time that it leaves a shard after being an in-sync replica of all shards. If `SHARDKV_BASELINE` names
-another binary, such as the last release, a cluster of that binary runs at the same time.
+Details:
+
+A node runs for 33 ms, and SIGSTOP suspends it for the other two thirds of the time. Each core also runs a busy loop at
+the same priority as the nodes, etcd and the load generator. `shardkv stress` has the default timeout, and checks every
+response.
+
+Drops are read from etcd's history: a node counts each time that it leaves a shard after being an in-sync replica of all
+shards. If `SHARDKV_BASELINE` names another binary, such as the last release, a cluster of that binary runs at the same
+time.
 """
 
 from __future__ import annotations

@@ -1,29 +1,30 @@
 """Latency and CPU.
 
-All files are on one disk. The servers share one core, and the load generator uses another.
-
-- **ShardKV** is the reference cluster with the defaults of `shardkv init`: 256 shards with 3 replicas, on three nodes
-  with disks, etcd, TLS and tokens. Clients use the native protocol.
-- **Valkey** has a primary, two replicas, TLS, and an AOF that is never rewritten. By default, Valkey waits for no
-  replica and fsyncs once per second. `appendfsync always` with `WAIT 2` gives a guarantee equal to ShardKV's, because
-  each replica then fsyncs before it responds. `WAITAOF` would report the previous fsync.
-- **etcd** has three members. Calls go to the leader without TLS, a token or a lease, which favors etcd.
-
-The workloads are:
+The servers share one core and one disk, and the load generator uses another core. ShardKV's clients use the native
+protocol. **Valkey** has a primary, two replicas and TLS. By default it waits for no replica, and fsyncs once per
+second. `appendfsync always` with `WAIT 2` gives a guarantee equal to ShardKV's. **etcd** has three members, and its
+leader is called without TLS, a token or a lease, which favors etcd.
 
 - **The application** has 200 clients and 10,000 sessions of 200 bytes to 4 KiB. 60% of the calls read a session and
-  renew its TTL, 20% write a session, 10% increment a counter, and 10% acquire a free lock, which the client's next call
-  releases. All keys have a TTL. ShardKV's sessions use a TTL `slack` of 10%, an option that Valkey does not have.
+  renew its TTL, 20% write a session, 10% increment a counter, and 10% acquire a free lock. ShardKV's sessions use a TTL
+  `slack` of 10%, an option that Valkey does not have.
 - **Callers** write 200-byte sessions in a closed loop: each caller waits for its response.
 - **One slow disk** adds 20 ms to each fsync of one ShardKV node, one Valkey replica or one etcd follower. `WAIT 1`
-  would also hide Valkey's slow replica, but a failover might then promote that replica. ShardKV's slow node may hand
-  over its primary roles. The load generator does not follow the handover, so the slow node then forwards the writes.
+  would also hide Valkey's slow replica, but a failover might then promote that replica.
 
-At a fixed rate, latency is measured from the time at which a call is due. Compare CPU only in closed loops: at 2,000
-calls per second on one core, no store can exceed 500 µs per call. *CPU* is the sum of all three servers. *Busiest*
-compares only the server that uses the most CPU, which limits a cluster on three hosts. The CPU of ShardKV's registry is
-listed separately and excluded from the ratios. Runs alternate, and each ratio is the median of all pairs of runs, with
-the range in brackets.
+*CPU* is the sum of all three servers, without ShardKV's registry. Compare it only in closed loops. *Busiest* compares
+the server that uses the most CPU, which limits a cluster on three hosts.
+
+Details:
+
+Valkey's AOF is never rewritten. With `appendfsync always`, each replica fsyncs before it responds to `WAIT`, whereas
+`WAITAOF` would report the previous fsync.
+
+All keys of the application have a TTL, and a client's next call releases its lock. At a fixed rate, latency is measured
+from the time at which a call is due. At 2,000 calls per second on one core, no store can exceed 500 µs of CPU per call.
+
+ShardKV's slow node may hand over its primary roles. The load generator does not follow the handover, so the slow node
+then forwards the writes.
 """
 
 from __future__ import annotations

@@ -27,7 +27,6 @@ class Browser:
         """The URLs that pages have asked for."""
         self.exceptions: list[str] = []
         """What the pages' scripts have thrown."""
-        self.version = self._call("Browser.getVersion")["product"]
         target = self._call("Target.createTarget", url="about:blank")["targetId"]
         self._session = self._call("Target.attachToTarget", targetId=target, flatten=True)
         for domain in ("Network", "Runtime"):

@@ -12,8 +12,7 @@ from pathlib import Path
 import incidents
 import made_up
 from browser import Browser
-from harness import ROOT, Cluster, Network, call, fetch, in_a_ring, server_program
-from harness.results import revision, save_section
+from harness import ROOT, Cluster, Network, call, fetch, in_a_ring
 from wire import Wire
 
 PICTURES = ROOT / ".build" / "page"
@@ -22,11 +21,8 @@ SHARD_COUNT = 20
 SECRET_KEY = "a-key-that-no-page-shows"
 ODD_NAMES = ["<img src=x onerror=window.attacked=1>", "__proto__", "</script>\"'&" + 200 * "w"]
 
-results: list[tuple[str, str]] = []
-
 
 def note(step: str, seen: str) -> None:
-    results.append((step, seen))
     print(f"{step}: {seen}", flush=True)
 
 
@@ -167,15 +163,7 @@ def drive_made_up_clusters(browser: Browser, page: bytes) -> None:
     note("Nodes have names with HTML in them", "the names, as text")
 
 
-def save(browser_version: str) -> None:
-    version = call(server_program(), "--version").strip()
-    lines = ["# The dashboard in a browser", ""]
-    lines += [f"Headless Chromium keeps the dashboard of n1 open. {len(NAMES)} servers hold {SHARD_COUNT} shards.", ""]
-    lines += ["| what happens | what the dashboard shows |", "| --- | --- |"]
-    lines += [f"| {step} | {seen} |" for step, seen in results]
-    lines += ["", "## Test environment", "", f"- `scripts/test.sh page --save`, {time.strftime('%Y-%m-%d')}"]
-    lines += [f"- {version}, {revision()}; {browser_version}", ""]
-    save_section("dashboard", "\n".join(lines))
+def save_pictures() -> None:
     for name, source in (("page", "4-growing"), ("events", "incidents-going-on")):
         picture = ROOT / "docs" / "images" / f"{name}.png"
         call("pngquant", "--force", "--nofs", "--output", picture, PICTURES / f"{source}-light.png")
@@ -204,7 +192,7 @@ def main() -> None:
         drive_made_up_clusters(browser, page)
         assert not browser.exceptions, browser.exceptions
     if "--save" in sys.argv:
-        save(browser.version)
+        save_pictures()
     print(f"passed; the screenshots are in {PICTURES}")
 
 

@@ -34,11 +34,15 @@ TITLES = {"address": "AddressSanitizer", "thread": "ThreadSanitizer"}
 HEADING = """# {title}
 
 `scripts/test.sh sanitizers {sanitizer} --seconds {seconds}`, revision {revision}, {date}.
-[Testing](../internals/testing.md#sanitizers) describes the run, and what the sanitizer cannot see.
+docs/internals/testing.md#sanitizers describes the run, and what the sanitizer cannot see.
 
 """
 SUMMARY = """**Findings: none.**
 The load ran for {seconds:.0f} s. In the end the records used {fullness:.0%} of their memory.
+
+| failovers | violations |
+|---|---|
+| {failovers} | 0 |
 
 | the primary of the Redis database | times |
 |---|---|
@@ -167,6 +171,7 @@ def exercise(seconds: int) -> str:
         summary = SUMMARY.format(
             seconds=time.monotonic() - start,
             fullness=fullness(cluster.nodes["n1"]),
+            failovers=sum(faults.values()),
             faults="\n".join(f"| {fault} | {count} |" for fault, count in faults.items()),
             loads="\n".join(f"| {name} | {count} |" for name, count in sorted(load.ledger.counts.items())),
         )

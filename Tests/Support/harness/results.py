@@ -4,34 +4,34 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
+from typing import NamedTuple
 
 from .programs import ROOT, call
 
 RESULTS = ROOT / "docs/results"
 PAGES = {
-    "applications": ("Application behavior during failures", ["applications"]),
     "comparison": (
         "ShardKV compared with Valkey and etcd",
         ["workloads", "redis-saturated", "redis-scripts", "redis-collections"],
     ),
-    "pauses": ("Pauses during failures and maintenance", ["pauses"]),
-    "strain": ("CPU starvation", ["strain"]),
-    "overload": ("Overload, and what the metrics show", ["overload"]),
-    "repair": ("Repair of a wiped node under overload", ["repair"]),
-    "capacity": ("Memory, restarts and growth", ["data", "loading", "nodes", "disk-writes"]),
-    "experiments": ("Stress experiments", ["experiments"]),
-    "drill": ("Disaster recovery test", ["drill"]),
-    "upgrade": ("Upgrade and rollback", ["upgrade"]),
-    "simulation": ("Deterministic simulation", ["simulation"]),
-    "chaos": (
-        "Chaos, fuzzing and sanitizers",
-        ["chaos", "fuzz", "fuzz-address-sanitizer", "address-sanitizer", "thread-sanitizer"],
+    "failures": ("Failures", ["applications", "pauses", "strain", "recoveries"]),
+    "capacity": (
+        "Capacity",
+        ["data", "loading", "nodes", "disk-writes", "overload", "repair", "instructions", "moves"],
     ),
-    "tests": ("Container and dashboard tests", ["containers", "dashboard"]),
-    "instructions": ("Instructions per request", ["instructions"]),
+    "correctness": ("Correctness", ["random-tests", "planted-bugs", "redis"]),
+    "experiments": ("Stress experiments", ["experiments"]),
 }
-"""The title and the sections of each page. A page with a single section is just that section's text."""
+"""The title and the sections of each page. The sections moves, planted-bugs and redis are written by hand."""
 PAGE_OF = {section: page for page, (_, sections) in PAGES.items() for section in sections}
+ENVIRONMENT = "\n## Test environment\n\n"
+
+
+class Section(NamedTuple):
+    text: str
+    """Markdown that begins with a first-level heading, or nothing."""
+    environment: list[str]
+    """The machine and the programs' versions. A page lists each once, with its sections unless it applies to all."""
 
 
 def revision() -> str:
@@ -47,33 +47,28 @@ def revision() -> str:
 
 def link(section: str) -> str:
     """The section's address, relative to docs/results."""
-    return f"{PAGE_OF[section]}.md" + ("" if _is_whole_page(section) else f"#{section}")
+    return f"{PAGE_OF[section]}.md#{section}"
 
 
-def read_section(section: str, folder: Path = RESULTS) -> str:
-    """The Markdown that was saved, or an empty string."""
+def read_section(section: str, folder: Path = RESULTS) -> Section:
     page = folder / f"{PAGE_OF[section]}.md"
-    text = page.read_text() if page.exists() else ""
-    if _is_whole_page(section):
-        return text
-    body = text.partition(_anchor(section))[2].partition("\n<a id=")[0]
-    return re.sub(r"(?m)^##", "#", body)
+    sections, _, environment = (page.read_text() if page.exists() else "").partition(ENVIRONMENT)
+    body = sections.partition(_anchor(section))[2].partition("\n<a id=")[0]
+    facts = re.findall(r"(?m)^- (.*?)(?: \(for (.*)\))?$", environment)
+    own = [fact for fact, names in facts if body and (not names or section in names.split(", "))]
+    return Section(re.sub(r"(?m)^##", "#", body), own)
 
 
-def save_section(section: str, markdown: str, folder: Path = RESULTS) -> None:
-    """Replaces a section by a document that begins with a first-level heading."""
-    title, sections = PAGES[PAGE_OF[section]]
-    if not _is_whole_page(section):
-        bodies = {name: read_section(name, folder) for name in sections} | {section: markdown.strip() + "\n"}
-        parts = [_anchor(name) + re.sub(r"(?m)^#", "##", body) for name, body in bodies.items() if body]
-        markdown = "\n".join(
-            [f"# {title}\n\nThe [index](README.md) compares the results with their targets.\n", *parts]
-        )
-    (folder / f"{PAGE_OF[section]}.md").write_text(markdown)
-
-
-def _is_whole_page(section: str) -> bool:
-    return PAGES[PAGE_OF[section]][1] == [section]
+def save_section(section: str, content: Section, folder: Path = RESULTS) -> None:
+    title, names = PAGES[PAGE_OF[section]]
+    saved = {name: content if name == section else read_section(name, folder) for name in names}
+    saved = {name: each for name, each in saved.items() if each.text}
+    parts = [_anchor(name) + re.sub(r"(?m)^#", "##", each.text.strip()) + "\n" for name, each in saved.items()]
+    page = "\n".join([f"# {title}\n", *parts]) + ENVIRONMENT
+    for fact in dict.fromkeys(fact for each in saved.values() for fact in each.environment):
+        users = [name for name, each in saved.items() if fact in each.environment]
+        page += f"- {fact}\n" if len(users) == len(saved) else f"- {fact} (for {', '.join(users)})\n"
+    (folder / f"{PAGE_OF[section]}.md").write_text(page)
 
 
 def _anchor(section: str) -> str:

@@ -72,10 +72,10 @@ struct ChaosCommand: AsyncParsableCommand {
     @Option(help: "Where a failed run leaves what is known of it.")
     var output = "chaos-failures"
 
-    @Option(help: "Add a line with the totals to this page.")
+    @Option(help: "Write the totals to this Markdown file.")
     var result: String?
 
-    @Option(help: "What the line calls the code that ran.")
+    @Option(help: "What the totals call the code that ran.")
     var revision = ""
 
     @Flag(help: "Say what would happen with root, and do nothing.")
@@ -125,12 +125,11 @@ struct ChaosCommand: AsyncParsableCommand {
         let seeds = "\(seed)…\(seed &+ UInt64(totals.runs - 1))"
         tell("seeds \(seeds): \(totals.line)")
         if let result {
-            let head = "# Chaos on real processes\n\nEach row is a call of `scripts/test.sh chaos --result`."
             let row: [(column: String, cell: String)] = [
                 ("revision", revision), ("options", "`\(options) --jobs \(jobs)`\(isRoot ? "" : ", without root")"),
                 ("seeds", seeds),
             ]
-            try ResultPage(path: result, head: head).add(row + totals.columns)
+            try ResultPage(path: result, head: "# Chaos on real processes").write(row + totals.columns)
         }
         if totals.problems > 0 { throw ExitCode(1) }
     }

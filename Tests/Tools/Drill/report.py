@@ -1,4 +1,4 @@
-"""The drill's report, as a page of docs/results."""
+"""The drill's report, in Markdown. `Benchmarks/measure record` reads its totals and its measurements."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def page(drill: Drill, failure: Exception | None) -> str:
     departures += ["`--no-flush`"] * options.no_flush
     departures += [f"`--max-memory {options.size >> 20}MiB`"] * options.turnover
     events = ", ".join(f"{count:,} {name}" for name, count in sorted(drill.ledger.counts.items()))
-    about = f"""The [disaster recovery test](../internals/testing.md#disaster-recovery-test) ran on the reference \
+    about = f"""The disaster recovery test ran on the reference \
 cluster{" with " * bool(departures)}{", ".join(departures)}. \
 It loaded {drill.bulk.count:,} sessions of {drill.data_bytes / 2**20:,.0f} MiB in total, and a \
 sorted set of {options.window_size:,} members that keeps changing. Then \
@@ -50,7 +50,11 @@ and clients shared one machine. Violations are counted once for each key."""
         "# Upgrade and rollback" if options.upgrade_to else heading,
         textwrap.fill(f"{verdict} {about}", 120),
         *([f"A step did not end:\n```\n{failure}\n```"] if failure else []),
-        _table(["", "result", "target", ""], ([*each[:3], "met" if each.is_met else "**missed**"] for each in figures)),
+        _totals(drill, sum(counts.values())),
+        _table(
+            ["measurement", "result", "target", "verdict"],
+            ([*each[:3], "met" if each.is_met else "**missed**"] for each in figures),
+        ),
         _table(
             ["step, with its check", "seconds", "new violations"],
             ([title, f"{seconds:.0f}", violations] for title, seconds, violations in drill.steps),
@@ -77,10 +81,19 @@ def _table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
     return "\n".join(f"| {' | '.join(map(str, row))} |" for row in [header, ["---"] * len(header), *rows])
 
 
+def _totals(drill: Drill, violations: int) -> str:
+    """A measurement that exceeds a target of 0 is one more violation."""
+    totals: dict[str, object] = {"MiB": f"{drill.data_bytes / 2**20:,.0f}", "steps": len(drill.steps)}
+    if drill.options.upgrade_to:
+        totals["from"] = call(server_program(), "--version").split()[-1]
+    totals["violations"] = violations + sum(not each.is_met for each in drill.figures if each.target == "0")
+    return _table(list(totals), [list(totals.values())])
+
+
 def _outages(drill: Drill) -> str:
     counts = Counter((failure.cause_among(drill.outages), failure.kind) for failure in drill.ledger.failures)
     header = [
-        "[injected fault](../internals/testing.md#upgrade-test)",
+        "injected fault",
         "seconds",
         "our clients' failed calls",
         "Redis clients'",

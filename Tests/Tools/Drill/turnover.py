@@ -130,7 +130,7 @@ def _return(drill: Drill, when: str, name: str) -> None:
     drill.measured("the same: failed calls during that node's return", result, "0", not failures)
     peak, budget = drill.cluster.nodes[name].process.peak_resident_bytes, drill.options.size
     result = f"{peak / MIB:,.0f} MiB beside {budget / MIB:,.0f} MiB: {peak / budget:.2f} ×"
-    title = "the same: that node's peak resident memory beside `--max-memory`"
+    title = f"{when}: the returning node's peak resident memory beside `--max-memory`"
     drill.measured(title, result, "1.33 ×", 3 * peak <= 4 * budget)
     if refused:
         raise HarnessError(f"{refused} writes were refused for lack of memory: {refusals[:1]}")

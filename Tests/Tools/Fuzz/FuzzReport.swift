@@ -37,6 +37,7 @@ struct FuzzReport {
     let ofVisitors: FuzzTally
 
     private var tallies: [FuzzTally] { [ofClients, ofAll, ofVisitors] }
+    private var answerCount: Int { tallies.flatMap(\.answers.values).reduce(0, +) }
     var faults: [String] { tallies.flatMap(\.faults) }
 
     private var command: String {
@@ -53,6 +54,10 @@ struct FuzzReport {
         client methods. The second receives calls to all methods, and is recreated every minute. The third has TLS,
         tokens, disks and tight limits, and all of its ports receive connections ("visitors") that stall, send garbage
         and disconnect. Memory is a cluster's minimum during the second tenth and the last tenth of the run.
+
+        | seeds | answers | violations |
+        |---|---|---|
+        | \(seed) | \(answerCount) | \(faults.count) |
 
         | | methods of clients | all methods | visitors |
         |---|---|---|---|

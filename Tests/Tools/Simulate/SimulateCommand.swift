@@ -52,10 +52,10 @@ struct SimulateCommand: AsyncParsableCommand {
     @Flag(help: "Tell everything that happens.")
     var verbose = false
 
-    @Option(help: "Add a line with the totals to this page.")
+    @Option(help: "Write the totals to this Markdown file.")
     var result: String?
 
-    @Option(help: "What the line calls the code that ran.")
+    @Option(help: "What the totals call the code that ran.")
     var revision = ""
 
     /// It is set in a `Worker`.
@@ -130,16 +130,8 @@ struct SimulateCommand: AsyncParsableCommand {
         let seeds = "\(seed)…\(lastSeed)"
         print((["seeds \(seeds)"] + totals.lines).joined(separator: "\n"))
         if let result {
-            let page = ResultPage(
-                path: result,
-                head: """
-                    # Deterministic simulation
-
-                    Each row is a run of `scripts/test.sh simulate --result`
-                    ([how it works](../internals/testing.md#simulation)).
-                    """
-            )
-            try page.add([("revision", revision), ("seeds", seeds)] + totals.columns)
+            let page = ResultPage(path: result, head: "# Deterministic simulation")
+            try page.write([("revision", revision), ("seeds", seeds)] + totals.columns)
         }
         if firstBad != nil { throw ExitCode(1) }
     }

@@ -11,8 +11,8 @@
 # need it are left out, and a notice names them.
 #
 # The last line has the counts of operations, faults and violations. Exits 1 if there are any violations; then schedule,
-# history and logs are in DIRECTORY (chaos-failures), and a line says how to run it again. --result adds a row to a
-# Markdown file; `Benchmarks/measure record` uses it to update docs/results.
+# history and logs are in DIRECTORY (chaos-failures), and a line says how to run it again. --result writes the totals
+# to a Markdown file; `Benchmarks/measure record` uses it to update docs/results.
 #
 # With --no-flush or --unsafe-off RULE (lease, hold-read, deduplication, …) the check has to find
 # violations. --pause N is the longest that a caller waits between two calls, in milliseconds. --show-schedule says what

@@ -2,10 +2,10 @@
 # about 25 minutes. Kubernetes runs in its rootless mode, in namespaces of its own, and can change no setting of this
 # machine.
 #
-#   scripts/test.sh containers [IMAGE.tar] [--only PART,…] [--save]
+#   scripts/test.sh containers [IMAGE.tar] [--only PART,…]
 #
 # Without an image it takes the one in .build/package: run scripts/package.sh first. The parts are docker, chart,
-# certificate and upgrade. --save writes docs/results/tests.md#containers.
+# certificate and upgrade.
 #
 # The upgrade begins with the chart and the image of the last release. The first run builds that release from git's
 # history in .build/upgrade, which takes another 15 minutes.

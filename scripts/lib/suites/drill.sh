@@ -2,7 +2,7 @@
 # clocks, a rolling restart, lost machines, a lost etcd, an exchange of all machines, restores and an export, while
 # hundreds of clients work. It fails if an acknowledged write, or a value that was read, is missing.
 #
-#   scripts/test.sh drill [--small] [--size 2GiB] [--threads N] [--result docs/results/drill.md]
+#   scripts/test.sh drill [--small] [--size 2GiB] [--threads N] [--result PAGE]
 #
 #   --small              32 MiB, 100 clients, short pauses and fewer steps
 #   --size SIZE          how much data is loaded first (2GiB). It needs 5 times that in memory, and 15 times on disk

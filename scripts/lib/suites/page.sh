@@ -3,7 +3,7 @@
 # name. It also shows made-up clusters of 3 and 50 nodes.
 #
 #   scripts/test.sh page          leaves its screenshots, light, dark and narrow, in .build/page
-#   scripts/test.sh page --save   also writes docs/results/tests.md#dashboard and docs/images
+#   scripts/test.sh page --save   also replaces the screenshots in docs/images
 
 [[ $* == "" || $* == --save ]] || refuse_arguments "$@"
 install_missing chromium:chromium python3:python3 pngquant:pngquant ip:iproute2 cc:gcc

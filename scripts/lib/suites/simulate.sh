@@ -19,7 +19,7 @@
 #
 # The summary counts the operations, the faults, and the checks of each promise. A history with a violation prints its
 # seed, and the exit code is 1. The first one is then shrunk for at most T seconds, to a trace of its necessary faults
-# and calls, which --replay runs. --result adds a row to a Markdown file.
+# and calls, which --replay runs. --result writes the totals to a Markdown file.
 #
 # --coverage comes first. It prints the share of the executable lines of KVRedisCommands, KVRedisKeys, KVRedisPort and
 # KVAdmin that the histories have run. In .build/coverage, files.txt has the share of each file, and lines.txt the count
