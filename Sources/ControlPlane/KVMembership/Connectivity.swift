@@ -1,6 +1,11 @@
 package import KVCore
 
 /// The paths on which the network may be holding up requests to a node (rule S11 of docs/internals/replication.md).
+///
+/// A peer is *silent* if it answers no heartbeat, or if it reports that it cannot reach the node and its own heartbeats
+/// do not arrive. A refused connection counts as silence, because a firewall may have rejected it. If a node accepts
+/// writes without its silent peers, they may never return, so that time counts as an outage only once they have. It
+/// does not count if they announced their shutdown.
 package struct Connectivity: Sendable {
     /// Whether the node has lost contact with most of its peers. It may then have lost contact with its clients too.
     package enum Isolation: Sendable {

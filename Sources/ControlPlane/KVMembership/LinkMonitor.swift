@@ -11,6 +11,23 @@ import KVWire
 /// unless one of the two makes a `survey`, or a third node reports one of them as down.
 ///
 /// Times are given in lease periods, one second by default.
+///
+/// A link has these states:
+/// - Down: no heartbeat has had an answer for 0.5 s, and the link is late, because stalls at both ends can take as
+///   long. Or an AppendEntries request has timed out in the last 2 s, and none has succeeded since.
+/// - Late: in the last 3 s a heartbeat or an AppendEntries request has failed, or a heartbeat took 0.3 s, unless its
+///   answer may have waited for this node's pause.
+/// - Slow: for 5 s the node's answers and flushes usually took 20 ms longer than its fastest answer, and four times as
+///   long as other nodes'.
+///
+/// - A node that wakes from a pause must not blame the others. So silence is measured in the time that the node has
+///   run: at most 75 ms from one timer tick to the next. Leases use real time. A request does not time out while a
+///   large message is being transferred.
+/// - A node with a wrong MTU passes heartbeats, but loses large messages. So heartbeats and their answers have 9,000
+///   bytes of padding on a down link, and for 3 s on all links of its two ends, or of a node whose AppendEntries
+///   request has timed out. Such a node is detected on all its links, and stays out until it is repaired.
+/// - New TLS handshakes would make a slow node slower. So after a timeout a connection is replaced at once only if TCP
+///   is retransmitting on it, and otherwise after 3 s of silence. Its other requests count as timed out.
 struct LinkMonitor: Sendable {
     /// The state that a node reports in its heartbeat responses, and that affects its shards.
     struct Condition: Sendable, Equatable {

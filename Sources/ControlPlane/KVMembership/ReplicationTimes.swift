@@ -1,5 +1,5 @@
 /// The timeouts of the replication protocol, in milliseconds of the monotonic clock. They derive from the lease period;
-/// see "Times" in docs/internals/replication.md.
+/// see docs/internals/replication.md#timeouts-and-intervals.
 package struct ReplicationTimes: Sendable {
     /// The lease period, which is also the shortest validity of a grant.
     package let lease: UInt64

@@ -7,6 +7,12 @@ package import KVWire
 ///
 /// A class's first request opens its connection. That may fail while the open connections work, as when DNS is down.
 /// The request then takes a `Detour` (docs/internals/replication.md, "Connections").
+///
+/// A request whose class fails to connect, or takes 100 ms for it, uses the spare, or else any other open connection
+/// but that of the heartbeats. The other event loops hand such requests to the first one. A silent connection that
+/// answers before a new one has opened is used again, and an idle one stays while dialling fails. A node replaces each
+/// spare every five seconds, but at most one in a second. If that fails repeatedly while heartbeats are answered,
+/// `status` reports `cannot_connect`.
 package struct TrafficClass: Hashable, Sendable {
     /// In the order in which their connections are offered to the requests of other classes.
     package enum Kind: Int, Sendable {

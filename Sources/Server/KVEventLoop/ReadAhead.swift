@@ -5,6 +5,10 @@ internal import KVCore
 /// A node refuses the writes of clients that have disconnected during a stall (rule S11 of
 /// docs/internals/replication.md). A TLS `close_notify` shows only once it is read. And if a pipeline has filled the
 /// socket's buffer, even a FIN arrives only after the node has read the rest.
+///
+/// A stall is a gap of 0.75 s between two runs of the node's timer, so an idle event loop does not count. The check
+/// applies only to client connections that predate the end of the stall, and only until they are trusted again.
+/// Connections between nodes are exempt.
 struct ReadAhead: ~Copyable {
     /// By default, Linux buffers up to 4 MiB at the sender.
     static var maxBytes: Int { 8 << 20 }

@@ -1,6 +1,14 @@
 internal import KVShardMap
 
 /// What was done to a cluster, and what was seen of it. The order within each list means nothing.
+///
+/// The calls of each key must have a linearizable order, in which:
+/// - Records vanish only when they expire, or when all processes of their shard have exited.
+/// - No value expires before its time to live, counted from the start of its call. So no lock expires early.
+/// - Each call takes effect at most once, with one version.
+/// - Versions grow in the order of a key's writes, even across the loss of a shard.
+/// - A write in doubt either never takes effect, or does so before a later write of its client to that shard has
+///   returned. That write must have begun when no older call was open.
 package struct History: Sendable {
     package var operations: [Operation] = []
     package var losses: [Loss] = []

@@ -1,6 +1,11 @@
 """Records what the clients were told, and checks a cluster's contents against that. It does no I/O.
 
-All times are those of the machine's monotonic clock, which all processes share.
+All times are those of the machine's monotonic clock, which all processes share. The rules are:
+- A session has its last acknowledged value, unless that has expired, and a deleted one is absent. A write in doubt may
+  be missing, unless a Get has returned it. Most sessions are written once, so that no later write hides a loss.
+- A counter is at least the number of acknowledged increments, and at most the number of attempted ones. No two
+  increments return the same number. Transfers are counted in the same way, and the balances of each bank add up.
+- No two clients hold a lock at the same time, its tokens grow, and no holder loses it before it could expire.
 """
 
 from __future__ import annotations

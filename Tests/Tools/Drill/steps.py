@@ -2,6 +2,20 @@
 
 Each step of UNDER_LOAD begins with a ready cluster whose clients are at work. Afterwards the drill waits until the
 cluster is ready again, pauses the load, and checks the data. A step's docstring is its title in the report.
+
+Besides the ledger's rules:
+- The second cluster has all that was acknowledged before the backup began, and only whole transfers.
+- The restore of a prefix changes no other key. Valkey has equal values, types and TTLs.
+- `status` reports no lost records, and no replicas that differ. Only after the loss of two hosts does it report a
+  possible loss, which the test acknowledges. No other step runs `recover`.
+
+The first 2 GiB are sampled after each step, and read completely after the last step and in the second cluster. The test
+also measures the restart after the kill of all nodes, with the clients suspended: its time, its writes and copies, and
+the memory. A node's load time ends when it opens its port. The three nodes share the machine's cores, so the report has
+that time both for one node alone and for the common start. A missed target is marked, but does not fail the test.
+
+Until the rolling restart the disks are real. From then on `Tests/Tools/ChaosPreload/machine.c` simulates their flushes.
+etcd's files lose nothing.
 """
 
 from __future__ import annotations

@@ -1,7 +1,26 @@
-"""The steps of the drill that upgrade.sh runs. docs/internals/testing.md explains them, and which calls may fail.
+"""The steps of the drill that upgrade.sh runs.
 
 The cluster begins with the older program, SHARDKV_BINARY, and the load with the older Python client. As in the manual,
 the host of n1 also runs the backup service.
+
+The service changes its program with n1, and is killed in each power cut. Its files keep their unflushed bytes. After
+the first two power cuts, the test waits until the backups are current again. Finally, the older program restores the
+time just before the second power cut into a new cluster, and the newer program restores the time just before the third.
+Each restore reads a full backup of the other program and incremental backups of both. A gap from a restart or a kill
+fails the test, as does a missing write.
+
+Suppose that an increment has returned 8. A read that begins afterwards and returns 7 is stale, and so is one that
+returns a session's earlier value. Readers keep asking for the key that was written last: through an ordinary client,
+and at the native and the Redis port of each single node, also just after it has returned.
+
+A call may fail only if it was under way in one of these times:
+- Any call, during the overload that measures the capacity.
+- A Redis command that was sent to a killed node, until that node is started again.
+- Any call, from a power cut until each shard has taken a write again, and the nodes have listened for 1 s, which a
+  client may pause before it dials again.
+
+The readers of single nodes are not counted, because their node may be down. Nor is a Redis connection that is refused:
+the client chooses another node, as a load balancer would.
 """
 
 from __future__ import annotations

@@ -9,6 +9,17 @@ package import KVStorage
 /// A joining replica receives all new entries. Each time it joins, it has therefore missed only the changes since
 /// `version`, and fetches those before it resumes the older steps. The size of this state is independent of the size of
 /// the shard.
+///
+/// Tables track the newest version of each segment, so the time of that added pass depends on the number of changes. It
+/// is at most one scan of the shard, which must fit between two drops. If the replica lacks some records of a page of
+/// summaries, it asks for that page again, without those that it has.
+///
+/// A key from a dropped tail is compared unless the replica has since stored a newer record. An older record proves
+/// nothing: it may be from an earlier dropped tail, if the later entry was a renewal that did not apply to that record.
+///
+/// A node keeps no tombstones when it loads its disk, so a watcher that is a second behind would have to restart (W3).
+/// If the member still has some of those tombstones, the replica copies them, and takes over the member's tombstone
+/// purge version.
 package struct CatchUp: Sendable {
     package enum Step: Sendable {
         case fetch(CopyPass)

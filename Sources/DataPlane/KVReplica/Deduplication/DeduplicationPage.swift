@@ -2,6 +2,10 @@ import KVCore
 
 /// A page of a `DeduplicationTable`, in the form in which it is copied to a joining replica: the table's cutoff,
 /// followed by any number of items.
+///
+/// The table is copied in the order of its clients' hashes, and then of their call numbers. A page token therefore
+/// stays valid when the table is resized, and no page rescans the table. A failed attempt resumes at its last page. A
+/// dropped replica copies the table again, because it has missed entries.
 package struct DeduplicationPage {
     /// The position at which a page starts. It names a call and not a slot, so it stays valid when the table changes.
     /// Only the node that has issued a cursor interprets it.

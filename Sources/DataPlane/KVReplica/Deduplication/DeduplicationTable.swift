@@ -13,6 +13,10 @@ import KVStorage
 /// A client is identified by its number together with the caller that owns it, so callers never share a call.
 ///
 /// The table may drop a large response earlier. A retry of that call is then rejected as too old as well.
+///
+/// A result refers to a large value by key and version. The value is copied only when a write replaces it, once for all
+/// results. A large result is freed when a later call of the same *lane* of its client, to any shard, shows that the
+/// caller has it.
 package struct DeduplicationTable: ~Copyable {
     enum Finding {
         case new

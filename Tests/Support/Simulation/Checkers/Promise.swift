@@ -1,4 +1,65 @@
-/// The promises of docs/concepts/consistency.md, under the names that they have there.
+/// The promises of docs/concepts/consistency.md.
+///
+/// The injected faults decide which promises apply (`FaultLedger`, `ClockLedger`), never a server's report. Some bugs
+/// only make a caller wait, and faults would excuse that, so several checkers call the healed cluster. A suite named
+/// `…StoryTests` is a scripted history, where random ones do not check the promise. These are the checkers:
+/// - Linearizability: `History` for Gets, Sets, Deletes and Redis' GET and EXEC; `CallHistory` for counters;
+///   `RedisDataCaller` for the other Redis commands.
+/// - Durability: `DiskChecker` and `HolderChecker` at each answer; `ShardChecker` at each recovery.
+/// - Recovery: `ConvergenceChecker`, with one host lost; `ShardChecker`, if a shard waits for an operator.
+/// - Clocks: `ShardChecker` for deadlines, `History` for answers, `ProgressChecker` for request ids.
+/// - Progress, membership: `ProgressChecker`, `CommitChecker`.
+/// - Isolation: `Intruders` and `RedisCallers` for permissions; `Checkers` for call ids.
+/// - Convergence: `ConvergenceChecker`, which reads every key before it writes.
+/// - No silent loss: `ShardChecker`.
+/// - A node that stalls for a third of its time counts as healthy: `ProgressChecker`: such stalls excuse nothing.
+/// - A node that is dropped loses nothing: `ShardChecker`, at its return.
+/// - A lone member waits up to 3 s before another node joins it, and so do some recoveries: `LeaseChecker` and
+///   `FailoverStoryTests` for the lower limit; `WaitChecker` for the upper one.
+/// - A shard with one member refuses writes, and answers only committed values while it reaches the registry:
+///   `DiskChecker`, `HolderChecker`, `History`; `LeaseChecker`.
+/// - A disk that returns after a rollback saves the lost writes, and `status` reports the loss: `ShardChecker` for the
+///   saved writes and for false alarms; `RepairStoryTests` for the report.
+/// - Request ids work again after a crash of all members: `ProgressChecker`, from 20 s later.
+/// - Only a member that is out of memory makes its shard refuse Sets, and a node stays out of a shard that does not
+///   fit: `MemoryChecker`; `test_unfit_nodes.py` for a smaller node.
+/// - A write survives while one replica lives: `ShardChecker`: only a recovery may lose it.
+/// - A write takes effect once: `VersionChecker` for Sets, `CallHistory` for counters, `RedisDataCaller` for commands.
+/// - A different write with a used id is refused: `SimulatedCalls.reuseID`.
+/// - Versions grow, also across a loss and a rebuild: `VersionChecker`; `CallHistory` for a lock's tokens.
+/// - Conditions and transactions are atomic: `History`; the audits of `SimulatedCalls`; `ShardChecker` after a crash.
+/// - A transaction with a refused step writes nothing: `CallHistory` for a counter's limit; the audits for an
+///   overdraft.
+/// - Expired and deleted values do not come back, and a stale node does not answer: `History`, `ShardChecker`,
+///   `LeaseChecker`.
+/// - A scan has each lasting key, and only committed values: `SimulatedCalls.scan`; `SimulatedCalls.list` gives
+///   `History` each value and each missing key as a read; the checkers of durability get each value.
+/// - A watch reports only committed writes, deletes and expiries: `SimulatedWatcher`: each change must be that of an
+///   entry, and is a read for `History` and the checkers of durability.
+/// - Its versions never decrease, it reaches the newest state, and it drops no delete: `SimulatedWatcher`, whose copy
+///   must have the existing values when they are called complete, and equal the shards before any probe writes;
+///   `ChangeChecker`.
+/// - It repeats a change only after a failover or a move, or if it is far behind: `ChangeChecker`, for one key.
+/// - A watch restarts only after a minute, a loss, or a lack of memory: `SimulatedWatcher`, from the last time at which
+///   a request showed it to be up to date.
+/// - It reports an expiry at once, or for a prefix within seconds: `ExpiryChecker`, when all replicas serve again.
+/// - A lock has one owner, and growing tokens: `CallHistory`.
+/// - Waiters get it in the order of their tickets: `LockOrderChecker`; `LockHandoffChecker`.
+/// - A waiter that has given up does not get it: `AbandonedLockChecker`.
+/// - A failed write has not happened: `History`, `CallHistory`, and the Redis callers.
+/// - A failover alone leaves no write in doubt: `DoubtChecker`.
+/// - No write is executed more than 5 s after its timeout: `LateWriteChecker`; `LateWriteStoryTests` for the queues of
+///   takeovers and locks.
+/// - `contents` has every write that returned before it began: `SimulatedCalls.list`.
+/// - A repair changes only what was lost: `RepairModel`.
+/// - A silent node is left out only if two of the last members answer: `ShardChecker`.
+/// - A backup is a snapshot of each shard; versions grow across a restore: `ShardChecker`; `SimulatedBackups`.
+/// - A rollback ends at an earlier point of the history, and `status` reports it or half a transaction: `ShardChecker`.
+/// - A value never expires early, and late only by the delay of its copy or by a stop: `ShardChecker`; `History`, with
+///   the limits of `ClockLedger`.
+/// - A wrong clock on a client only costs a round trip: `History`; `ConvergenceChecker`.
+/// - `status` names a wrong clock, or `no_agreed_time`. Deadlines are corrected, and barred ids work within 30 s:
+///   `ClockStoryTests`.
 package enum Promise: String, Sendable, CaseIterable {
     case linearizability, durability, recovery, clocks, progress, membership, isolation, convergence
     case noSilentLoss = "no silent loss"

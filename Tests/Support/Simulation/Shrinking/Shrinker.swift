@@ -1,5 +1,13 @@
 /// Cuts a failing trace down by delta debugging: it leaves out large parts, then smaller ones, and keeps each cut after
 /// which the trace still fails.
+///
+/// The shrinker leaves out kinds of faults, the history's tail, single faults, early calls, features, callers and
+/// single calls. It keeps each cut after which the same symptom remains. It also tries each fault's removal with other
+/// delays of the messages (`timing=1`), because a fault may only have arranged a race.
+///
+/// Leaving out one step changes little else. A step draws from a random stream of its own, which follows from the seed,
+/// its name and its number. Links, disks and timers each have a new stream in every millisecond. The servers' reactions
+/// still differ: without an earlier crash, a later one may hit a follower instead of the primary.
 package struct Shrinker {
     /// How many other timings it tries before it takes a fault for necessary.
     private static let otherTimings: UInt64 = 3

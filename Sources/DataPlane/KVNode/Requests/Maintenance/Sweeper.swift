@@ -10,6 +10,12 @@ import KVStorage
 ///
 /// A pass speeds up to a tenth of a second in two cases: while tombstones use memory that writes may soon need, and
 /// after the sweep has skipped expired values because the primary could not delete them all at once.
+///
+/// Memory is short (R11) if tombstones take more than the free memory minus a reserve for the writes that arrive during
+/// the sweep. A burst of writes can still use all free memory. If tombstones take over 1/64 of the limit, or slabs need
+/// compaction, the primary then sweeps for about 1 ms before it refuses a write, and executes the write again. A full
+/// node also sweeps before it reports its memory in a heartbeat response, and before it grants a lock to a waiter. If
+/// that frees too little, writes are refused until the background sweep has run.
 struct Sweeper {
     /// The shard at which the next slice starts.
     private var shard = 1

@@ -10,6 +10,11 @@ import Synchronization
 /// Suppose that a node returns with sessions that fill 70 % of its memory, and that others have replaced all of them.
 /// A catch-up learns only at its end which old records are dead. So when the records come close to their limit, the
 /// node evicts its old copies, and the pages wait until that memory is free.
+///
+/// Close means within a thirty-second of the limit, or 2 MiB on small nodes. A joining replica then goes on with an
+/// empty store, and copies all records once the entries that it had are replicated. That needs no new view. A copy
+/// whose members are about as full as this node, or have used 95% of their own limit, is mostly right, so it is evicted
+/// only beyond the limit.
 final class JoinMemoryGuard: Sendable {
     /// When a record of a page may be stored.
     enum Admission { case now, later, never }

@@ -6,6 +6,10 @@ import Synchronization
 ///
 /// TCP sends lost packets again, even after their program has closed its socket, and doubles its pause each time. So
 /// old bytes may still arrive for as long after an outage as that has lasted.
+///
+/// A sender that is removed from the shard map no longer gets heartbeats, so its outage continues for the 16 minutes in
+/// which TCP may retransmit. For 3 s after an outage, a node pings its idle forwarding connections, so that the primary
+/// trusts them again before a write needs them.
 struct OutageHistory: Equatable {
     private struct Period: Equatable {
         let start: MonotonicTime

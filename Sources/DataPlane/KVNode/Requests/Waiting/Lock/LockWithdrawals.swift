@@ -44,6 +44,11 @@ struct LockWithdrawal: Sendable {
 }
 
 /// A node's recent withdrawals, by which it recognizes a Lock that its owner's Delete has overtaken.
+///
+/// Ids tell which call began first by their numbers within one client, and by their times if both have no `first_open`,
+/// like request ids. For other ids, a forwarded Lock carries the time since a node read it. The primary counts 94% of
+/// that to allow for clock drift, and none of the time in sockets or in the network. Counting more could withdraw the
+/// owner's next Lock. A failed Delete also withdraws a Lock of the same millisecond; see `DelayedResponse`.
 final class LockWithdrawals: Sendable {
     /// How many of the latest cancelled waits are always kept. The same number of releases is kept separately, because
     /// they are much more frequent.

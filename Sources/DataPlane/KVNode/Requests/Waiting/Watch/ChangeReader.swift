@@ -37,6 +37,9 @@ struct ShardChanges {
 ///
 /// For one key it looks up the record. For a prefix it follows the journal of recent writes. If the journal does not
 /// reach back far enough, it makes a *pass*: a scan of the whole table, in slices.
+///
+/// During a pass the cursor also has its position, so the pass stays at that member. The member keeps the tombstones
+/// that will follow it, so that a slow initial sync can finish. An answer says when the existing values are complete.
 struct ChangeReader {
     enum ChangeReading {
         case read(ShardChanges)
