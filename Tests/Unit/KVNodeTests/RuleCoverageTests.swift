@@ -3,10 +3,10 @@ import KVMembership
 import KVNode
 import Testing
 
-/// Checks the claim of README.md and docs/internals/testing.md that mutation tests cover the rules of
+/// Checks the claim of docs/internals/testing.md that mutation tests cover the rules of
 /// docs/internals/replication.md.
 @Suite struct RuleCoverageTests {
-    /// The rules that cannot be disabled, each with the test that covers it instead. Both documents count them.
+    /// The rules that cannot be disabled, each with the test that covers it instead. testing.md names them.
     private let exceptions = [
         "R2": (
             test: "stepsInEtcdAreOneSequence",
