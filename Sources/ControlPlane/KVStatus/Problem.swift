@@ -64,8 +64,8 @@ package struct Problem: Sendable, Hashable {
     /// The whole line: subject, summary and remedy.
     package var text: String { remedy.isEmpty ? statement : "\(statement): \(remedy)" }
 
-    /// The text with a prefix for its severity, as it appears in a list of problems.
-    package var line: String { (severity == .notice ? "note: " : "! ") + text }
+    /// The text after its severity and its code, by which the manual is indexed, as it appears in a list of problems.
+    package var line: String { "\(severity == .notice ? "note:" : "!") [\(kind.rawValue)] \(text)" }
 }
 
 extension Sequence<Problem> {

@@ -129,7 +129,7 @@ extension ProcessTests {
             let cluster = try await Cluster.own(.mapFile([[1]]), .adminPorts(["n1": port]))
             try Data("{}".utf8).write(to: URL(fileURLWithPath: cluster.mapPath), options: .atomic)
             try await eventually("the refusal") {
-                try ask(port, "GET /readyz").contains("\r\nready\n! n1: the newest shard map is refused")
+                try ask(port, "GET /readyz").contains("\r\nready\n! [map_refused] n1: the newest shard map is refused")
             }
             #expect(try ask(port, "GET /metrics").contains("\nshardkv_map_refused 1\n"))
         }

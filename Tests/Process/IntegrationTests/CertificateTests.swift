@@ -43,7 +43,8 @@ extension ProcessTests {
             try await eventually("both warnings") {
                 let text = try await status(cluster, tls("web", files, trusting: "ca")).text
                 return [("issuer", "n1"), ("partner", "partner")].allSatisfy { subject, file in
-                    text.contains("! n1: the certificate \"CN=\(subject)\" of \(files.certificate(file)) expires in ")
+                    let certificate = "the certificate \"CN=\(subject)\" of \(files.certificate(file))"
+                    return text.contains("! [certificate_expires] n1: \(certificate) expires in ")
                 } && !text.contains("CN=n1")
             }
         }

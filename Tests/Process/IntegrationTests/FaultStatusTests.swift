@@ -113,7 +113,8 @@ extension ProcessTests {
             try await eventually("the refusal") {
                 let status = try await shardkv("status", "--url", url, environment: cluster.credentials)
                 let line = status.text.prefix { $0 != "\n" }
-                return line.hasPrefix("! n1, n2: the newest shard map is refused: ") && line.contains("missing")
+                return line.hasPrefix("! [map_refused] n1, n2: the newest shard map is refused: ")
+                    && line.contains("missing")
             }
         }
 

@@ -35,12 +35,13 @@ extension ProcessTests {
         @Test func aMemberOfEtcdDiesAndIsReplaced() async throws {
             let etcd = try #require(cluster.etcd)
             let (safe, allUp) = ("\nsurvives the loss of any process", "etcd members: n1 up, n2 up, n3 up\n")
-            #expect(try await !status(with: safe, allUp).contains("note: etcd"))
+            #expect(try await !status(with: safe, allUp).contains("[etcd_member_down]"))
 
             await etcd.stop("n3")
             let text = try await status(with: "etcd members: n1 up, n2 up, n3 down\n")
-            #expect(text.contains("note: etcd's member n3 at 127.0.0.1:") && text.contains("\nsurvives nothing"))
-            #expect(text.contains("note: the loss of one member would cost etcd its quorum"))
+            #expect(text.contains("note: [etcd_member_down] etcd's member n3 at 127.0.0.1:"))
+            #expect(text.contains("\nsurvives nothing"))
+            #expect(text.contains("note: [single_point_of_failure] the loss of one member would cost etcd its quorum"))
             try await eventually("the metrics show it") {
                 let lines = await metrics().split(separator: "\n")
                 return lines.contains(#"shardkv_survives_loss{scope="process"} 0"#)
@@ -49,7 +50,7 @@ extension ProcessTests {
 
             // No server has the new member's address in its --registry.
             try await etcd.replace("n3")
-            #expect(try await !status(with: safe, allUp).contains("note: etcd"))
+            #expect(try await !status(with: safe, allUp).contains("[etcd_member_down]"))
         }
 
         private struct Dashboard: Decodable {

@@ -105,9 +105,9 @@ import Testing
         )
         #expect(
             StatusReport(status).text == """
-                ! n2 does not answer, and 1 shard lacks a replica: check the node's host and network; \
+                ! [node_down] n2 does not answer, and 1 shard lacks a replica: check the node's host and network; \
                 if the node is permanently lost, replace it: shardkv node replace n2 NEW --address HOST:PORT
-                ! n1: the newest shard map is refused: no nodes: correct the map; \
+                ! [map_refused] n1: the newest shard map is refused: no nodes: correct the map; \
                 shardkv shardmap check FILE lists its errors
                 survives nothing: one more failure can cause an outage
 
@@ -159,8 +159,9 @@ import Testing
     @Test func aMemberThatLacksAWriteIsNotCalledWrong() throws {
         var (diverged, stuck) = (try look(5, 6), try look(5, 6, writes: (2, 1)))
         (diverged.differing, stuck.differing) = ([1], [1])
-        #expect(StatusReport(diverged).text.hasPrefix("! shard 1: the replicas differ") && !diverged.isReady)
-        #expect(StatusReport(stuck).text.hasPrefix("! shard 1: writes wait for n2") && !stuck.isReady)
+        #expect(StatusReport(diverged).text.hasPrefix("! [replicas_differ] shard 1: the replicas differ"))
+        #expect(!diverged.isReady)
+        #expect(StatusReport(stuck).text.hasPrefix("! [writes_wait] shard 1: writes wait for n2") && !stuck.isReady)
         #expect(!StatusReport(stuck).text.contains("restart"))
     }
 

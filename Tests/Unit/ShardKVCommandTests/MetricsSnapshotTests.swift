@@ -37,7 +37,7 @@ import Testing
         let problem = try #require(cluster.status.problems.first)
         var reading = reading([])
         (reading.status, reading.map) = (try #require(cluster.statuses["n1"]), cluster.map)
-        #expect(reading.readinessText == "ready\n! \(problem.text)\n")
+        #expect(reading.readinessText == "ready\n! [link_down] \(problem.text)\n")
         let metrics = reading.metrics(problems: cluster.status.problems)
         #expect(metrics.contains("\nshardkv_problem{kind=\"link_down\",severity=\"warning\",nodes=\"n1\"} 1\n"))
         #expect(metrics.contains("\nshardkv_problems 1\n"))

@@ -56,7 +56,7 @@ import Testing
         #expect(StatusReport(cluster.status).failure == nil)
         cluster.statuses["n2"]?.problems = [Problem(.memoryFull, .critical, "full", remedy: "").report]
         let report = StatusReport(cluster.status)
-        #expect(report.text.contains("! link 18\n! full\n… and 22 more problems"))
+        #expect(report.text.contains("! [link_down] link 18\n! [memory_full] full\n… and 22 more problems"))
         #expect(report.failure?.exitCode == 3 && report.readinessFailure == nil)
     }
 

@@ -10,10 +10,10 @@ struct StatusCommand: AsyncParsableCommand {
         abstract: "Show the cluster's health and the state of each node.",
         discussion: """
             Prints `ready` if all nodes serve all their shards and nothing is wrong. Otherwise, prints each problem \
-            with its remedy, root causes first. The next line shows which failure the cluster can still tolerate. A \
-            table shows each node's zone, version, shards, keys, memory, shard map epoch and shard moves. The output \
-            ends with recent events, such as failovers, restarts and database flushes, and is shortened to fit one \
-            screen.
+            with its code and its remedy, root causes first. docs/reference/problems.md explains the codes. The next \
+            line shows which failure the cluster can still tolerate. A table shows each node's zone, version, shards, \
+            keys, memory, shard map epoch and shard moves. The output ends with recent events, such as failovers, \
+            restarts and database flushes, and is shortened to fit one screen.
 
             The exit code is 2 if no node responds or a node rejects the command. Otherwise it is 3 if a problem is \
             critical, 1 if some nodes do not respond, and 0 in all other cases. With --wait-ready, the exit code is 0 \
