@@ -60,9 +60,11 @@ extension ProcessTests {
             }
             try await eventually("the status names n1") {
                 try await cluster.run("status").text.hasPrefix(
-                    "! n1 is cut off from n2 and n3"
+                    "! [link_down] n1 is cut off from n2 and n3"
                 )
             }
+            // A load balancer must close its connections to this node.
+            #expect(!get("/readyz", admin[0]).contains("ShardKV-Phase"))
             // The dashboard of n1 does not blame the healthy nodes.
             try await eventually("n1 knows that it is alone") {
                 get("/metrics", admin[0]).contains(#"shardkv_problem{kind="minority""#)
@@ -109,6 +111,7 @@ extension ProcessTests {
             try await eventually("n2 copies") { try await cluster.status().contains(#""source":"n1""#) }
             let answer = get("/readyz", port)
             #expect(answer.hasPrefix("HTTP/1.1 503 ") && answer.contains("still copying shard 1"), "\(answer)")
+            #expect(answer.contains("\r\nShardKV-Phase: starting\r\n"), "\(answer)")
         }
     }
 }

@@ -1,3 +1,4 @@
+import KVNode
 import NIOCore
 import NIOHTTP1
 
@@ -96,11 +97,12 @@ final class AdminHandler: ChannelInboundHandler {
 
     private func write(_ response: AdminServer.Response, to request: HTTPRequestHead, _ context: ChannelHandlerContext)
     {
-        let headers: HTTPHeaders = [
+        var headers: HTTPHeaders = [
             "Content-Type": response.contentType, "Content-Length": "\(response.body.utf8.count)",
             "Connection": "close", "Cache-Control": "no-store", "X-Content-Type-Options": "nosniff",
             "Content-Security-Policy": Self.contentPolicy,
         ]
+        if let phase = response.phase { headers.add(name: "ShardKV-Phase", value: phase.rawValue) }
         let head = HTTPResponseHead(version: .http1_1, status: response.status, headers: headers)
         context.write(wrapOutboundOut(.head(head)), promise: nil)
         if request.method != .HEAD {

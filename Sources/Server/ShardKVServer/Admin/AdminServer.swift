@@ -21,6 +21,8 @@ package final class AdminServer: Sendable {
         var status: HTTPResponseStatus
         var body: String
         var contentType = "text/plain; version=0.0.4; charset=utf-8"
+        /// Sent as the header `ShardKV-Phase`, so that a load balancer need not parse the body.
+        var phase: Readiness.Phase?
     }
 
     /// Provides the data for the responses. Both functions may block for a long time.
@@ -138,14 +140,16 @@ package final class AdminServer: Sendable {
     private func reading(for path: String) -> Response {
         let waits =
             "the node is starting: it is reading its disk, or waiting for the registry or for the first shard map\n"
-        let starting = Response(status: .serviceUnavailable, body: waits)
+        let starting = Response(status: .serviceUnavailable, body: waits, phase: .starting)
         guard let source = source.withLock({ $0 }) else {
-            return isNewNode ? Response(status: .serviceUnavailable, body: EtcdAdmission.newNodeText) : starting
+            guard isNewNode else { return starting }
+            return Response(status: .serviceUnavailable, body: EtcdAdmission.newNodeText, phase: .starting)
         }
         switch path {
         case "/readyz":
             let reading = source.reading()
-            return Response(status: reading.readiness.isReady ? .ok : .serviceUnavailable, body: reading.readinessText)
+            let status: HTTPResponseStatus = reading.readiness.isReady ? .ok : .serviceUnavailable
+            return Response(status: status, body: reading.readinessText, phase: reading.readiness.phase)
         case "/may-stop":
             guard let cluster = source.cluster(true) else { return starting }
             let verdict = StopVerdict(node: source.reading().status.node, in: cluster)

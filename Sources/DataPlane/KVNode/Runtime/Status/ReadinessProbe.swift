@@ -8,12 +8,24 @@ import Synchronization
 
 /// Whether a node should receive requests: the answer of `/readyz` and of gRPC's health service.
 package struct Readiness: Sendable, Hashable {
+    /// A regular step of a node's life in which it is not ready. A load balancer should send it no new connections, but
+    /// keep the open ones.
+    package enum Phase: String, Sendable {
+        case starting
+        case draining
+    }
+
     /// The reasons why the node is not ready. It is empty if the node is ready.
     package var obstacles: [String]
+    /// Nil if the node is ready, or if a fault keeps it from serving.
+    package var phase: Phase?
 
     package var isReady: Bool { obstacles.isEmpty }
 
-    package init(obstacles: [String] = []) { self.obstacles = obstacles }
+    package init(obstacles: [String] = [], phase: Phase? = nil) {
+        self.obstacles = obstacles
+        self.phase = phase
+    }
 }
 
 /// Decides whether the node is ready. It tolerates short interruptions, such as the failover of another node.
@@ -48,11 +60,8 @@ final class ReadinessProbe: Sendable {
 
     /// Returns the node's readiness, and visits every shard for that. Call it whenever it `mayHaveChanged`, because it
     /// also measures how long the node has been unable to serve.
-    ///
-    /// The HAProxy recipe of docs/guides/redis-clients.md recognizes a node that drains or has started by the first
-    /// words.
     func check(isDraining: Bool) -> Readiness {
-        if isDraining { return Readiness(obstacles: ["the node is draining"]) }
+        if isDraining { return Readiness(obstacles: ["the node is draining"], phase: .draining) }
         let hasStarted = history.withLock { $0.hasStarted }
         let (canServe, missing) = membership.read { ($0.canServe, hasStarted ? [] : $0.shardsToCopy) }
         if !hasStarted, canServe, missing.isEmpty, let share = membership.read({ $0.awaitedShare }) {
@@ -63,13 +72,14 @@ final class ReadinessProbe: Sendable {
                 case .nodeIsRemoved:
                     "the node was removed, and gets no shards until shardkv node add \(node.name.quotedForShell)"
                 }
-            return Readiness(obstacles: [obstacle])
+            return Readiness(obstacles: [obstacle], phase: .starting)
         }
         let now = node.environment.now
         return history.withLock { history in
             history.unableSince = canServe ? nil : history.unableSince ?? now
             if !missing.isEmpty {
-                return Readiness(obstacles: ["the node has started, and is still copying \(missing.listedShards)"])
+                let obstacle = "the node has started, and is still copying \(missing.listedShards)"
+                return Readiness(obstacles: [obstacle], phase: .starting)
             }
             if canServe { history.hasStarted = true }
             // Stay ready through a brief interruption. One node's failure pauses shards on all the others, which must
