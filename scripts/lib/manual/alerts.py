@@ -1,36 +1,27 @@
 """Builds the alerts reference from the Prometheus rules and the comment above each rule."""
 
 import re
-from collections.abc import Iterator
 
-from pages import ROOT, code_block, page, table
+from pages import ROOT, page, table
 
 SOURCE = "packaging/prometheus/alerts.yml"
 INTRODUCTION = f"""
-This page describes the Prometheus alerting rules in [`alerts.yml`](../../{SOURCE}).
-To install the rules, see the [monitoring guide](../guides/monitor.md). The expressions use the
-[metrics](metrics.md) of the nodes, and expect one Prometheus job per cluster. The jobs can have any names.
+[`alerts.yml`](../../{SOURCE}) has the expressions of these Prometheus rules, and the
+[monitoring guide](../guides/monitor.md#set-up-prometheus-and-grafana) installs them.
 """
 RULE = re.compile(
     r"(?P<comment>(?: +#.*\n)+)"
     r" +- alert: (?P<name>\w+)\n"
-    r" +expr: (?:>\n)?(?P<expression>.+\n(?: {10}.+\n)*)"
+    r" +expr: (?:>\n)?.+\n(?: {10}.+\n)*"
     r"(?: +for: (?P<duration>\w+)\n)?"
     r" +labels: { severity: (?P<severity>\w+) }"
 )
 
 
-def timing(rule: re.Match[str]) -> str:
-    return f"after {rule['duration']}" if rule["duration"] else "immediately"
-
-
-def section(rule: re.Match[str]) -> Iterator[str]:
-    meaning, action = re.sub(r"(?m)^ +# ", "", rule["comment"]).replace("](docs/", "](../").split("Action: ")
-    yield f"## {rule['name']}"
-    yield meaning
-    yield f"**Action:** {action}"
-    yield f"**Severity:** {rule['severity']}. Fires {timing(rule)}."
-    yield code_block("promql", rule["expression"])
+def row(rule: re.Match[str]) -> list[str]:
+    comment = " ".join(re.findall(r"# (.*)", rule["comment"]))
+    delay = f" after {rule['duration']}" if rule["duration"] else ""
+    return [f"`{rule['name']}`", rule["severity"] + delay, comment.replace("](docs/", "](../").replace("Action: ", "")]
 
 
 def alerts_page() -> str:
@@ -39,7 +30,5 @@ def alerts_page() -> str:
     for name in re.findall(r"alert: (\w+)", text):
         if name not in rules:
             raise SystemExit(f"{SOURCE}: {name} needs a comment with an action, and the same layout as the other rules")
-    names = sorted(rules)
-    rows = [[f"[{name}](#{name.lower()})", rules[name]["severity"], timing(rules[name])] for name in names]
-    sections = [block for name in names for block in section(rules[name])]
-    return page("Alerts", SOURCE, [INTRODUCTION, table(["Alert", "Severity", "Fires"], rows), *sections])
+    rows = [row(rules[name]) for name in sorted(rules)]
+    return page("Alerts", SOURCE, [INTRODUCTION, table(["Alert", "Severity", "Meaning and action"], rows)])
