@@ -1,4 +1,4 @@
-# Three nodes and one etcd on one machine, without TLS: for development. See docs/guides/docker.md.
+# Three nodes and one etcd on one machine, without TLS: for development. See docs/guides/kubernetes.md.
 name: shardkv
 
 x-node: &node

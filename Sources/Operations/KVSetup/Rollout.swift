@@ -38,7 +38,7 @@ package struct Rollout {
 
         var description: String {
             "\(host.label) has changes that this folder lacks: make your change in the newest copy of the folder. "
-                + "If that is lost, see docs/reference/settings.md, \"Outdated copies of the folder\""
+                + "If that is lost, see docs/guides/install.md#outdated-copies-of-the-folder"
         }
     }
 

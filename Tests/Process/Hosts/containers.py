@@ -1,4 +1,4 @@
-"""Runs the commands of the Kubernetes and Docker guides on a kubelet. scripts/test.sh containers runs it."""
+"""Runs the commands of the guide to Kubernetes and Docker on a kubelet. scripts/test.sh containers runs it."""
 
 import argparse
 import base64
@@ -17,11 +17,10 @@ from pathlib import Path
 
 from harness import ROOT, HarnessError, Process, call, etcd_program, eventually
 from kubelet import Kubernetes, enter_namespaces
-from pages import blocks, commands, guide, save_page
+from pages import blocks, commands, guide
 from service_load import ServiceLoad
 
 PAGE = guide("kubernetes")
-DOCKER_PAGE = guide("docker")
 CHART = "packaging/helm/shardkv"
 ETCD_IMAGE = re.search(r"image: (\S+etcd\S+)", (ROOT / CHART / "values.yaml").read_text())[1]
 OLDER_ETCD_IMAGE = "quay.io/coreos/etcd:v3.5.21"
@@ -44,7 +43,6 @@ class Operator:
         self.kubernetes = kubernetes
         self.folder = kubernetes.folder / "operator"
         self.followed = set()
-        self.passed = []
         shutil.copytree(ROOT / CHART, self.folder / CHART)
         self.run(f"mkdir layout; tar -C layout -xf {archive}")
         self.image = json.loads((self.folder / "layout/manifest.json").read_text())[0]["RepoTags"][0]
@@ -73,7 +71,6 @@ class Operator:
         return self.run(prelude + commands(PAGE, heading))
 
     def report(self, part, what):
-        self.passed.append([part, what])
         print(f"{time.strftime('%T')} {part}: {what}", flush=True)
 
     def get(self, kind, name=""):
@@ -135,7 +132,8 @@ def start_pod(operator, name, image, arguments, variables, restart="OnFailure"):
 
 def execute(operator, heading):
     """Runs the section's `docker exec` in the pod of that name, as soon as it has started."""
-    name, command = re.search(r"docker (?:compose )?exec (\S+) (.*)", commands(DOCKER_PAGE, heading)).groups()
+    operator.followed.add(heading)
+    name, command = re.search(r"docker (?:compose )?exec (\S+) (.*)", commands(PAGE, heading)).groups()
     wait(command, lambda: operator.run(f"kubectl -n docker exec {name} -- {command}; echo done"))
 
 
@@ -165,7 +163,7 @@ def try_docker(operator):
     operator.report("Dockerfile", "it names the same command, user, variables and version as the image")
 
     operator.run("kubectl create namespace docker")
-    script = commands(DOCKER_PAGE, "Run a single node")
+    script = commands(PAGE, "Run a single node")
     image, arguments = re.search(r"docker run .* (\S+) (server .*)", script).groups()
     start_pod(operator, "kv", image, arguments.split(), {"SHARDKV_SERVER_REDIS_LISTEN": "0.0.0.0:6379"})
     execute(operator, "Run a single node")
@@ -475,7 +473,6 @@ def main():
     parser = argparse.ArgumentParser(prog="scripts/test.sh containers")
     parser.add_argument("image", type=Path)
     parser.add_argument("--only", type=lambda text: text.split(","))
-    parser.add_argument("--save", action="store_true")
     parser.add_argument("--older", type=Path, nargs=2, metavar=("CHECKOUT", "IMAGE"))
     arguments = parser.parse_args()
     parts = {
@@ -487,12 +484,10 @@ def main():
     if not set(arguments.only or []) <= set(parts):
         parser.error(f"--only takes {', '.join(parts)}")
     enter_namespaces()
-    began = time.monotonic()
     with Kubernetes() as kubernetes:
         try:
             operator = Operator(kubernetes, arguments.image)
             operator.run("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")
-            version = kubernetes.api("/version")["gitVersion"]
             for name in arguments.only or parts:
                 parts[name](operator)
         except Exception:
@@ -502,11 +497,6 @@ def main():
         headings = re.findall(r"(?m)^#+ (.*)", PAGE)
         left_out = {name for name in headings if blocks(PAGE, name)} - operator.followed
         assert not left_out, f"not run: {left_out}"
-    if arguments.save:
-        text = f"""`scripts/test.sh containers --save` ran these steps on Kubernetes {version} in
-            {(time.monotonic() - began) / 60:.0f} minutes, and wrote this page.
-            [Containers](../guides/kubernetes.md#what-is-tested) says what the test leaves out."""
-        save_page("containers", "Containers on a real kubelet", text, ["part", "what held"], operator.passed)
 
 
 if __name__ == "__main__":

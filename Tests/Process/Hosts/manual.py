@@ -126,15 +126,15 @@ def changes_without_restarts(site):
     assert "another cluster" in failure(site.run, other)
 
     old = site.run("cat cluster/hosts/n1/node.pem")
-    site.follow("rotate-certificates", "Renew certificates")
+    site.follow("security", "Renew certificates")
     assert site.run("cat cluster/hosts/n1/node.pem") != old
     for number in site.hosts:
         eventually("the node has reloaded", lambda n=number: site.shows(n, 9000, "ca.pem", f"n{n}/node.pem"))
         for port in (9379, 9380):
             assert site.shows(number, port, "etcd-ca.pem", f"n{number}/etcd-member.pem")
 
-    site.follow("manage-tokens", "Create a token")
-    site.follow("manage-tokens", "Create a client certificate")
+    site.follow("security", "Create a token")
+    site.follow("security", "Create a client certificate")
     site.run("shardkv set cart full --token-file shop.token")
     billing = "cd cluster/clients/billing; SHARDKV_TOKEN= SHARDKV_TLS_CERTIFICATE=client.pem SHARDKV_TLS_KEY=client.key"
     assert site.run(f"{billing} shardkv get cart") == "full"
@@ -165,7 +165,7 @@ def changes_with_restarts(site):
     assert all(b"shardkv_build_info" in site.fetch(number, "/metrics") for number in site.hosts)
 
     site.run("cp -a cluster older")
-    site.follow("rotate-certificates", "Rotate the CAs and keys")
+    site.follow("security", "Rotate the CAs and keys")
     site.expect("n1 n2 n3", "e1 e2 e3")
     failure(
         site.run, "ETCDCTL_CERT=older/hosts/n1/etcd-client.pem ETCDCTL_KEY=older/hosts/n1/etcd-client.key etcdctl get x"

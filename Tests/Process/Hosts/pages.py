@@ -1,10 +1,9 @@
-"""Reads the commands in the guides, and writes result pages."""
+"""Reads the commands in the guides."""
 
 import re
 import textwrap
 
 from harness import ROOT
-from harness.results import revision, save_section
 
 
 def guide(name):
@@ -23,10 +22,3 @@ def commands(page, heading):
     script = "".join(blocks(page, heading))
     assert script, f"the section {heading!r} has no commands"
     return script
-
-
-def save_page(name, title, text, header, rows):
-    """Writes a section of docs/results."""
-    table = [f"| {' | '.join(map(str, row))} |" for row in [header, ["---"] * len(header), *rows]]
-    paragraphs = [textwrap.fill(" ".join(part.split()), 120) for part in text.split("\n\n")]
-    save_section(name, "\n\n".join([f"# {title}", *paragraphs, "\n".join(table), f"This is revision {revision()}."]))

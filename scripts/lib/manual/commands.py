@@ -14,7 +14,7 @@ SOURCE = "the help texts in Sources/Command"
 COMMANDS_INTRODUCTION = """
 This page lists every `shardkv` command and option. `shardkv COMMAND --help` prints the same information, and
 `shardkv --version` prints the version. For exit codes, units and environment variables, see
-[Command-line conventions](command-line.md). For confirmation prompts, see [Destructive commands](confirmations.md).
+[Command-line conventions](command-line.md), which also lists the [confirmations](command-line.md#confirmations).
 """
 SERVER_INTRODUCTION = """
 This page lists the configuration options of [`shardkv server`](commands.md#shardkv-server).

@@ -284,10 +284,10 @@ struct SetupCommand: ParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Rotate both CAs, all private keys and the cluster secret without downtime.",
             discussion: """
-                Use this command after a host has left the cluster or a key has leaked. Run it three times, each time \
-                followed by shardkv setup install. The hosts accept the new keys after the first stage, use them after \
-                the second, and reject the old keys after the third. Each installation lists the files to distribute \
-                to clients.
+                Use this command after a key has leaked, or a host has left the cluster with a disk that you cannot \
+                erase. Run it three times, each time followed by shardkv setup install. The hosts accept the new keys \
+                after the first stage, use them after the second, and reject the old keys after the third. Each \
+                installation lists the files to distribute to clients.
 
                 EXAMPLES
                   shardkv setup rotate cluster

@@ -26,7 +26,7 @@ metadata:
 {{- $namespace := .Release.Namespace }}
 {{- /* New keys would lock out the clients of a cluster that runs, and its nodes too. */}}
 {{- $isRunning := lookup "apps/v1" "StatefulSet" $namespace $release }}
-{{- $advice := "see \"Use your own certificate and tokens\" in docs/guides/kubernetes.md, and docs/guides/upgrade.md" }}
+{{- $advice := "see docs/guides/kubernetes.md#use-your-own-certificate-and-tokens, and docs/guides/upgrade.md" }}
 
 {{- if .Values.tlsSecret }}
 {{- with lookup "v1" "Secret" $namespace .Values.tlsSecret }}
@@ -95,7 +95,7 @@ data:
 {{- /* etcd admits every certificate of its CA, so it gets a CA of its own, whose key is not kept. */}}
 {{- $name := include "shardkv.etcdSecret" . }}
 {{- if and (ne (include "shardkv.etcdTLS" .) "off") (not .Values.etcd.tlsSecret) (not (lookup "v1" "Secret" .Release.Namespace $name)) }}
-{{- $advice := "set etcd.tlsSecret: see \"Use your own certificate and tokens\" in docs/guides/kubernetes.md" }}
+{{- $advice := "set etcd.tlsSecret: see docs/guides/kubernetes.md#use-your-own-certificate-and-tokens" }}
 {{- $members := lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-etcd" .Release.Name) }}
 {{- if ne (dig "metadata" "annotations" "shardkv/tls" "off" $members) "off" }}
 {{- fail (printf "etcd runs without the secret %s, so restore it, or %s" $name $advice) }}
