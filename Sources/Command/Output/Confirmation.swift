@@ -3,7 +3,7 @@ import KVOperations
 
 /// The option `--yes`, and the prompt before a change that erases data or reduces redundancy.
 ///
-/// docs/reference/confirmations.md lists the commands that ask. All text goes to standard error, so the prompt stays
+/// docs/reference/command-line.md lists the commands that ask. All text goes to standard error, so the prompt stays
 /// visible when the output is redirected.
 struct Confirmation: ParsableArguments {
     @Flag(name: .customLong("yes"), help: "Do not ask for confirmation.")

@@ -4,8 +4,39 @@ package import KVShardMap
 /// Computes the next shard map, which assigns shards to nodes, as a pure function of one observer's knowledge.
 ///
 /// The map is only a goal; each shard's view lists its actual replicas. A member (an in-sync replica) leaves only when
-/// its replacements are members, so a bad plan causes needless copying, but loses no data. docs/reference/shard-map.md
-/// lists the planner's steps and safeguards.
+/// its replacements are members, so a bad plan causes needless copying, but loses no data.
+///
+/// The primary of shard 1 runs the planner every second, or every 10 seconds if there are very many shards, and logs
+/// each change. Two other primaries take over if a plan is not carried out. Concurrent planners are safe, because the
+/// map is updated with compare-and-set. Each run has these steps, with the memory thresholds of `Fill`:
+/// 1. Repair. Replace the nodes that are unreachable, have a failed disk, or stay outside a shard without copying,
+///    starting with the shards that have the fewest live replicas.
+/// 2. Keep the minimum. A shard at its minimum of members takes a node that has just been added. A shard that would
+///    fall below the minimum, because a member is about to exit, takes any node with free memory.
+/// 3. Empty and spread. Move all shards off removed nodes and failed disks, and spread each shard over as many zones
+///    and hosts as possible. While a shard of a removed node fits nowhere, that node keeps the replicas without which
+///    a shard would be in one zone.
+/// 4. Relieve. Move the largest shards of an overfull node to the emptiest nodes.
+/// 5. Balance, if there is no other work. Zones take priority. Otherwise the replica counts differ by at most one among
+///    up to six nodes, or six per zone if there is one zone for each replica. Larger clusters tolerate some imbalance,
+///    so that a change affects fewer nodes: from 16 nodes on, a node holds 75% to 120% of its share, give or take one.
+/// 6. Order. List each node first for the same number of shards, which copies no data.
+///
+/// These safeguards apply:
+/// - A node is dead only if the planner has not heard from it for the policy's delay, and its peers have dropped it,
+///   because an isolated planner must not replace healthy nodes.
+/// - A node that answers is replaced only in the shards that it fails to rejoin, unless its disk has failed, because
+///   one broken link must not empty two nodes.
+/// - Balancing waits while a node is unreachable, fails to rejoin a shard or has just returned, because a restart
+///   should not move data.
+/// - A returning node counts as absent for a minute or 20% of the delay, whichever is shorter, so that a node that
+///   keeps failing is eventually replaced.
+/// - If at least two nodes, and more than 25% of all, are unreachable without having drained, only shards with one
+///   replica left are repaired. The cause is probably the network, and copying would overload the remaining nodes.
+/// - An unreachable zone still counts in the spreading, unless a shard has one replica left, so that its replicas do
+///   not overload the other zones. A node that an operator has removed counts neither as unreachable nor for its zone.
+/// - Only an operator may accept data loss, so the planner never changes a shard without a live member, never leaves a
+///   shard without nodes, and never recovers a shard.
 package struct Planner: Sendable {
     /// Whether a node can hold its shards.
     package enum Condition: Sendable, Hashable {

@@ -32,7 +32,7 @@ package struct RegistryError: Error, Sendable, Hashable, CustomStringConvertible
 
     /// What to do about a registry that has lost writes.
     package static let howToRepair =
-        "run shardkv registry rebuild (docs/guides/troubleshooting.md, \"When the registry is lost\")"
+        "run shardkv registry rebuild (docs/guides/troubleshooting.md#when-the-registry-is-lost)"
 
     /// The error of a process that has promised to use only a later generation of the registry.
     package static let awaitsRebuild = RegistryError(

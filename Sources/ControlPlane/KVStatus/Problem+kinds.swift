@@ -662,7 +662,7 @@ extension Problem {
                 ? "start \(nodes.listed); only if the data of \(nodes[0]) is permanently lost, continue without it: "
                     + "shardkv recover --without \(nodes[0].quotedForShell)"
                 : "an unresponsive node may still be running, so check its machine and the network; for a machine "
-                    + "that is permanently lost, see \"When a shard waits\" in docs/guides/troubleshooting.md"
+                    + "that is permanently lost, see docs/guides/troubleshooting.md#when-a-shard-waits"
         )
     }
 

@@ -74,7 +74,7 @@ private protocol ExportWriter {
         throws(CommandFailure)
 }
 
-/// Writes a JSON object for each key. docs/reference/backups.md lists the fields.
+/// Writes a JSON object for each key. docs/guides/backup-and-restore.md lists the fields.
 private struct JSONExport: ExportWriter {
     private struct Item: Encodable {
         var field: String?

@@ -1,4 +1,4 @@
-"""Destructive commands say what will be lost, and ask first. See docs/reference/confirmations.md."""
+"""Destructive commands say what will be lost, and ask first. See docs/reference/command-line.md."""
 
 from __future__ import annotations
 
@@ -230,7 +230,7 @@ def test_the_manual_lists_every_command_that_asks() -> None:
         for subcommand in command.get("subcommands", []):
             yield from asking(subcommand)
 
-    (page,) = (Path(__file__).parents[3] / "docs").rglob("confirmations.md")
-    cells = re.findall(r"(?m)^\| (`.*?) \|", page.read_text())
+    page = (Path(__file__).parents[3] / "docs/reference/command-line.md").read_text()
+    cells = re.findall(r"(?m)^\| (`.*?) \|", page.split("## Confirmations\n")[1].split("\n#")[0])
     documented = set(re.findall(r"`(.*?)`", "".join(cells)))
     assert documented == set(asking(json.loads(call(server_program(), "--experimental-dump-help"))["command"]))

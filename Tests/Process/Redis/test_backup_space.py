@@ -1,4 +1,4 @@
-"""Backups on volumes that are too small for their history (docs/reference/backups.md, "Disk space")."""
+"""Backups on volumes that are too small for their history (docs/guides/backup-and-restore.md#disk-space)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A repair changes only what a loss has changed (docs/reference/backups.md, "Repair"), whatever the order of steps."""
+"""A repair changes only what a loss has changed (docs/guides/backup-and-restore.md#repair), in any order of steps."""
 
 from __future__ import annotations
 

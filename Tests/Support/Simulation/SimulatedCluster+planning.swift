@@ -38,7 +38,7 @@ extension SimulatedCluster {
     }
 
     /// Whether all replicas of the map serve, but the documented limit of 80 % keeps a shard of a removed node, or each
-    /// shard with too few replicas, off all other nodes (docs/reference/shard-map.md).
+    /// shard with too few replicas, off all other nodes (docs/concepts/placement.md).
     private var lacksRoomForReplicas: Bool {
         guard let map, let policy, isSettled(map) else { return false }
         let statuses = Set(processes.keys).subtracting(policy.removed).compactMap(status)
@@ -69,8 +69,7 @@ extension SimulatedCluster {
         if !uneven.isEmpty { faults.append("\(uneven.listedShards): not \(policy.replicas) replicas") }
         for names in Dictionary(grouping: map.nodeNames, by: { map.zones[$0] }).values {
             let counts = names.map { map.shards(of: $0).count }
-            // A large cluster's nodes may have from 75 to 120 % of their share, give or take one
-            // (docs/reference/shard-map.md).
+            // A large cluster's nodes may have from 75 to 120 % of their share, give or take one (see `Planner`).
             let tolerance = map.nodes.count > 7 ? 2 + counts.max()! * 45 / 120 : 1
             if counts.max()! - counts.min()! > tolerance { faults.append("\(names) have \(counts) shards") }
         }

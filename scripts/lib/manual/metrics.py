@@ -11,7 +11,7 @@ SOURCE = "Sources/Server/ShardKVServer/Admin"
 INTRODUCTION = """
 Each node serves Prometheus metrics at `/metrics` on its admin port (`--admin-listen`). To collect them, see the
 [monitoring guide](../guides/monitor.md). For the rules that use them, see [Alerts](alerts.md).
-[Request metrics](status.md#request-metrics) explains how requests are counted and labeled.
+[Request metrics](../guides/monitor.md#request-metrics) explains how requests are counted and labeled.
 
 Counters reset when a node restarts. Each histogram has the usual `_bucket`, `_sum` and `_count` series. The
 `shardkv_log_*` and `shardkv_checkpoint_*` metrics require `--data-dir`. The backup service and the client libraries

@@ -381,7 +381,7 @@ package struct LayoutReport: GeneratedMessage, Hashable {
     }
 }
 
-/// Something that has happened. It never has a key or a value. docs/reference/status.md lists the kinds.
+/// Something that has happened. It never has a key or a value. docs/guides/monitor.md lists the kinds.
 package struct EventReport: GeneratedMessage, Hashable {
     package var kind: String
     /// The node to which it happened.

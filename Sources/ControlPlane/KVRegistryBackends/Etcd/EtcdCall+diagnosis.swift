@@ -45,7 +45,7 @@ extension EtcdCall.Reply {
         switch code {
         case 8:
             // Omit the member's address, so that all nodes report the same text and the status lists the problem once.
-            let advice = " (if it is out of space, see docs/guides/troubleshooting.md, \"When etcd is full\")"
+            let advice = " (if it is out of space, see docs/guides/troubleshooting.md#when-etcd-is-full)"
             return .refused(RegistryError(.unavailable, "etcd is not accepting writes: \(message)\(advice)"))
         case 3: return .invalid(RegistryError(.unusable, refusal))
         case 9, 11, 12: return .refused(RegistryError(.unusable, refusal))

@@ -2,7 +2,7 @@ package import KVMetadata
 
 /// Something that has happened to a node, and that an operator may ask about later. It never has a key or a value.
 package struct NodeEvent: Sendable, Hashable {
-    /// docs/reference/status.md lists the kinds.
+    /// docs/guides/monitor.md lists the kinds.
     package enum Kind: String, Sendable, CaseIterable {
         case failover
         case shutdown

@@ -234,7 +234,7 @@ final class RegistryRebuilder: Sendable {
         case .failure(let error):
             throw refusal(
                 "the registry does not answer (\(error.message)). Repair it, or start an empty one in its place "
-                    + "(docs/guides/troubleshooting.md, \"When the registry is lost\")"
+                    + "(docs/guides/troubleshooting.md#when-the-registry-is-lost)"
             )
         case .success(let entries):
             let owner = entries.first { $0.key == "cluster" }.flatMap { try? ClusterIdentity(json: $0.value) }
