@@ -1,7 +1,7 @@
 """Short TTLs, mixed loads, a move and a hang.
 
-To repeat an experiment by hand, start a cluster with its shard map, and run `shardkv stress` with its options in
-another terminal. For example:
+To repeat an experiment by hand, start a cluster with its shard map and a new data directory. Then run `shardkv stress`
+with its options in another terminal. For example:
 
 ```sh
 scripts/run-cluster.sh shardmaps/test-5-node.json --release --data-dir /tmp/experiment
