@@ -1,8 +1,8 @@
 """Ten million keys: memory, restart, catch-up and copy.
 
 Each node holds all keys, which have 16 bytes and values of 32 bytes. ShardKV also stores a version and an expiry time,
-and Valkey does not. A *pause* suspends one node for 2 seconds under 1,000 Sets per second. For the *copy*, a fourth
-node joins under 1,000 Gets and 500 Sets per second.
+which Valkey does not do here. A *pause* suspends one node for 2 seconds under 1,000 Sets per second. For the *copy*, a
+fourth node joins under 1,000 Gets and 500 Sets per second.
 
 Details:
 

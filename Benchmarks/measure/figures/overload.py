@@ -141,7 +141,7 @@ def metrics(cluster: SlowCluster, report: Report, options: Namespace) -> None:
         for port in CALLERS:
             report.row({"state": state, **compare(cluster, port, count, before_each)})
 
-    report.text("What a client saw, and then what the metrics show. The factor is 1 if the two are within 1 ms.")
+    report.text("Each pair has a client's figure, then that of the metrics. Their factor is 1 if they are within 1 ms.")
     add_rows("calm", 100 * options.seconds)
     with RedisCaller(cluster, "n1") as busy:
         script = busy.slow_script(cluster, "totals")

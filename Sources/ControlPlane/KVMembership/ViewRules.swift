@@ -277,7 +277,9 @@ struct ViewRules {
             }
             if let loss = view.loss, loss.view <= primary.acknowledgedThrough { next.loss = nil }
             if view.lacks(primary.repaired) { next.note(primary.repaired) }
-            // A view that release 0.3.0 has stored may not be durable.
+            // A view that release 0.3.0 has stored may not be durable, although its nodes have disks. Its
+            // `durableCopies` is 0, so a recovery reports a loss. The primary makes it durable before it takes a write,
+            // and claims copies after the next commit.
             if known.isDurable { next.isDurable = true }
             if view.awaitsCommit {
                 if replica.hasSeenCommit, !postponesRelease(of: view) {

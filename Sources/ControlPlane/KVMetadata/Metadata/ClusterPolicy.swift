@@ -21,7 +21,8 @@ package struct ClusterPolicy: Sendable, Hashable {
     package var replaceAfterMilliseconds: UInt64 = 300_000
     /// No replica moves before this wall-clock time, in milliseconds since 1970.
     package var pausedUntilMilliseconds: UInt64 = 0
-    /// The nodes that an operator has removed. The planner moves all shards off them.
+    /// The nodes that an operator has removed. The planner moves all shards off them. The policy lists them,
+    /// because a changed registration would be a new incarnation.
     package var removed: Set<String> = []
     package var unknownFields = UnknownFields()
 
