@@ -101,7 +101,8 @@ struct BackupCommand: AsyncParsableCommand {
                     + "DIRECTORY. To back up into a directory with this name, write ./\(directory)"
             )
         }
-        try LocalPath.require(directory, for: "The backup's place")
+        // `run` refuses a remote place, with advice on uploading.
+        if !directory.isRemotePath { try LocalPath.require(directory, for: "The backup's place") }
         if let keep, keep < 1 { throw ValidationError("--keep must be 1 or more") }
         if every != nil, !follow { throw ValidationError("--every needs --follow") }
         if let every, every < .seconds(10) { throw ValidationError("--every must be at least 10s") }
