@@ -982,6 +982,51 @@ void   kv__settings__free_unpacked
   assert(message->base.descriptor == &kv__settings__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__database_slack__init
+                     (Kv__DatabaseSlack         *message)
+{
+  static const Kv__DatabaseSlack init_value = KV__DATABASE_SLACK__INIT;
+  *message = init_value;
+}
+size_t kv__database_slack__get_packed_size
+                     (const Kv__DatabaseSlack *message)
+{
+  assert(message->base.descriptor == &kv__database_slack__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__database_slack__pack
+                     (const Kv__DatabaseSlack *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__database_slack__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__database_slack__pack_to_buffer
+                     (const Kv__DatabaseSlack *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__database_slack__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__DatabaseSlack *
+       kv__database_slack__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__DatabaseSlack *)
+     protobuf_c_message_unpack (&kv__database_slack__descriptor,
+                                allocator, len, data);
+}
+void   kv__database_slack__free_unpacked
+                     (Kv__DatabaseSlack *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__database_slack__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__database_limit__init
                      (Kv__DatabaseLimit         *message)
 {
@@ -4412,7 +4457,7 @@ const ProtobufCMessageDescriptor kv__get_top_response__descriptor =
   (ProtobufCMessageInit) kv__get_top_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__settings__field_descriptors[14] =
+static const ProtobufCFieldDescriptor kv__settings__field_descriptors[15] =
 {
   {
     "durability",
@@ -4582,11 +4627,24 @@ static const ProtobufCFieldDescriptor kv__settings__field_descriptors[14] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "database_slacks",
+    15,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__Settings, n_database_slacks),
+    offsetof(Kv__Settings, database_slacks),
+    &kv__database_slack__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__settings__field_indices_by_name[] = {
   13,   /* field[13] = backup_volume_tight */
   8,   /* field[8] = continuous_backups */
   6,   /* field[6] = database_limits */
+  14,   /* field[14] = database_slacks */
   0,   /* field[0] = durability */
   9,   /* field[9] = first_backup_ms */
   5,   /* field[5] = format */
@@ -4602,7 +4660,7 @@ static const unsigned kv__settings__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__settings__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 14 }
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor kv__settings__descriptor =
 {
@@ -4612,11 +4670,62 @@ const ProtobufCMessageDescriptor kv__settings__descriptor =
   "Kv__Settings",
   "kv",
   sizeof(Kv__Settings),
-  14,
+  15,
   kv__settings__field_descriptors,
   kv__settings__field_indices_by_name,
   1,  kv__settings__number_ranges,
   (ProtobufCMessageInit) kv__settings__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__database_slack__field_descriptors[2] =
+{
+  {
+    "database",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__DatabaseSlack, database),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "slack_ms",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__DatabaseSlack, slack_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__database_slack__field_indices_by_name[] = {
+  0,   /* field[0] = database */
+  1,   /* field[1] = slack_ms */
+};
+static const ProtobufCIntRange kv__database_slack__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 2 }
+};
+const ProtobufCMessageDescriptor kv__database_slack__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.DatabaseSlack",
+  "DatabaseSlack",
+  "Kv__DatabaseSlack",
+  "kv",
+  sizeof(Kv__DatabaseSlack),
+  2,
+  kv__database_slack__field_descriptors,
+  kv__database_slack__field_indices_by_name,
+  1,  kv__database_slack__number_ranges,
+  (ProtobufCMessageInit) kv__database_slack__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__database_limit__field_descriptors[2] =
@@ -4670,7 +4779,7 @@ const ProtobufCMessageDescriptor kv__database_limit__descriptor =
   (ProtobufCMessageInit) kv__database_limit__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__change_settings_request__field_descriptors[14] =
+static const ProtobufCFieldDescriptor kv__change_settings_request__field_descriptors[15] =
 {
   {
     "durability",
@@ -4829,6 +4938,18 @@ static const ProtobufCFieldDescriptor kv__change_settings_request__field_descrip
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "database_slacks",
+    14,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__ChangeSettingsRequest, n_database_slacks),
+    offsetof(Kv__ChangeSettingsRequest, database_slacks),
+    &kv__database_slack__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "backup_path",
     20,
     PROTOBUF_C_LABEL_NONE,
@@ -4842,11 +4963,12 @@ static const ProtobufCFieldDescriptor kv__change_settings_request__field_descrip
   },
 };
 static const unsigned kv__change_settings_request__field_indices_by_name[] = {
-  13,   /* field[13] = backup_path */
+  14,   /* field[14] = backup_path */
   12,   /* field[12] = backup_volume_tight */
   8,   /* field[8] = continuous_backups */
   9,   /* field[9] = continuous_backups_ended */
   5,   /* field[5] = database_limits */
+  13,   /* field[13] = database_slacks */
   0,   /* field[0] = durability */
   10,   /* field[10] = first_backup_ms */
   4,   /* field[4] = format */
@@ -4860,8 +4982,8 @@ static const unsigned kv__change_settings_request__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__change_settings_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
-  { 20, 13 },
-  { 0, 14 }
+  { 20, 14 },
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
 {
@@ -4871,7 +4993,7 @@ const ProtobufCMessageDescriptor kv__change_settings_request__descriptor =
   "Kv__ChangeSettingsRequest",
   "kv",
   sizeof(Kv__ChangeSettingsRequest),
-  14,
+  15,
   kv__change_settings_request__field_descriptors,
   kv__change_settings_request__field_indices_by_name,
   2,  kv__change_settings_request__number_ranges,

@@ -3349,7 +3349,39 @@ const ProtobufCMessageDescriptor kv__run_request__watched_key__descriptor =
   (ProtobufCMessageInit) kv__run_request__watched_key__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[14] =
+static const ProtobufCEnumValue kv__run_request__attempt__enum_values_by_number[4] =
+{
+  { "ATTEMPT_UNSPECIFIED", "KV__RUN_REQUEST__ATTEMPT__ATTEMPT_UNSPECIFIED", 0 },
+  { "ATTEMPT_FIRST", "KV__RUN_REQUEST__ATTEMPT__ATTEMPT_FIRST", 1 },
+  { "ATTEMPT_RETRY", "KV__RUN_REQUEST__ATTEMPT__ATTEMPT_RETRY", 2 },
+  { "ATTEMPT_RELAYED", "KV__RUN_REQUEST__ATTEMPT__ATTEMPT_RELAYED", 3 },
+};
+static const ProtobufCIntRange kv__run_request__attempt__value_ranges[] = {
+{0, 0},{0, 4}
+};
+static const ProtobufCEnumValueIndex kv__run_request__attempt__enum_values_by_name[4] =
+{
+  { "ATTEMPT_FIRST", 1 },
+  { "ATTEMPT_RELAYED", 3 },
+  { "ATTEMPT_RETRY", 2 },
+  { "ATTEMPT_UNSPECIFIED", 0 },
+};
+const ProtobufCEnumDescriptor kv__run_request__attempt__descriptor =
+{
+  PROTOBUF_C__ENUM_DESCRIPTOR_MAGIC,
+  "kv.RunRequest.Attempt",
+  "Attempt",
+  "Kv__RunRequest__Attempt",
+  "kv",
+  4,
+  kv__run_request__attempt__enum_values_by_number,
+  4,
+  kv__run_request__attempt__enum_values_by_name,
+  1,
+  kv__run_request__attempt__value_ranges,
+  NULL,NULL,NULL,NULL   /* reserved[1234] */
+};
+static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[15] =
 {
   {
     "database",
@@ -3519,9 +3551,22 @@ static const ProtobufCFieldDescriptor kv__run_request__field_descriptors[14] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "attempt",
+    22,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_ENUM,
+    0,   /* quantifier_offset */
+    offsetof(Kv__RunRequest, attempt),
+    &kv__run_request__attempt__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__run_request__field_indices_by_name[] = {
   7,   /* field[7] = atomic */
+  14,   /* field[14] = attempt */
   4,   /* field[4] = call */
   12,   /* field[12] = client_host */
   1,   /* field[1] = commands */
@@ -3542,7 +3587,7 @@ static const ProtobufCIntRange kv__run_request__number_ranges[4 + 1] =
   { 7, 5 },
   { 14, 11 },
   { 20, 12 },
-  { 0, 14 }
+  { 0, 15 }
 };
 const ProtobufCMessageDescriptor kv__run_request__descriptor =
 {
@@ -3552,7 +3597,7 @@ const ProtobufCMessageDescriptor kv__run_request__descriptor =
   "Kv__RunRequest",
   "kv",
   sizeof(Kv__RunRequest),
-  14,
+  15,
   kv__run_request__field_descriptors,
   kv__run_request__field_indices_by_name,
   4,  kv__run_request__number_ranges,

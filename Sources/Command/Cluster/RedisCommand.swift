@@ -13,7 +13,7 @@ struct RedisCommand: ParsableCommand {
             """,
         subcommands: [
             RedisImportCommand.self, RedisLimitCommand.self, RedisProtectCommand.self, RedisShardCommand.self,
-            RedisStrandedCommand.self,
+            RedisSlackCommand.self, RedisStrandedCommand.self,
         ]
     )
 }

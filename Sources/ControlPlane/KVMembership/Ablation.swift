@@ -148,6 +148,24 @@ public enum Ablation: String, Sendable, CaseIterable {
     case cutoff
     /// S5: a shard that has lost its deduplication table accepts calls from before the loss.
     case lossCutoff = "loss-cutoff"
+    /// S5: the entry of a forwarded Run omits the replies, which no other node has.
+    case forwardedReplies = "forwarded-replies"
+    /// S5: a node that retries its own Run does not keep the replies that the entry omits.
+    case keptReplies = "kept-replies"
+    /// S5: a node that retries a forwarded Run does not put the stored values back into the replies.
+    case restoredReplies = "restored-replies"
+    /// S6: a retried Run that changes nothing makes no entry.
+    case firstAttempt = "first-attempt"
+    /// S6: a Run that changes nothing makes no entry, although the primary has no lease.
+    case refusalLease = "refusal-lease"
+    /// S6: a Run that changes nothing is answered before the records that it has read are committed.
+    case holdRefusal = "hold-refusal"
+    /// S6: a Run skips a renewal because of a deadline that an earlier primary has set.
+    case slackView = "slack-view"
+    /// S6: a Run skips a renewal although less than the TTL remains.
+    case slackRemains = "slack-remains"
+    /// S6: a Run skips a renewal that shortens a life by more than the slack.
+    case slackBound = "slack-bound"
     /// S6: a primary without a lease answers reads without committing an empty entry to confirm that it is still the
     /// primary.
     case emptyEntry = "empty-entry"

@@ -25,6 +25,12 @@ extension DatabaseLimit {
     }
 }
 
+extension DatabaseSlack {
+    fileprivate static func list(_ slacks: [Int: Int]) -> [DatabaseSlack] {
+        slacks.sorted { $0.key < $1.key }.map { DatabaseSlack(database: $0.key, slackMilliseconds: $0.value) }
+    }
+}
+
 extension SettingsReport {
     package init(_ settings: ClusterSettings, revision: UInt64) {
         self.init(
@@ -41,11 +47,16 @@ extension SettingsReport {
             recoveryWindowShort: settings.isRecoveryWindowShort,
             shardedDatabases: settings.shardedDatabases,
             nodesIgnoringLayouts: settings.nodes.filter { !$0.enforcesLayouts }.map(\.node),
-            backupVolumeTight: settings.isBackupVolumeTight
+            backupVolumeTight: settings.isBackupVolumeTight,
+            databaseSlacks: DatabaseSlack.list(settings.databaseSlacks)
         )
     }
 
     package func limit(ofDatabase database: Int) -> Int? { databaseLimits.first { $0.database == database }?.bytes }
+
+    package func slackMilliseconds(ofDatabase database: Int) -> Int? {
+        databaseSlacks.first { $0.database == database }?.slackMilliseconds
+    }
 
     package var levelName: String { durability.setting?.rawValue ?? "unknown" }
 }
@@ -60,7 +71,8 @@ extension ChangeSettingsRequest {
             databaseLimits: DatabaseLimit.list(change.databaseLimits),
             protect: change.protect,
             unprotect: change.unprotect,
-            continuousBackupsEnded: change.hasContinuousBackups == false
+            continuousBackupsEnded: change.hasContinuousBackups == false,
+            databaseSlacks: DatabaseSlack.list(change.databaseSlacks)
         )
     }
 
@@ -76,6 +88,7 @@ extension ChangeSettingsRequest {
         change.isRecoveryWindowShort = recoveryWindowShort
         change.isBackupVolumeTight = backupVolumeTight
         for limit in databaseLimits { change.databaseLimits[limit.database] = limit.bytes }
+        for slack in databaseSlacks { change.databaseSlacks[slack.database] = slack.slackMilliseconds }
         // The path is shown to administrators, so it must not look like an option or contain terminal escapes.
         let isPrintable = backupPath.unicodeScalars.allSatisfy { $0.properties.generalCategory != .control }
         if backupPath.hasPrefix("/"), backupPath.utf8.count <= 1024, isPrintable { change.backupPath = backupPath }

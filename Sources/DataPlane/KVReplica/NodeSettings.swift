@@ -16,8 +16,9 @@ package final class NodeSettings: Sendable {
         var fault: String?
     }
 
-    private final class Limit: Sendable {
-        let bytes = Atomic(0)
+    private final class Database: Sendable {
+        let slackMilliseconds = Atomic(0)
+        let limitBytes = Atomic(0)
         /// The least size of the database that was seen since the limit was set.
         let leastUsedBytes = Atomic(Int.max)
     }
@@ -33,7 +34,7 @@ package final class NodeSettings: Sendable {
     private let storedKeyBytes = Atomic(0)
     private let storedValueBytes = Atomic(0)
     private let hasDatabaseLimits = Atomic(false)
-    private let databaseLimits = (0..<RedisPartition.databaseCount).map { _ in Limit() }
+    private let databases = (0..<RedisPartition.databaseCount).map { _ in Database() }
 
     package init(_ value: ClusterSettings) {
         known = Mutex(Known(value: value))
@@ -62,11 +63,16 @@ package final class NodeSettings: Sendable {
     @inline(__always) var limitsDatabases: Bool { hasDatabaseLimits.load(ordering: .relaxed) }
 
     /// The most bytes that a Redis database may take at this node, or 0 if it has no limit.
-    package func limit(ofDatabase database: Int) -> Int { databaseLimits[database].bytes.load(ordering: .relaxed) }
+    package func limit(ofDatabase database: Int) -> Int { databases[database].limitBytes.load(ordering: .relaxed) }
+
+    /// By how much a renewed key of a Redis database may outlive its TTL, or 0 if renewals are exact.
+    func slackMilliseconds(ofDatabase database: Int) -> Int {
+        databases[database].slackMilliseconds.load(ordering: .relaxed)
+    }
 
     /// Notes the size of a Redis database, and returns the least one that was noted under its present limit.
     func leastUsedBytes(ofDatabase database: Int, noting bytes: Int) -> Int {
-        databaseLimits[database].leastUsedBytes.min(bytes, ordering: .relaxed).newValue
+        databases[database].leastUsedBytes.min(bytes, ordering: .relaxed).newValue
     }
 
     package var value: ClusterSettings { known.withLock { $0.value } }
@@ -105,10 +111,11 @@ package final class NodeSettings: Sendable {
         storedValueBytes.store(stored.maxValueBytes, ordering: .relaxed)
         maxKeyBytes.store(limits.maxKeyBytes, ordering: .relaxed)
         maxValueBytes.store(limits.maxValueBytes, ordering: .relaxed)
-        for (database, limit) in databaseLimits.enumerated() {
-            let bytes = value.databaseLimits[database] ?? 0
-            guard limit.bytes.exchange(bytes, ordering: .relaxed) != bytes else { continue }
-            limit.leastUsedBytes.store(.max, ordering: .relaxed)
+        for (number, database) in databases.enumerated() {
+            database.slackMilliseconds.store(value.databaseSlacks[number] ?? 0, ordering: .relaxed)
+            let bytes = value.databaseLimits[number] ?? 0
+            guard database.limitBytes.exchange(bytes, ordering: .relaxed) != bytes else { continue }
+            database.leastUsedBytes.store(.max, ordering: .relaxed)
         }
         value.shardedDatabases.forEach(shardedDatabases.insert)
         hasDatabaseLimits.store(!value.databaseLimits.isEmpty, ordering: .relaxed)

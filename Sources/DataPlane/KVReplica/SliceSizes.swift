@@ -40,6 +40,8 @@ package struct SliceSizes: Sendable {
     package var journalBytesOfWrite = 128 << 10
     /// How long a tombstone is kept: longer than any write can be in flight.
     package var tombstoneMilliseconds: UInt64 = 60_000
+    /// The shortest TTL that a Redis database renews with slack. Shorter ones are those of locks and rate limits.
+    package var minSlackTTLMilliseconds: Int64 = 300_000
 
     package init() {}
 

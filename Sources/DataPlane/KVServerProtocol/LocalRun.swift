@@ -82,6 +82,12 @@ package struct RequestContent {
         localRun = .passUnretained(run)
     }
 
+    /// About the size of `payload`, without packing a `LocalRun`.
+    @inline(__always)
+    package var approximateBytes: Int {
+        localRun?._withUnsafeGuaranteedRef { $0.message.commands.len } ?? received.count
+    }
+
     /// The encoded request. The first use packs a `LocalRun`.
     @inline(__always)
     package var payload: UnsafeRawBufferPointer { localRun?._withUnsafeGuaranteedRef { $0.encoded } ?? received }

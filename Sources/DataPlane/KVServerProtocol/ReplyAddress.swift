@@ -46,6 +46,16 @@ package struct ReplyAddress: Sendable {
         }
     }
 
+    /// Sends a RESPONSE frame that was made for this request.
+    package func send(frame: [UInt8]) {
+        count(frame)
+        answers.send(DeferredResponse(connection: connection, frames: frame))
+    }
+
+    private func count(_ frame: [UInt8]) {
+        if call.port == .native { meter.endIfNative(call, frame: frame, now: meter.now) }
+    }
+
     private func frame(_ message: some Message) -> [UInt8] {
         frame(code: 0, auxiliary: 0, maxBytes: message.maxEncodedBytes, message.encode)
     }
@@ -65,7 +75,7 @@ package struct ReplyAddress: Sendable {
             ).write(to: start)
             count = FrameHeader.byteCount + packed
         }
-        if call.port == .native { meter.endIfNative(call, frame: frame, now: meter.now) }
+        self.count(frame)
         return frame
     }
 }

@@ -7,8 +7,8 @@ import KVReplica
 import KVStatus
 import KVWire
 
-/// The layouts, memory limits and protection of the Redis databases, as a backup stores them: as a message `Settings`
-/// of admin.proto without its other fields.
+/// The layouts, memory limits, slacks and protection of the Redis databases, as a backup stores them: as a message
+/// `Settings` of admin.proto without its other fields.
 struct DatabaseSettings: Sendable {
     /// The name of a full backup's metadata entry, and the key of a round's first record.
     static let name = "databases"
@@ -21,7 +21,8 @@ struct DatabaseSettings: Sendable {
             revision: all.revision,
             databaseLimits: all.databaseLimits.filter { databases.contains($0.database) },
             protectedDatabases: all.protectedDatabases.filter(databases.contains),
-            shardedDatabases: all.shardedDatabases.filter(databases.contains)
+            shardedDatabases: all.shardedDatabases.filter(databases.contains),
+            databaseSlacks: all.databaseSlacks.filter { databases.contains($0.database) }
         )
     }
 
@@ -46,14 +47,15 @@ struct DatabaseSettings: Sendable {
     var revision: UInt64 { report.revision }
     var sharded: [Int] { report.shardedDatabases }
 
-    /// Finds the limits and the protection that the cluster's selected databases lack. It changes nothing.
+    /// Finds the settings that the cluster's selected databases lack. It changes nothing.
     /// - Returns: the request for the empty databases, and the commands for the others.
     func missing(in session: any TransferSession, _ selection: KeySelection, _ transfer: Transfer) async throws
         -> (change: ChangeSettingsRequest, commands: [String])
     {
         var change = ChangeSettingsRequest()
         var others = ChangeSettingsRequest()
-        let numbers = Set(report.protectedDatabases + report.databaseLimits.map(\.database))
+        let configured = report.databaseLimits.map(\.database) + report.databaseSlacks.map(\.database)
+        let numbers = Set(report.protectedDatabases + configured)
             .filter { selection.includes(record: DatabaseLayout.key(of: $0)) }
         guard !numbers.isEmpty, let present = try await session.statusOfAllShards(transfer).settings else {
             return (change, [])
@@ -63,13 +65,18 @@ struct DatabaseSettings: Sendable {
             let limit = report.databaseLimits.filter {
                 $0.database == number && present.limit(ofDatabase: number) == nil
             }
-            if protect.isEmpty, limit.isEmpty { continue }
+            let slack = report.databaseSlacks.filter {
+                $0.database == number && present.slackMilliseconds(ofDatabase: number) == nil
+            }
+            if protect.isEmpty, limit.isEmpty, slack.isEmpty { continue }
             if try await transfer.retry({ try await RedisDatabase(number, in: session).isEmpty() }) {
                 change.protect += protect
                 change.databaseLimits += limit
+                change.databaseSlacks += slack
             } else {
                 others.protect += protect
                 others.databaseLimits += limit
+                others.databaseSlacks += slack
             }
         }
         return (change, others.databaseCommands)
@@ -88,9 +95,12 @@ extension IncrementalBackupFolder {
 }
 
 extension ChangeSettingsRequest {
-    /// The commands that protect and limit the same databases.
+    /// The commands that make the same changes to databases.
     var databaseCommands: [String] {
         protect.map { "shardkv redis protect \($0)" }
             + databaseLimits.map { "shardkv redis limit \($0.database) \(SettingsChange.text(bytes: $0.bytes))" }
+            + databaseSlacks.map {
+                "shardkv redis slack \($0.database) \(SettingsChange.text(milliseconds: $0.slackMilliseconds))"
+            }
     }
 }

@@ -38,7 +38,10 @@ package struct Restore: RestoreJob {
         try await CommandFailure.catching { try await raiseVersions(transfer) }
         do {
             try await layout.shardDatabases(in: session, transfer)
-            try await apply(ChangeSettingsRequest(protect: settings.protect), transfer)
+            try await apply(
+                ChangeSettingsRequest(protect: settings.protect, databaseSlacks: settings.databaseSlacks),
+                transfer
+            )
             let counts = try await restoreAll(in: layout, deletes, isDryRun: false, transfer)
             // A database that was full would refuse its last keys.
             try await apply(ChangeSettingsRequest(databaseLimits: settings.databaseLimits), transfer)
@@ -57,7 +60,7 @@ package struct Restore: RestoreJob {
         }
     }
 
-    /// The limits and the protection that the archive has for databases that are empty in the cluster.
+    /// The settings that the archive has for databases that are empty in the cluster.
     private func missingSettings(_ transfer: Transfer) async throws -> ChangeSettingsRequest {
         guard database == nil, let archived = archive.survey.databases else { return ChangeSettingsRequest() }
         let (change, others) = try await archived.missing(in: session, archive.selection, transfer)

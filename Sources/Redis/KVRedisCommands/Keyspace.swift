@@ -31,6 +31,9 @@ package protocol Keyspace: AnyObject {
     func set(_ name: Bytes, in space: RecordSpace, to value: Bytes, expiresAt: Int64)
     /// Changes the expiry of an existing record. The change is replicated without resending the value.
     func expire(_ name: Bytes, in space: RecordSpace, at expiresAt: Int64)
+    /// Makes a key live at least until then, and longer by at most the slack of its database.
+    /// - Returns: false if the key's expiry was good as it is, so that nothing is written.
+    func renew(_ key: Bytes, until expiresAt: Int64) -> Bool
     func delete(_ name: Bytes, in space: RecordSpace)
 
     /// Says that the records with these names in `RecordSpace.tree`, all of one collection, will be needed soon.
@@ -59,6 +62,11 @@ extension Keyspace {
     package func noteUse(ofScript sha: Bytes) {}
     package func noteFailure(of script: ScriptCall, at limit: ExceededLimit.Kind) {}
     package var wantsEvents: Bool { false }
+
+    package func renew(_ key: Bytes, until expiresAt: Int64) -> Bool {
+        expire(key, in: .key, at: expiresAt)
+        return true
+    }
 
     package func watchedVersion(of key: Bytes) -> UInt64 { find(key, in: .key)?.version ?? 0 }
     package func scope(of channel: Bytes) -> MessageScope { .everywhere }

@@ -5,7 +5,7 @@ from schema import fields_of, type_name
 from swift_text import block, indented, member, switch
 
 # The Swift names of the fields that a forwarding node sets.
-ATTEMPT_FIELDS = ("view", "call", "clientHost")
+ATTEMPT_FIELDS = ("view", "call", "clientHost", "attempt")
 
 
 def method_switch(calls, value, default, subject="rawValue"):
@@ -131,7 +131,8 @@ def method_dispatch(calls, types):
         ),
         *member(
             "Appends the fields that a forwarding node sets to an encoded request, as far as the method has them.",
-            "func appendAttempt(view: UInt64, call: CallID, clientHost: String, to payload: inout [UInt8])",
+            "func appendAttempt(_ attempt: RunRequest.Attempt, view: UInt64, call: CallID, clientHost: String, "
+            "to payload: inout [UInt8])",
             method_switch(calls, lambda call: attempt_fields(call, types), "break"),
         ),
         *member("The size of a table that has a place for each method.", "static var indexCount: Int", [str(count)]),
@@ -209,7 +210,9 @@ def mutation(calls, types):
     names = ", ".join(call.name for call in batched[:-1]) + f" or {batched[-1].name}"
     lines = [
         *(f"case {call.case}({call.name}Write)" for call in writes),
-        *member("The writes that `decode` knows, for messages.", "package static var decodedNames: String", [f'"{names}"']),
+        *member(
+            "The writes that `decode` knows, for messages.", "package static var decodedNames: String", [f'"{names}"']
+        ),
         *member(
             "Returns nil if the method's path is not `write`, the payload is malformed, or the decoder is full.",
             "@inline(__always) package static func decode(_ method: Method, _ payload: UnsafeRawBufferPointer, "

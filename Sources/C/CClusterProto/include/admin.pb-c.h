@@ -42,6 +42,7 @@ typedef struct Kv__GetTopResponse__Prefix Kv__GetTopResponse__Prefix;
 typedef struct Kv__GetTopResponse__SlowRequest Kv__GetTopResponse__SlowRequest;
 typedef struct Kv__GetTopResponse__FailedScript Kv__GetTopResponse__FailedScript;
 typedef struct Kv__Settings Kv__Settings;
+typedef struct Kv__DatabaseSlack Kv__DatabaseSlack;
 typedef struct Kv__DatabaseLimit Kv__DatabaseLimit;
 typedef struct Kv__ChangeSettingsRequest Kv__ChangeSettingsRequest;
 typedef struct Kv__Policy Kv__Policy;
@@ -962,10 +963,35 @@ struct  Kv__Settings
    * The series has no room to keep the backups from before a loss beside new good ones.
    */
   protobuf_c_boolean backup_volume_tight;
+  /*
+   * The Redis databases that renew TTLs with slack.
+   */
+  size_t n_database_slacks;
+  Kv__DatabaseSlack **database_slacks;
 };
 #define KV__SETTINGS__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__settings__descriptor) \
-    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0, 0,NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0 }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0, 0,NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL }
+
+
+/*
+ * By how much a renewed key of a Redis database may outlive its TTL, so that most renewals write nothing.
+ */
+struct  Kv__DatabaseSlack
+{
+  ProtobufCMessage base;
+  /*
+   * From 0 to 15.
+   */
+  uint32_t database;
+  /*
+   * At most a day. 0 makes renewals exact.
+   */
+  uint32_t slack_ms;
+};
+#define KV__DATABASE_SLACK__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__database_slack__descriptor) \
+    , 0, 0 }
 
 
 /*
@@ -1035,13 +1061,18 @@ struct  Kv__ChangeSettingsRequest
   protobuf_c_boolean recovery_window_short;
   protobuf_c_boolean backup_volume_tight;
   /*
+   * The other databases keep their slack.
+   */
+  size_t n_database_slacks;
+  Kv__DatabaseSlack **database_slacks;
+  /*
    * With last_backup_ms: the absolute path of the backup or series on its host. It is used in the advice after a loss.
    */
   char *backup_path;
 };
 #define KV__CHANGE_SETTINGS_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__change_settings_request__descriptor) \
-    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0, 0, 0, 0, (char *)protobuf_c_empty_string }
+    , KV__DURABILITY__DURABILITY_UNSPECIFIED, 0, 0, 0, 0, 0,NULL, 0,NULL, 0,NULL, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string }
 
 
 /*
@@ -1855,6 +1886,25 @@ Kv__Settings *
 void   kv__settings__free_unpacked
                      (Kv__Settings *message,
                       ProtobufCAllocator *allocator);
+/* Kv__DatabaseSlack methods */
+void   kv__database_slack__init
+                     (Kv__DatabaseSlack         *message);
+size_t kv__database_slack__get_packed_size
+                     (const Kv__DatabaseSlack   *message);
+size_t kv__database_slack__pack
+                     (const Kv__DatabaseSlack   *message,
+                      uint8_t             *out);
+size_t kv__database_slack__pack_to_buffer
+                     (const Kv__DatabaseSlack   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__DatabaseSlack *
+       kv__database_slack__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__database_slack__free_unpacked
+                     (Kv__DatabaseSlack *message,
+                      ProtobufCAllocator *allocator);
 /* Kv__DatabaseLimit methods */
 void   kv__database_limit__init
                      (Kv__DatabaseLimit         *message);
@@ -2220,6 +2270,9 @@ typedef void (*Kv__GetTopResponse_Closure)
 typedef void (*Kv__Settings_Closure)
                  (const Kv__Settings *message,
                   void *closure_data);
+typedef void (*Kv__DatabaseSlack_Closure)
+                 (const Kv__DatabaseSlack *message,
+                  void *closure_data);
 typedef void (*Kv__DatabaseLimit_Closure)
                  (const Kv__DatabaseLimit *message,
                   void *closure_data);
@@ -2394,6 +2447,7 @@ extern const ProtobufCMessageDescriptor kv__get_top_response__prefix__descriptor
 extern const ProtobufCMessageDescriptor kv__get_top_response__slow_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__get_top_response__failed_script__descriptor;
 extern const ProtobufCMessageDescriptor kv__settings__descriptor;
+extern const ProtobufCMessageDescriptor kv__database_slack__descriptor;
 extern const ProtobufCMessageDescriptor kv__database_limit__descriptor;
 extern const ProtobufCMessageDescriptor kv__change_settings_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__policy__descriptor;

@@ -58,6 +58,22 @@ typedef struct Kv__Member Kv__Member;
 
 /* --- enums --- */
 
+typedef enum _Kv__RunRequest__Attempt {
+  KV__RUN_REQUEST__ATTEMPT__ATTEMPT_UNSPECIFIED = 0,
+  /*
+   * The forwarding node has chosen the id, and no earlier attempt can have run or can still run.
+   */
+  KV__RUN_REQUEST__ATTEMPT__ATTEMPT_FIRST = 1,
+  /*
+   * The forwarding node has chosen the id, and an earlier attempt is in doubt.
+   */
+  KV__RUN_REQUEST__ATTEMPT__ATTEMPT_RETRY = 2,
+  /*
+   * The caller has chosen the id, and may have made other attempts.
+   */
+  KV__RUN_REQUEST__ATTEMPT__ATTEMPT_RELAYED = 3
+    PROTOBUF_C__FORCE_ENUM_TO_BE_INT_SIZE(KV__RUN_REQUEST__ATTEMPT)
+} Kv__RunRequest__Attempt;
 typedef enum _Kv__ShardCopy__Part {
   /*
    * The default, records: values, also those past their deadline, and tombstones.
@@ -823,10 +839,17 @@ struct  Kv__RunRequest
    * per_attempt
    */
   uint64_t watch_version;
+  /*
+   * Only between nodes: which attempt of a forwarded Run this is.
+   */
+  /*
+   * per_attempt
+   */
+  Kv__RunRequest__Attempt attempt;
 };
 #define KV__RUN_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__run_request__descriptor) \
-    , 0, {0,NULL}, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, 0 }
+    , 0, {0,NULL}, 0, 0, NULL, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0,NULL, 0,NULL, (char *)protobuf_c_empty_string, 0, KV__RUN_REQUEST__ATTEMPT__ATTEMPT_UNSPECIFIED }
 
 
 /*
@@ -2282,6 +2305,7 @@ extern const ProtobufCMessageDescriptor kv__refused_step__descriptor;
 extern const ProtobufCMessageDescriptor kv__lock_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__run_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__run_request__watched_key__descriptor;
+extern const ProtobufCEnumDescriptor    kv__run_request__attempt__descriptor;
 extern const ProtobufCMessageDescriptor kv__scan_request__descriptor;
 extern const ProtobufCMessageDescriptor kv__scan_response__descriptor;
 extern const ProtobufCMessageDescriptor kv__scan_response__item__descriptor;

@@ -30,8 +30,10 @@ extension ClusterSettings: AuditedValues {
             ("continuous backups", hasContinuousBackups ? "on" : "off"),
         ]
         for database in 0..<RedisPartition.databaseCount {
-            let limit = databaseLimits[database].map(SettingsChange.text) ?? "none"
+            let limit = databaseLimits[database].map(SettingsChange.text(bytes:)) ?? "none"
             values.append(("the memory limit of database \(database)", limit))
+            let slack = databaseSlacks[database].map(SettingsChange.text(milliseconds:)) ?? "none"
+            values.append(("the slack of database \(database)", slack))
             values.append(
                 ("the protection of database \(database)", protectedDatabases.contains(database) ? "on" : "off")
             )
@@ -51,14 +53,10 @@ struct AuditedPolicy: AuditedValues {
             ("the mode", policy.isPlanned ? "planned" : "file"),
             ("replicas", "\(policy.replicas)"),
             ("min-members", policy.minMembers.map { "\($0)" } ?? "the default"),
-            ("replace-after", Self.text(milliseconds: policy.replaceAfterMilliseconds)),
-            ("the planner's pause", pause == 0 ? "none" : Self.text(milliseconds: pause)),
+            ("replace-after", SettingsChange.text(milliseconds: policy.replaceAfterMilliseconds)),
+            ("the planner's pause", pause == 0 ? "none" : SettingsChange.text(milliseconds: pause)),
             ("the removed nodes", policy.removed.isEmpty ? "none" : policy.removed.sorted().joined(separator: ", ")),
         ]
-    }
-
-    private static func text(milliseconds: UInt64) -> String {
-        milliseconds.isMultiple(of: 1000) ? "\(milliseconds / 1000)s" : "\(milliseconds)ms"
     }
 }
 

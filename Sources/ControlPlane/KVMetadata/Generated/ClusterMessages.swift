@@ -1836,6 +1836,8 @@ package struct SettingsReport: GeneratedMessage, Hashable {
     package var nodesIgnoringLayouts: [String]
     /// The series has no room to keep the backups from before a loss beside new good ones.
     package var backupVolumeTight: Bool
+    /// The Redis databases that renew TTLs with slack.
+    package var databaseSlacks: [DatabaseSlack]
 
     package init(
         durability: DurabilityLevel = .sameLevel,
@@ -1851,7 +1853,8 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         recoveryWindowShort: Bool = false,
         shardedDatabases: [Int] = [],
         nodesIgnoringLayouts: [String] = [],
-        backupVolumeTight: Bool = false
+        backupVolumeTight: Bool = false,
+        databaseSlacks: [DatabaseSlack] = []
     ) {
         self.durability = durability
         self.maxKeyBytes = maxKeyBytes
@@ -1867,6 +1870,7 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         self.shardedDatabases = shardedDatabases
         self.nodesIgnoringLayouts = nodesIgnoringLayouts
         self.backupVolumeTight = backupVolumeTight
+        self.databaseSlacks = databaseSlacks
     }
 
     package init(_ message: Kv__Settings) {
@@ -1884,16 +1888,19 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         self.shardedDatabases = UnsafeBufferPointer(start: message.sharded_databases, count: message.n_sharded_databases).map { Int(clamping: $0) }
         self.nodesIgnoringLayouts = UnsafeBufferPointer(start: message.nodes_ignoring_layouts, count: message.n_nodes_ignoring_layouts).map { String(cString: $0!) }
         self.backupVolumeTight = message.backup_volume_tight != 0
+        self.databaseSlacks = UnsafeBufferPointer(start: message.database_slacks, count: message.n_database_slacks).map { DatabaseSlack($0!.pointee) }
     }
 
     package var maxEncodedBytes: Int {
-        var count = 92
+        var count = 99
         count += 7 * self.databaseLimits.count
         for element in self.databaseLimits { count += element.maxEncodedBytes }
         count += 7 * self.protectedDatabases.count
         count += 7 * self.shardedDatabases.count
         count += 7 * self.nodesIgnoringLayouts.count
         for element in self.nodesIgnoringLayouts { count += element.utf8.count }
+        count += 7 * self.databaseSlacks.count
+        for element in self.databaseSlacks { count += element.maxEncodedBytes }
         return count
     }
 
@@ -1927,6 +1934,50 @@ package struct SettingsReport: GeneratedMessage, Hashable {
         message.n_nodes_ignoring_layouts = self.nodesIgnoringLayouts.count
         message.nodes_ignoring_layouts = arena.list(self.nodesIgnoringLayouts) { element, arena in arena.text(element) }
         message.backup_volume_tight = self.backupVolumeTight ? 1 : 0
+        message.n_database_slacks = self.databaseSlacks.count
+        message.database_slacks = arena.list(self.databaseSlacks) { element, arena in element.stored(in: &arena) }
+        return message
+    }
+}
+
+/// By how much a renewed key of a Redis database may outlive its TTL, so that most renewals write nothing.
+package struct DatabaseSlack: GeneratedMessage, Hashable {
+    /// From 0 to 15.
+    package var database: Int
+    /// At most a day. 0 makes renewals exact.
+    package var slackMilliseconds: Int
+
+    package init(
+        database: Int = 0,
+        slackMilliseconds: Int = 0
+    ) {
+        self.database = database
+        self.slackMilliseconds = slackMilliseconds
+    }
+
+    package init(_ message: Kv__DatabaseSlack) {
+        self.database = Int(clamping: message.database)
+        self.slackMilliseconds = Int(clamping: message.slack_ms)
+    }
+
+    package var maxEncodedBytes: Int {
+        14
+    }
+
+    @inline(__always)
+    static var blank: Kv__DatabaseSlack {
+        var message = Kv__DatabaseSlack()
+        kv__database_slack__init(&message)
+        return message
+    }
+
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__DatabaseSlack {
+        var message = Self.blank
+        message.database = UInt32(clamping: self.database)
+        message.slack_ms = UInt32(clamping: self.slackMilliseconds)
         return message
     }
 }
@@ -1998,6 +2049,8 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
     package var firstBackupMilliseconds: UInt64
     package var recoveryWindowShort: Bool
     package var backupVolumeTight: Bool
+    /// The other databases keep their slack.
+    package var databaseSlacks: [DatabaseSlack]
     /// With last_backup_ms: the absolute path of the backup or series on its host. It is used in the advice after a loss.
     package var backupPath: String
 
@@ -2015,6 +2068,7 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         firstBackupMilliseconds: UInt64 = 0,
         recoveryWindowShort: Bool = false,
         backupVolumeTight: Bool = false,
+        databaseSlacks: [DatabaseSlack] = [],
         backupPath: String = ""
     ) {
         self.durability = durability
@@ -2030,6 +2084,7 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         self.firstBackupMilliseconds = firstBackupMilliseconds
         self.recoveryWindowShort = recoveryWindowShort
         self.backupVolumeTight = backupVolumeTight
+        self.databaseSlacks = databaseSlacks
         self.backupPath = backupPath
     }
 
@@ -2047,15 +2102,18 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         self.firstBackupMilliseconds = message.first_backup_ms
         self.recoveryWindowShort = message.recovery_window_short != 0
         self.backupVolumeTight = message.backup_volume_tight != 0
+        self.databaseSlacks = UnsafeBufferPointer(start: message.database_slacks, count: message.n_database_slacks).map { DatabaseSlack($0!.pointee) }
         self.backupPath = String(cString: message.backup_path!)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 85
+        var count = 92
         count += 7 * self.databaseLimits.count
         for element in self.databaseLimits { count += element.maxEncodedBytes }
         count += 7 * self.protect.count
         count += 7 * self.unprotect.count
+        count += 7 * self.databaseSlacks.count
+        for element in self.databaseSlacks { count += element.maxEncodedBytes }
         count += self.backupPath.utf8.count
         return count
     }
@@ -2088,6 +2146,8 @@ package struct ChangeSettingsRequest: GeneratedMessage, Hashable {
         message.first_backup_ms = self.firstBackupMilliseconds
         message.recovery_window_short = self.recoveryWindowShort ? 1 : 0
         message.backup_volume_tight = self.backupVolumeTight ? 1 : 0
+        message.n_database_slacks = self.databaseSlacks.count
+        message.database_slacks = arena.list(self.databaseSlacks) { element, arena in element.stored(in: &arena) }
         message.backup_path = arena.text(self.backupPath)
         return message
     }

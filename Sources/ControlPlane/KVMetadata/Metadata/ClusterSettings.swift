@@ -19,6 +19,7 @@ package struct ClusterSettings: Sendable, Hashable {
     fileprivate static let firstFormat = 5
     /// The oldest format of a cluster in which this program runs. It still reads the files of older ones.
     package static let leastFormat = 6
+    package static let maxSlackMilliseconds = 86_400_000
     package static let howToChangeKind =
         "To switch between disk and in-memory storage, restore a backup into a new cluster"
 
@@ -51,6 +52,8 @@ package struct ClusterSettings: Sendable, Hashable {
     package private(set) var shardedDatabases: [Int] = []
     /// The most bytes that a Redis database may take at each node, for the databases that have a limit.
     package private(set) var databaseLimits: [Int: Int] = [:]
+    /// By how many milliseconds a renewed key may outlive its TTL, for the Redis databases that have a slack.
+    package private(set) var databaseSlacks: [Int: Int] = [:]
     package var unknownFields = UnknownFields()
 
     package init(durability: Durability, limits: Limits = Limits(), format: Int = leastFormat) {
@@ -83,6 +86,7 @@ package struct ClusterSettings: Sendable, Hashable {
         }
         next.protectedDatabases = Set(protectedDatabases).subtracting(change.unprotect).union(change.protect).sorted()
         for (database, bytes) in change.databaseLimits { next.databaseLimits[database] = bytes == 0 ? nil : bytes }
+        for (database, slack) in change.databaseSlacks { next.databaseSlacks[database] = slack == 0 ? nil : slack }
         return next
     }
 
@@ -105,6 +109,10 @@ package struct ClusterSettings: Sendable, Hashable {
         let largest = Limits.largestPayloadBytes
         if databaseLimits.contains(where: { RedisPartition(database: $0.key, number: 0) == nil || $0.value < 0 }) {
             return "a memory limit needs a database from 0 to 15, and a size above 0"
+        }
+        for (database, slack) in databaseSlacks
+        where RedisPartition(database: database, number: 0) == nil || !(1...Self.maxSlackMilliseconds ~= slack) {
+            return "a slack needs a database from 0 to 15, and a duration of at most a day"
         }
         if protectedDatabases.contains(where: { RedisPartition(database: $0, number: 0) == nil }) {
             return "only the databases 0 to 15 can be protected"
@@ -188,6 +196,8 @@ package struct SettingsChange: Sendable, Hashable {
     package var format: Int?
     /// Set only by `shardkv redis limit`. A size of 0 removes a database's limit.
     package var databaseLimits: [Int: Int] = [:]
+    /// Set only by `shardkv redis slack`, in milliseconds. 0 removes a database's slack.
+    package var databaseSlacks: [Int: Int] = [:]
     package var unknownFields = UnknownFields()
 
     package init(
@@ -210,7 +220,7 @@ package struct SettingsChange: Sendable, Hashable {
 
     package var isEmpty: Bool {
         durability == nil && maxKeyBytes == nil && maxValueBytes == nil && format == nil && databaseLimits.isEmpty
-            && hasContinuousBackups == nil && protect.isEmpty && unprotect.isEmpty
+            && hasContinuousBackups == nil && protect.isEmpty && unprotect.isEmpty && databaseSlacks.isEmpty
     }
 
     /// Explains why a cluster cannot have the level that this change names, or returns nil if it can.
@@ -243,6 +253,11 @@ package struct SettingsChange: Sendable, Hashable {
         if bytes % (1 << 20) == 0 { return "\(bytes >> 20)MiB" }
         return bytes % (1 << 10) == 0 ? "\(bytes >> 10)KiB" : "\(bytes)"
     }
+
+    /// The same for a duration, such as `60s` or `1500ms`.
+    package static func text(milliseconds: some BinaryInteger) -> String {
+        milliseconds.isMultiple(of: 1000) ? "\(milliseconds / 1000)s" : "\(milliseconds)ms"
+    }
 }
 
 // MARK: As values of the registry
@@ -262,6 +277,7 @@ extension ClusterSettings: RegistryValue {
         isRecoveryWindowShort = try fields.takeIfPresent("recoveryWindowShort") ?? false
         isBackupVolumeTight = try fields.takeIfPresent("backupVolumeTight") ?? false
         databaseLimits = try fields.takeIfPresent("databaseLimits") ?? [:]
+        databaseSlacks = try fields.takeIfPresent("databaseSlacks") ?? [:]
         hasContinuousBackups = try fields.takeIfPresent("continuousBackups") ?? false
         protectedDatabases = try fields.takeIfPresent("protectedDatabases") ?? []
         shardedDatabases = try fields.takeIfPresent("shardedDatabases") ?? []
@@ -282,6 +298,7 @@ extension ClusterSettings: RegistryValue {
         fields.put("nodes", nodes)
         fields.put("lastBackupMilliseconds", lastBackupMilliseconds)
         fields.put("databaseLimits", databaseLimits.isEmpty ? nil : databaseLimits)
+        fields.put("databaseSlacks", databaseSlacks.isEmpty ? nil : databaseSlacks)
         fields.put("continuousBackups", hasContinuousBackups ? true : nil)
         fields.put("protectedDatabases", protectedDatabases.isEmpty ? nil : protectedDatabases)
         fields.put("shardedDatabases", shardedDatabases.isEmpty ? nil : shardedDatabases)

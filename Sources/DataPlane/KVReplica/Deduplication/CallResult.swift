@@ -16,6 +16,7 @@ struct CallResult {
         ReplicationEntry.Reference(key: $0, version: .none, place: 0).encoded
     }
 
+    var bytes: Int { response.count + references.count }
     var isRefusal: Bool { references.elementsEqual(Self.refusalMark) }
 }
 

@@ -505,6 +505,7 @@ extension RunRequest {
         @inline(__always) package var transactionSizes: some RandomAccessCollection<Int> { UnsafeBufferPointer(start: pointer.pointee.transaction_sizes, count: pointer.pointee.n_transaction_sizes).lazy.map { Int(clamping: $0) } }
         @inline(__always) package var clientHost: String { String(cString: pointer.pointee.client_host!) }
         @inline(__always) package var watchVersion: Version { Version(rawValue: pointer.pointee.watch_version) }
+        @inline(__always) package var attempt: RunRequest.Attempt { RunRequest.Attempt(pointer.pointee.attempt) }
 
         package func copied() -> RunRequest { RunRequest(pointer.pointee) }
 

@@ -1,4 +1,5 @@
 import KVCore
+import KVMembership
 import KVRedisCommands
 import KVRedisKeys
 import KVStorage
@@ -19,6 +20,8 @@ final class DraftKeyspace: Keyspace {
         let now: Int64
         var newestVersionRead = Version.none
         var writtenBytes = 0
+        /// Whether a reply may contain the version that the Run's entry will get.
+        var showsOwnVersion = false
         /// The channel of the Run's last PUBLISH, and its subscribers. A burst counts them only once.
         var lastPublished: (channel: Bytes, count: Int)?
         /// The work that the Run has spent on counting subscribers.
@@ -96,6 +99,8 @@ final class DraftKeyspace: Keyspace {
     }
 
     var newestVersionRead: Version { state.pointee.newestVersionRead }
+    /// Whether the Run has effects or replies that only an entry makes true.
+    var needsEntry: Bool { state.pointee.draft.hasWrites || state.pointee.showsOwnVersion || !events.isEmpty }
 
     /// Ends the Run, and frees its memory.
     /// - Returns: whether the caller's ACL has refused a key.
@@ -174,6 +179,26 @@ final class DraftKeyspace: Keyspace {
         state.pointee.draft.renew(item, ttlMilliseconds: ttl(until: expiresAt))
     }
 
+    /// Follows the rule of a Touch with slack (S6), for a key that has a TTL, and whose value the Run has not written.
+    func renew(_ key: Bytes, until expiresAt: Int64) -> Bool {
+        let slack = Int64(settings.cluster.slackMilliseconds(ofDatabase: database))
+        let wanted = ttl(until: expiresAt)
+        guard slack > 0, wanted >= settings.slices.minSlackTTLMilliseconds, let item = writableItem(key, in: .key),
+            !item.storedVersion.isNone, item.deadline != 0
+        else {
+            expire(key, in: .key, at: expiresAt)
+            return true
+        }
+        let remaining = state.pointee.draft.ttlMillisecondsRemaining(of: item)
+        // A deadline from an earlier primary may be later here than at the next one.
+        let isOwn = item.version.view == state.pointee.draft.version.view || !keeps(.slackView)
+        let isLongEnough = remaining >= wanted || !keeps(.slackRemains)
+        let isShortEnough = remaining <= wanted + slack || !keeps(.slackBound)
+        if isOwn, isLongEnough, isShortEnough { return false }
+        expire(key, in: .key, at: expiresAt + slack)
+        return true
+    }
+
     func delete(_ name: Bytes, in space: RecordSpace) {
         guard let item = writableItem(name, in: space) else { return }
         state.pointee.writtenBytes += item.key.count
@@ -216,6 +241,7 @@ final class DraftKeyspace: Keyspace {
     func watchedVersion(of key: Bytes) -> UInt64 {
         guard let item = item(key, in: .key) else { return 0 }
         if item.hasValue { return item.version.rawValue }
+        state.pointee.showsOwnVersion = true
         // A value that has just expired still gets its tombstone, which is no change.
         let tombstone = item.isWritten ? state.pointee.draft.expiryVersion.rawValue : 0
         let absentAt = max(version, newestVersionRead.rawValue, tombstone)
@@ -286,6 +312,8 @@ final class DraftKeyspace: Keyspace {
     private var database: Int { state.pointee.partition.database }
     private var aclPrefix: [UInt8] { RecordSpace.aclPrefix(of: database) }
     private var isReadOnly: Bool { state.pointee.request.readOnly }
+
+    private func keeps(_ rule: Ablation) -> Bool { !settings.ablations.contains(rule) }
 
     private func mayUseDatabase(writing: Bool) -> Bool { allows(caller, in: state.pointee.partition, writing: writing) }
 

@@ -1,6 +1,7 @@
 import CKeyValueProto
 package import KVCore
 package import KVRedisCommands
+import KVMembership
 import KVRedisKeys
 package import KVServerProtocol
 import KVShardMap
@@ -46,6 +47,7 @@ package final class RunExecutor {
     /// A copy of the current `LocalRun`'s struct, because `clientHost` may be read after its connection has closed.
     private let localMessage = UnsafeMutablePointer<Kv__RunRequest>.allocate(capacity: 1)
     private let replies = OutputBuffer(capacity: 16 << 10)
+    private let results = RunResultEncoder()
     private let keyspace: DraftKeyspace
     private let interpreter: Interpreter
     private let sampleParser = CommandParser()
@@ -58,6 +60,8 @@ package final class RunExecutor {
     private var location: Location
     /// The `start` of the replica that executes the current Run: where its last recovery has begun the log.
     package var logStart = Version.none
+    /// What the node that has forwarded the current Run says about it. A client's word does not count.
+    private(set) var attempt = RunRequest.Attempt.unspecified
 
     package init(_ support: RedisSupport, _ table: ShardTable) {
         self.support = support
@@ -75,7 +79,9 @@ package final class RunExecutor {
     deinit { localMessage.deallocate() }
 
     /// Makes a request the current Run.
-    package func decode(_ content: RequestContent, from caller: Caller) throws(Refusal) {
+    package func decode(_ content: RequestContent, from caller: Caller, isFromNode: @autoclosure () -> Bool)
+        throws(Refusal)
+    {
         current = nil
         interpreter.costliest = nil
         interpreter.mayUpdateLock = false
@@ -90,6 +96,7 @@ package final class RunExecutor {
             location = partition.isSharded ? Location(partition, table.settings) : wholeDatabases[partition.database]
         }
         current = request
+        attempt = request.attempt != .unspecified && isFromNode() ? request.attempt : .unspecified
         self.caller = caller
     }
 
@@ -124,12 +131,10 @@ package final class RunExecutor {
     package var mayWrite: Bool { !request.readOnly && keyspace.allows(caller!, in: location.partition, writing: true) }
 
     /// Whether the Run asks for the number of keys, which depends on every write of the shard.
-    var countsKeys: Bool { request.commands.isEmpty }
+    private var countsKeys: Bool { request.commands.isEmpty }
 
     /// Runs the commands under the shard's lock, and fills in the response. If it throws, the draft must be dropped.
-    /// - Returns: the version of the newest record that the commands have read.
-    @discardableResult
-    func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) -> Version {
+    func run(in draft: inout Draft, _ response: Draft.Response) throws(Refusal) {
         if !location.partition.isSharded { try checkLayout(in: draft.store) }
         scripts?.beginRun(of: caller!.id.rawValue)
         keyspace.begin(request, from: caller!, in: location.partition, tag: tag, on: draft)
@@ -167,7 +172,23 @@ package final class RunExecutor {
         draft.returnBytes(replies.bytes, in: response)
         // A follower may not know yet that a new log has committed anything.
         if request.withVersion { response.version = max(draft.version, logStart) }
-        return keyspace.newestVersionRead
+    }
+
+    /// The version of the newest record on which the replies depend.
+    func newestVersionRead(in replica: borrowing ShardReplica) -> Version {
+        countsKeys ? replica.lastChange : keyspace.newestVersionRead
+    }
+
+    var needsEntry: Bool { keyspace.needsEntry }
+
+    /// Returns what the Run's entry can have in place of the response, if anything. It is valid until `end`.
+    /// - Parameter isOwn: whether this node has assigned the Run's id, and so is the only one that can retry it.
+    func shortResult(of response: Draft.Response, in draft: borrowing Draft, isOwn: Bool) -> UnsafePointer<CallResult>?
+    {
+        if isOwn { return results.withoutReplies() }
+        guard attempt == .first || attempt == .retry else { return nil }
+        if table.settings.ablations.contains(.forwardedReplies) { return results.withoutReplies() }
+        return results.referring(response, toValuesOf: draft, maxBytes: table.settings.maxEntryBytes)
     }
 
     /// Announces the key events of a Run whose entry has been applied, and makes room for its messages and scripts.
@@ -205,6 +226,7 @@ package final class RunExecutor {
     /// - Returns: whether the caller's ACL has refused a key.
     package func end() -> Bool {
         replies.clear()
+        results.clear()
         support.count(exchange(&interpreter.lookups, with: RedisStatistics.Lookups()))
         return keyspace.end()
     }

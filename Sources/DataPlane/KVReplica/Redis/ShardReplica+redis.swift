@@ -29,8 +29,8 @@ extension ShardReplica {
             if role.isPrimary { draft.expiryVersion = nextVersion }
             let response = draft.makeResponse()
             do throws(Refusal) {
-                let newestRead = try runs.run(in: &draft, response)
-                let newest = runs.countsKeys ? lastChange : newestRead
+                try runs.run(in: &draft, response)
+                let newest = runs.newestVersionRead(in: self)
                 // Only the primary can record that a script is still in use.
                 guard role.isPrimary || runs.scriptsToRenew.isEmpty,
                     let version = try confirmReads(draft, newest: newest, hasLease: hasLease, now: now)
@@ -43,6 +43,30 @@ extension ShardReplica {
                 return .refuse(error)
             }
         }
+    }
+
+    /// Answers a Run that could have written, but has changed nothing, without an entry (S6). Returns nil if it needs
+    /// one.
+    ///
+    /// Only a first attempt qualifies. A retry must leave a result, or else a delayed earlier attempt could take a lock
+    /// that its caller was refused.
+    @inline(never)
+    mutating func answerAsRead(
+        _ runs: RunExecutor,
+        _ draft: borrowing Draft,
+        _ response: Draft.Response,
+        as write: Write,
+        now: MonotonicTime,
+        _ writer: borrowing ResponseWriter
+    ) -> RequestDisposition? {
+        let isFirst = write.hasAssignedID || runs.attempt == .first || runs.attempt == .retry && !keeps(.firstAttempt)
+        guard isFirst, !runs.needsEntry, hasLease(at: now) || !keeps(.refusalLease) else { return nil }
+        // The draft's version will be that of a later write, which a watch from here on must not skip.
+        if runs.request.withVersion { response.version = max(readable, start) }
+        writer.write(response, maxBytes: draft.maxBytes(of: response))
+        let newest = runs.newestVersionRead(in: self)
+        runs.renewScripts(in: &self, now: now)
+        return .reply(after: dependency(on: newest, .read, rule: .holdRefusal))
     }
 
     /// Returns the version whose commit confirms what a draft has read, or nil if only the primary can confirm it.

@@ -105,6 +105,11 @@ extension ShardReplica {
             let response = draft.makeResponse()
             do throws(Refusal) {
                 try mutation.run(in: &draft, response)
+                if case .run(let run) = mutation {
+                    let runs = run.executor.takeUnretainedValue()
+                    if let read = answerAsRead(runs, draft, response, as: write, now: now, writer) { return read }
+                    draft.encodedResult = runs.shortResult(of: response, in: draft, isOwn: write.hasAssignedID)
+                }
                 try append(draft, header, response, as: write, now: now, writer)
                 mutation.finish(draft, in: &self)
                 return .reply(after: dependency(on: last, .write, rule: .holdWrite))
@@ -146,12 +151,12 @@ extension ShardReplica {
             }
             throw refusal
         }
-        let responseBytes = draft.hasReferences ? draft.maxBytes(of: response) : 0
+        let responseBytes = draft.shortensResponse ? draft.maxBytes(of: response) : 0
         let shardBytes = tail.byteCount + totals.entryBytes + write.heldBytes + responseBytes
         guard settings.budget.admits(shardBytes: shardBytes) else { throw .overloaded }
         let hasEntry = !response.isConditionFailed || keeps(.entryForEveryWrite)
         // Encode the response now, because applying the entry may overwrite the stored values that it points to.
-        if draft.hasReferences || !hasEntry { writer.write(response, maxBytes: draft.maxBytes(of: response)) }
+        if draft.shortensResponse || !hasEntry { writer.write(response, maxBytes: draft.maxBytes(of: response)) }
         guard hasEntry else { return }
 
         var header = header
@@ -175,7 +180,7 @@ extension ShardReplica {
             precondition(isSingleKey, "the system has no memory for the rest of a transaction")
             throw .memoryFull
         }
-        if !draft.hasReferences { writer.write(response, encoded: entry.result.response) }
+        if !draft.shortensResponse { writer.write(response, encoded: entry.result.response) }
         replicate()
     }
 

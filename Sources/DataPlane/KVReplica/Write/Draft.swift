@@ -39,6 +39,7 @@ package struct Draft {
         @inline(__always) var hashes: KeyHashes { state.pointee.hashes }
         @inline(__always) var value: UnsafeRawBufferPointer { state.pointee.value }
         @inline(__always) var version: Version { state.pointee.version }
+        @inline(__always) var storedVersion: Version { state.pointee.storedVersion }
         @inline(__always) var deadline: UInt64 { state.pointee.deadline }
         @inline(__always) var isWritten: Bool { state.pointee.isWritten }
         @inline(__always) var hasValue: Bool { state.pointee.hasValue }
@@ -101,6 +102,8 @@ package struct Draft {
     var mayUpdateLock = false
     /// Whether the write names its key events itself. Otherwise the replica derives them from the records.
     var namesEvents = false
+    /// The result that the entry of a Run has in place of its response, if that is shorter (see `RunResultEncoder`).
+    var encodedResult: UnsafePointer<CallResult>?
 
     @inline(__always)
     init(
@@ -281,7 +284,7 @@ package struct Draft {
     @inline(__always)
     func totals(_ response: Response, renews: Bool) -> Totals {
         var totals = Totals(
-            entryBytes: ReplicationEntry.headerBytes + maxBytes(of: response),
+            entryBytes: ReplicationEntry.headerBytes + (encodedResult?.pointee.bytes ?? maxBytes(of: response)),
             leavesLimitToStore: count == 1
         )
         for index in 0..<count where items[index].isWritten {
@@ -303,6 +306,8 @@ package struct Draft {
         Response.fixedBytes * (1 + response.pointer.pointee.n_results) + returnedBytes
     }
 
+    var hasWrites: Bool { UnsafeBufferPointer(start: items, count: count).contains(where: \.isWritten) }
+
     /// Whether the call deletes a record that had a value.
     var deletesValue: Bool {
         for index in 0..<count where items[index].isWritten {
@@ -322,8 +327,8 @@ package struct Draft {
         return bytes
     }
 
-    /// Whether the response has stored values that the entry refers to instead of carrying them.
-    var hasReferences: Bool { returnedCount > 0 }
+    /// Whether the entry lacks parts of the response, such as stored values, to which it refers instead.
+    var shortensResponse: Bool { returnedCount > 0 || encodedResult != nil }
 
     /// Encodes the entry: the header, a record for each written key, the references, and the result. As a side effect,
     /// it clears the referenced values in `response`.
@@ -343,7 +348,15 @@ package struct Draft {
             end += returned[index].reference.bytes
             returned[index].response.value = UnsafeRawBufferPointer(start: nil, count: 0)
         }
-        let resultBytes = response.isEmpty ? 0 : response.pack(to: start + end)
+        let resultBytes: Int
+        if let result = encodedResult?.pointee {
+            UnsafeMutableRawBufferPointer(start: start + end, count: result.bytes).copyMemory(from: result.references)
+            end += result.references.count
+            resultBytes = result.response.count
+            UnsafeMutableRawBufferPointer(start: start + end, count: resultBytes).copyMemory(from: result.response)
+        } else {
+            resultBytes = response.isEmpty ? 0 : response.pack(to: start + end)
+        }
         header.referenceBytes = UInt32(end - recordsEnd)
         header.resultBytes = UInt32(resultBytes)
         header.bytes = UInt32(end + resultBytes)

@@ -17,7 +17,7 @@ enum TimeFormat {
     }
 
     private var unit: Int { self == .seconds || self == .unixSeconds ? 1000 : 1 }
-    private var isRelative: Bool { self == .seconds || self == .milliseconds }
+    var isRelative: Bool { self == .seconds || self == .milliseconds }
 
     /// Converts an amount in this format to milliseconds since 1970, capped at the latest expiry that a record can
     /// have.
@@ -93,14 +93,19 @@ enum KeyCommands {
         let deadline = try format.deadline(call.integer(2), for: call)
         guard let old = call.find(call.key)?.expiresAt else { return call.reply.integer(0) }
         let isRefused = old == 0 ? xx || gt : nx || (gt && deadline <= old) || (lt && deadline >= old)
-        if !isRefused { expireKey(of: call, at: deadline) }
+        if !isRefused { expireKey(of: call, at: deadline, allowsSlack: format.isRelative && !lt) }
         call.reply.integer(isRefused ? 0 : 1)
     }
 
     /// Sets the key's deadline, or deletes the key if that deadline has already passed.
-    static func expireKey(of call: Call, at deadline: Int64) {
+    /// - Parameter allowsSlack: whether the command asks for a least life, and not for a point in time or a limit.
+    static func expireKey(of call: Call, at deadline: Int64, allowsSlack: Bool) {
         if deadline <= call.now { return call.delete(call.key) }
-        call.keyspace.expire(call.key, in: .key, at: deadline)
+        if allowsSlack {
+            guard call.keyspace.renew(call.key, until: deadline) else { return }
+        } else {
+            call.keyspace.expire(call.key, in: .key, at: deadline)
+        }
         call.note(.expire)
     }
 

@@ -13,7 +13,7 @@ enum StringCommands {
         /// The index of the value with which IFEQ or IFNE compares.
         private(set) var comparedIndex: Int?
         private(set) var ifNotEqual = false
-        private var expiry: (format: TimeFormat, index: Int)?
+        private(set) var expiry: (format: TimeFormat, index: Int)?
 
         init(_ call: Call, of command: Command, from start: Int) throws {
             let isSet = command != .getex
@@ -102,7 +102,9 @@ enum StringCommands {
     static func getAndExpire(_ call: Call) throws {
         let options = try Options(call, of: .getex, from: 2)
         guard let old = try call.string() else { return call.reply.null() }
-        if let deadline = try options.deadline(for: call) { KeyCommands.expireKey(of: call, at: deadline) }
+        if let deadline = try options.deadline(for: call) {
+            KeyCommands.expireKey(of: call, at: deadline, allowsSlack: options.expiry?.format.isRelative == true)
+        }
         if options.persist, old.expiresAt != 0 { KeyCommands.persistKey(of: call) }
         call.reply.bulk(old.value)
     }

@@ -1126,6 +1126,8 @@ package struct RunRequest: GeneratedMessage, Hashable {
     /// The `version` in the response to the first WATCH, or 0. If the shard has been recovered since, the watched keys
     /// count as changed, because the recovery may have undone a change.
     package var watchVersion: Version
+    /// Only between nodes: which attempt of a forwarded Run this is.
+    package var attempt: RunRequest.Attempt
 
     package init(
         database: Int = 0,
@@ -1141,7 +1143,8 @@ package struct RunRequest: GeneratedMessage, Hashable {
         watched: [RunRequest.WatchedKey] = [],
         transactionSizes: [Int] = [],
         clientHost: String = "",
-        watchVersion: Version = .none
+        watchVersion: Version = .none,
+        attempt: RunRequest.Attempt = .unspecified
     ) {
         self.database = database
         self.commands = commands
@@ -1157,6 +1160,7 @@ package struct RunRequest: GeneratedMessage, Hashable {
         self.transactionSizes = transactionSizes
         self.clientHost = clientHost
         self.watchVersion = watchVersion
+        self.attempt = attempt
     }
 
     package init(_ message: Kv__RunRequest) {
@@ -1174,10 +1178,11 @@ package struct RunRequest: GeneratedMessage, Hashable {
         self.transactionSizes = UnsafeBufferPointer(start: message.transaction_sizes, count: message.n_transaction_sizes).map { Int(clamping: $0) }
         self.clientHost = String(cString: message.client_host!)
         self.watchVersion = Version(rawValue: message.watch_version)
+        self.attempt = RunRequest.Attempt(message.attempt)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 88
+        var count = 92
         count += self.commands.count
         count += self.call.maxEncodedBytes
         count += self.requestID.utf8.count
@@ -1217,6 +1222,7 @@ package struct RunRequest: GeneratedMessage, Hashable {
         message.transaction_sizes = arena.list(self.transactionSizes) { element, arena in UInt32(clamping: element) }
         message.client_host = arena.text(self.clientHost)
         message.watch_version = self.watchVersion.rawValue
+        message.attempt = Kv__RunRequest__Attempt(UInt32(self.attempt.rawValue))
         return message
     }
 }

@@ -53,12 +53,13 @@ class ChangePolicyRequest(_message.Message):
     def __init__(self, mode: _Optional[_Union[PlacementMode, str]] = ..., replicas: _Optional[int] = ..., min_members: _Optional[int] = ..., replace_after_ms: _Optional[int] = ..., pause_ms: _Optional[int] = ..., remove: _Optional[_Iterable[str]] = ..., add: _Optional[_Iterable[str]] = ..., address: _Optional[str] = ..., zone: _Optional[str] = ..., shard_map: _Optional[str] = ..., dry_run: bool = ...) -> None: ...
 
 class ChangeSettingsRequest(_message.Message):
-    __slots__ = ["backup_path", "backup_volume_tight", "continuous_backups", "continuous_backups_ended", "database_limits", "durability", "first_backup_ms", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "protect", "recovery_window_short", "unprotect"]
+    __slots__ = ["backup_path", "backup_volume_tight", "continuous_backups", "continuous_backups_ended", "database_limits", "database_slacks", "durability", "first_backup_ms", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "protect", "recovery_window_short", "unprotect"]
     BACKUP_PATH_FIELD_NUMBER: _ClassVar[int]
     BACKUP_VOLUME_TIGHT_FIELD_NUMBER: _ClassVar[int]
     CONTINUOUS_BACKUPS_ENDED_FIELD_NUMBER: _ClassVar[int]
     CONTINUOUS_BACKUPS_FIELD_NUMBER: _ClassVar[int]
     DATABASE_LIMITS_FIELD_NUMBER: _ClassVar[int]
+    DATABASE_SLACKS_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
     FIRST_BACKUP_MS_FIELD_NUMBER: _ClassVar[int]
     FORMAT_FIELD_NUMBER: _ClassVar[int]
@@ -73,6 +74,7 @@ class ChangeSettingsRequest(_message.Message):
     continuous_backups: bool
     continuous_backups_ended: bool
     database_limits: _containers.RepeatedCompositeFieldContainer[DatabaseLimit]
+    database_slacks: _containers.RepeatedCompositeFieldContainer[DatabaseSlack]
     durability: Durability
     first_backup_ms: int
     format: int
@@ -82,7 +84,7 @@ class ChangeSettingsRequest(_message.Message):
     protect: _containers.RepeatedScalarFieldContainer[int]
     recovery_window_short: bool
     unprotect: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protect: _Optional[_Iterable[int]] = ..., unprotect: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ..., continuous_backups_ended: bool = ..., first_backup_ms: _Optional[int] = ..., recovery_window_short: bool = ..., backup_volume_tight: bool = ..., backup_path: _Optional[str] = ...) -> None: ...
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protect: _Optional[_Iterable[int]] = ..., unprotect: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ..., continuous_backups_ended: bool = ..., first_backup_ms: _Optional[int] = ..., recovery_window_short: bool = ..., backup_volume_tight: bool = ..., database_slacks: _Optional[_Iterable[_Union[DatabaseSlack, _Mapping]]] = ..., backup_path: _Optional[str] = ...) -> None: ...
 
 class ConnectionUsage(_message.Message):
     __slots__ = ["bytes", "count", "ended_for_memory", "limit", "limit_bytes", "reserved", "turned_away"]
@@ -133,6 +135,14 @@ class DatabaseMemory(_message.Message):
     message_bytes: int
     script_bytes: int
     def __init__(self, database: _Optional[int] = ..., bytes: _Optional[int] = ..., message_bytes: _Optional[int] = ..., script_bytes: _Optional[int] = ...) -> None: ...
+
+class DatabaseSlack(_message.Message):
+    __slots__ = ["database", "slack_ms"]
+    DATABASE_FIELD_NUMBER: _ClassVar[int]
+    SLACK_MS_FIELD_NUMBER: _ClassVar[int]
+    database: int
+    slack_ms: int
+    def __init__(self, database: _Optional[int] = ..., slack_ms: _Optional[int] = ...) -> None: ...
 
 class EtcdMember(_message.Message):
     __slots__ = ["address", "failure", "id", "is_unlisted", "name"]
@@ -602,10 +612,11 @@ class ReplicaMove(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., source: _Optional[str] = ..., target: _Optional[str] = ...) -> None: ...
 
 class Settings(_message.Message):
-    __slots__ = ["backup_volume_tight", "continuous_backups", "database_limits", "durability", "first_backup_ms", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "nodes_ignoring_layouts", "protected_databases", "recovery_window_short", "revision", "sharded_databases"]
+    __slots__ = ["backup_volume_tight", "continuous_backups", "database_limits", "database_slacks", "durability", "first_backup_ms", "format", "last_backup_ms", "max_key_bytes", "max_value_bytes", "nodes_ignoring_layouts", "protected_databases", "recovery_window_short", "revision", "sharded_databases"]
     BACKUP_VOLUME_TIGHT_FIELD_NUMBER: _ClassVar[int]
     CONTINUOUS_BACKUPS_FIELD_NUMBER: _ClassVar[int]
     DATABASE_LIMITS_FIELD_NUMBER: _ClassVar[int]
+    DATABASE_SLACKS_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
     FIRST_BACKUP_MS_FIELD_NUMBER: _ClassVar[int]
     FORMAT_FIELD_NUMBER: _ClassVar[int]
@@ -620,6 +631,7 @@ class Settings(_message.Message):
     backup_volume_tight: bool
     continuous_backups: bool
     database_limits: _containers.RepeatedCompositeFieldContainer[DatabaseLimit]
+    database_slacks: _containers.RepeatedCompositeFieldContainer[DatabaseSlack]
     durability: Durability
     first_backup_ms: int
     format: int
@@ -631,7 +643,7 @@ class Settings(_message.Message):
     recovery_window_short: bool
     revision: int
     sharded_databases: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protected_databases: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ..., first_backup_ms: _Optional[int] = ..., recovery_window_short: bool = ..., sharded_databases: _Optional[_Iterable[int]] = ..., nodes_ignoring_layouts: _Optional[_Iterable[str]] = ..., backup_volume_tight: bool = ...) -> None: ...
+    def __init__(self, durability: _Optional[_Union[Durability, str]] = ..., max_key_bytes: _Optional[int] = ..., max_value_bytes: _Optional[int] = ..., revision: _Optional[int] = ..., last_backup_ms: _Optional[int] = ..., format: _Optional[int] = ..., database_limits: _Optional[_Iterable[_Union[DatabaseLimit, _Mapping]]] = ..., protected_databases: _Optional[_Iterable[int]] = ..., continuous_backups: bool = ..., first_backup_ms: _Optional[int] = ..., recovery_window_short: bool = ..., sharded_databases: _Optional[_Iterable[int]] = ..., nodes_ignoring_layouts: _Optional[_Iterable[str]] = ..., backup_volume_tight: bool = ..., database_slacks: _Optional[_Iterable[_Union[DatabaseSlack, _Mapping]]] = ...) -> None: ...
 
 class ShardStatus(_message.Message):
     __slots__ = ["awaited", "bytes", "copied_bytes", "copied_keys", "copy_elapsed_ms", "copy_remaining_ms", "digest", "epoch", "ids_refused_ms", "joining", "keys", "last_version", "lost_ranges", "members", "shard", "source", "state", "tombstones"]

@@ -306,7 +306,9 @@ class ReplicateRequest(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., write_method: _Optional[int] = ..., write: _Optional[bytes] = ...) -> None: ...
 
 class RunRequest(_message.Message):
-    __slots__ = ["atomic", "call", "client_host", "commands", "database", "partition", "read_only", "request_id", "resp3", "transaction_sizes", "view", "watch_version", "watched", "with_version"]
+    __slots__ = ["atomic", "attempt", "call", "client_host", "commands", "database", "partition", "read_only", "request_id", "resp3", "transaction_sizes", "view", "watch_version", "watched", "with_version"]
+    class Attempt(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = []
     class WatchedKey(_message.Message):
         __slots__ = ["key", "version"]
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -315,6 +317,11 @@ class RunRequest(_message.Message):
         version: int
         def __init__(self, key: _Optional[bytes] = ..., version: _Optional[int] = ...) -> None: ...
     ATOMIC_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIRST: RunRequest.Attempt
+    ATTEMPT_RELAYED: RunRequest.Attempt
+    ATTEMPT_RETRY: RunRequest.Attempt
+    ATTEMPT_UNSPECIFIED: RunRequest.Attempt
     CALL_FIELD_NUMBER: _ClassVar[int]
     CLIENT_HOST_FIELD_NUMBER: _ClassVar[int]
     COMMANDS_FIELD_NUMBER: _ClassVar[int]
@@ -329,6 +336,7 @@ class RunRequest(_message.Message):
     WATCH_VERSION_FIELD_NUMBER: _ClassVar[int]
     WITH_VERSION_FIELD_NUMBER: _ClassVar[int]
     atomic: bool
+    attempt: RunRequest.Attempt
     call: CallId
     client_host: str
     commands: bytes
@@ -342,7 +350,7 @@ class RunRequest(_message.Message):
     watch_version: int
     watched: _containers.RepeatedCompositeFieldContainer[RunRequest.WatchedKey]
     with_version: bool
-    def __init__(self, database: _Optional[int] = ..., commands: _Optional[bytes] = ..., partition: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ..., resp3: bool = ..., atomic: bool = ..., read_only: bool = ..., with_version: bool = ..., watched: _Optional[_Iterable[_Union[RunRequest.WatchedKey, _Mapping]]] = ..., transaction_sizes: _Optional[_Iterable[int]] = ..., client_host: _Optional[str] = ..., watch_version: _Optional[int] = ...) -> None: ...
+    def __init__(self, database: _Optional[int] = ..., commands: _Optional[bytes] = ..., partition: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ..., resp3: bool = ..., atomic: bool = ..., read_only: bool = ..., with_version: bool = ..., watched: _Optional[_Iterable[_Union[RunRequest.WatchedKey, _Mapping]]] = ..., transaction_sizes: _Optional[_Iterable[int]] = ..., client_host: _Optional[str] = ..., watch_version: _Optional[int] = ..., attempt: _Optional[_Union[RunRequest.Attempt, str]] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
     __slots__ = ["any_layout", "begins_deletion", "keys_only", "max_page_bytes", "name_prefix", "page_token", "prefix", "with_deleted"]

@@ -40,6 +40,8 @@ final class ForwardedCall: @unchecked Sendable {
     /// Whether an earlier attempt of a write may have been executed, or may still be.
     var isInDoubt = false
     var lastError: RPCError?
+    /// The RESPONSE frame of a Run that this node has executed as the primary. Its entry omits the replies (S5).
+    var keptFrame: [UInt8] = []
     /// The view in which the last attempt was made, and the number of attempts in that view.
     private(set) var view = View.Number.none
     var attemptCount = 0
@@ -80,7 +82,7 @@ final class ForwardedCall: @unchecked Sendable {
 
     /// The memory that the call holds, and that its response is expected to take.
     var heldBytes: Int {
-        origin.bytes + Envelope.bytes(for: origin.caller)
+        origin.bytes + Envelope.bytes(for: origin.caller) + keptFrame.count
             + (lock.map { $0.request.key.count + $0.request.owner.count } ?? 0)
     }
     var isWrite: Bool { if case .read = identity { false } else { true } }
@@ -113,7 +115,8 @@ final class ForwardedCall: @unchecked Sendable {
             payload.append(encoding: request)
         } else {
             let view = isWrite ? view : View.Number.unknown
-            method.appendAttempt(view: view, call: assignedID ?? .none, clientHost: clientHost, to: &payload)
+            let attempt: RunRequest.Attempt = assignedID == nil ? .relayed : isInDoubt ? .retry : .first
+            method.appendAttempt(attempt, view: view, call: assignedID ?? .none, clientHost: clientHost, to: &payload)
         }
         return EncodedRequest(method: method, onBehalfOf: origin.caller.id, payload: payload)
     }

@@ -9,7 +9,7 @@ import Synchronization
 /// a request that a busy primary has refused. A new view of the shard ends a request's wait for the old primary, and
 /// its backoff.
 ///
-/// A successful response is passed on without being decoded.
+/// A successful response is passed on without being decoded, unless it answers the retry of a Run.
 final class Forwarder: Sendable {
     /// Where a forwarded request came from, and where its response goes.
     struct Origin: Sendable {
@@ -183,7 +183,8 @@ final class Forwarder: Sendable {
         }
     }
 
-    /// Returns the attempt's call, unless the attempt has been given up.
+    /// Returns the attempt's call, unless the attempt has been given up. Its answer is then void: it may have left no
+    /// entry, and so does not bind the retry (S6).
     private func endAttempt(_ number: Int, of shard: Int) -> ForwardedCall? {
         shards.withLock { $0[shard].attempts.removeValue(forKey: number)?.call }
     }
@@ -296,7 +297,21 @@ final class Forwarder: Sendable {
         guard !releaseAbandonedLock(of: call, response) else {
             return end(call, .failure(directory.notReady(call.origin.shard)))
         }
+        if call.method == .run, call.assignedID != nil, call.isInDoubt { return completeRetriedRun(call, response) }
         end(call, .success(response))
+    }
+
+    /// Answers a retried Run. Its response may come from the deduplication table, which lacks some or all replies (S5).
+    private func completeRetriedRun(_ call: ForwardedCall, _ response: UnsafeRawBufferPointer) {
+        let stored = try? MutationResponse(decoding: response)
+        if stored == .omittingReplies, !call.keptFrame.isEmpty {
+            release(call)
+            return call.origin.address.send(frame: call.keptFrame)
+        }
+        guard let whole = ablations.contains(.restoredReplies) ? stored : stored?.restoringReplies() else {
+            return fail(call, RPCError(.internal, "the primary's response is malformed"))
+        }
+        whole.encoded().withUnsafeBytes { end(call, .success($0)) }
     }
 
     /// Releases a lock that was acquired for a caller that has disconnected (L3), and returns whether it did. A caller
@@ -335,9 +350,13 @@ final class Forwarder: Sendable {
     }
 
     private func end(_ call: ForwardedCall, _ result: Result<UnsafeRawBufferPointer, RPCError>) {
+        release(call)
+        call.origin.address.send(result)
+    }
+
+    private func release(_ call: ForwardedCall) {
         releaseID(of: call)
         charge(-call.heldBytes - Self.requestBytes, to: call.origin.caller)
-        call.origin.address.send(result)
     }
 }
 

@@ -6,8 +6,8 @@ import KVReplica
 import KVServerProtocol
 import KVWire
 
-/// Answers Run, a batch of Redis commands. A Run is executed like any other write, unless it only reads (rule S6 of
-/// docs/internals/replication.md).
+/// Answers Run, a batch of Redis commands. A Run is executed like any other write, unless it changes nothing (rule S6
+/// of docs/internals/replication.md).
 final class RunService {
     private let loop: LoopContext
     private let runs: RunExecutor
@@ -25,7 +25,11 @@ final class RunService {
     func run(_ active: ActiveRequest) -> Refusal? {
         let mutation = Mutation.run(RunWrite(executor: .passUnretained(runs)))
         do throws(Refusal) {
-            try runs.decode(active.request.pointee.content, from: active.request.pointee.caller)
+            try runs.decode(
+                active.request.pointee.content,
+                from: active.request.pointee.caller,
+                isFromNode: loop.access.isMember(active.request.pointee.connection)
+            )
             try mutation.options.checkID()
         } catch { return error }
         active.request.pointee.hasCallID = mutation.options.hasID

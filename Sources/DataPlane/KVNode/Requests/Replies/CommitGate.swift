@@ -111,11 +111,12 @@ final class CommitGate {
         _ body: (inout ShardReplica, Write, borrowing ResponseWriter) -> RequestDisposition
     ) -> Refusal? {
         var write = Write(mutation, owner: active.request.pointee.callOwner)
-        let retainedRequestBytes = write.hasAssignedID ? active.request.pointee.payload.count : 0
+        let retainedRequestBytes = write.hasAssignedID ? active.request.pointee.content.approximateBytes : 0
         write.heldBytes = pending.pointee.bytes(of: shard, .write) + retainedRequestBytes
         write.uncommittedBytes = pending.pointee.loggedBytes
         let mayForward = write.view == View.Number.none || active.request.pointee.isRouted
-        let call = Call(shard: shard, key: mutation.key, mayForward: mayForward, writeView: write.view)
+        var call = Call(shard: shard, key: mutation.key, mayForward: mayForward, writeView: write.view)
+        call.needsID = write.hasAssignedID
         return serve(call, active) { replica, writer, context in
             if write.hasAssignedID {
                 write.call = pending.pointee.assignID(of: shard, .write, began: replica.newCallTime(now: active.now))
@@ -123,7 +124,10 @@ final class CommitGate {
             let appendedBytesBefore = replica.appendedBytes
             let disposition = body(&replica, write, writer)
             context.loggedBytes = replica.appendedBytes - appendedBytesBefore
-            if write.hasAssignedID, case .reply = disposition { context.assignedID = write.call }
+            // A Run that has turned out to be a read waits in another queue, which has its own ids.
+            if write.hasAssignedID, case .reply(let dependency) = disposition, dependency.need != .read {
+                context.assignedID = write.call
+            }
             return disposition
         }
     }
@@ -155,7 +159,7 @@ final class CommitGate {
             }
             guard case .reply(let dependency) = disposition else { return disposition }
             mustWait = replica.mustWait(for: dependency, notifying: loop.loopBit)
-            if mustWait, call.needsID, let need = dependency.need {
+            if mustWait, call.needsID, context.assignedID.isNone, let need = dependency.need {
                 let callTime = replica.newCallTime(now: active.now)
                 context.assignedID = pending.pointee.assignID(of: call.shard, need, began: callTime)
             }
@@ -373,7 +377,7 @@ final class CommitGate {
         let nextDeadline = pending.pointee.release(shard, by: progress, now: now) { released, ending in
             observe(released)
             let response = released.held
-            guard case .ready = ending else { return fail(response, of: shard, released.request, now: now) }
+            guard case .ready = ending else { return fail(released, of: shard, now: now) }
             channel.meter.endIfNative(
                 response.call,
                 frame: released.frame.baseAddress.unsafelyUnwrapped,
@@ -411,12 +415,9 @@ final class CommitGate {
     func trim() { pending.pointee.trim() }
 
     @inline(never)
-    private func fail(
-        _ response: PendingResponses.Held,
-        of shard: Int,
-        _ request: UnsafeRawBufferPointer,
-        now: MonotonicTime
-    ) {
+    private func fail(_ released: PendingResponses.Released, of shard: Int, now: MonotonicTime) {
+        let response = released.held
+        let request = released.request
         let method = Method(rawValue: response.method)
         let address = channel.address(of: response.call, requestID: response.requestID)
         let cause = node.directory.notReady(shard)
@@ -442,6 +443,7 @@ final class CommitGate {
             let host = loop.access.host(of: response.call.connection)
             call = ForwardedCall(method, request, identity: identity, clientHost: host, for: origin)
         }
+        if method == .run, !node.ablations.contains(.keptReplies) { call.keptFrame = Array(released.frame) }
         call.isInDoubt = true
         node.forwarder.forward(call)
     }

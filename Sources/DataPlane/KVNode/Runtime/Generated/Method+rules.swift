@@ -129,7 +129,7 @@ extension Method {
     }
 
     /// Appends the fields that a forwarding node sets to an encoded request, as far as the method has them.
-    func appendAttempt(view: UInt64, call: CallID, clientHost: String, to payload: inout [UInt8]) {
+    func appendAttempt(_ attempt: RunRequest.Attempt, view: UInt64, call: CallID, clientHost: String, to payload: inout [UInt8]) {
         switch rawValue {
         case 0x0000: payload.append(encoding: GetRequest(view: view))  // Get
         case 0x0001: payload.append(encoding: SetRequest(view: view, call: call))  // Set
@@ -138,7 +138,7 @@ extension Method {
         case 0x000C: payload.append(encoding: TouchRequest(view: view, call: call))  // Touch
         case 0x000D: payload.append(encoding: TransactRequest(view: view, call: call))  // Transact
         case 0x000E: payload.append(encoding: LockRequest(view: view, call: call))  // Lock
-        case 0x0016: payload.append(encoding: RunRequest(view: view, call: call, clientHost: clientHost))  // Run
+        case 0x0016: payload.append(encoding: RunRequest(view: view, call: call, clientHost: clientHost, attempt: attempt))  // Run
         default: break
         }
     }
