@@ -65,6 +65,7 @@ def test_each_setting_is_logged_with_both_values(cluster: Cluster) -> None:
     changes = {
         "settings --max-key-bytes 2KiB": "max-key-bytes from 64KiB to 2KiB",
         "redis limit 5 8MiB": "the memory limit of database 5 from none to 8MiB",
+        "redis slack 5 1m": "the slack of database 5 from none to 60s",
         "redis protect 5": "the protection of database 5 from off to on",
         "redis protect 5 --off": "the protection of database 5 from on to off",
         "policy --replace-after 10m": "replace-after from 300s to 600s",

@@ -9,7 +9,6 @@ from harness import Cluster
 from harness.callers import NativeCaller
 from redis.backoff import NoBackoff
 from redis.retry import Retry
-
 from shardkv import kv_pb2
 
 
@@ -23,6 +22,17 @@ def client_options(cluster: Cluster) -> dict[str, Any]:
 
 def connect(cluster: Cluster, node: str = "n1", **options: Any) -> redis.Redis:
     return redis.Redis(cluster.nodes[node].host, cluster.nodes[node].redis_port, **client_options(cluster) | options)
+
+
+def sentinel(cluster: Cluster, **options: object) -> redis.Sentinel:
+    options |= client_options(cluster)
+    addresses = [(node.host, node.redis_port) for node in cluster.nodes.values()]
+    return redis.Sentinel(addresses, min_other_sentinels=1, sentinel_kwargs=options, **options)
+
+
+def primary_first(cluster: Cluster) -> list[str]:
+    _, port = sentinel(cluster).discover_master("db0")
+    return sorted(cluster.nodes, key=lambda name: cluster.nodes[name].redis_port != port)
 
 
 def records(cluster: Cluster, prefix: str) -> list[str]:

@@ -9,19 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import redis
 from harness import Cluster, HarnessError, eventually
-from servers import client_options, connect
+from servers import connect, primary_first, sentinel
 from wire import Wire
-
-
-def sentinel(cluster: Cluster, **options: object) -> redis.Sentinel:
-    options |= client_options(cluster)
-    addresses = [(node.host, node.redis_port) for node in cluster.nodes.values()]
-    return redis.Sentinel(addresses, min_other_sentinels=1, sentinel_kwargs=options, **options)
-
-
-def primary_first(cluster: Cluster) -> list[str]:
-    _, port = sentinel(cluster).discover_master("db0")
-    return sorted(cluster.nodes, key=lambda name: cluster.nodes[name].redis_port != port)
 
 
 @pytest.mark.parametrize("protocol", [2, 3])

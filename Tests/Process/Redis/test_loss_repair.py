@@ -277,6 +277,7 @@ def test_of_several_sources_the_most_advanced_copy_counts(own: Cluster, site: Cl
 def test_an_empty_database_gets_its_layout_limit_and_protection(site: Cluster, tmp_path: Path) -> None:
     site.run("redis", "shard", 1)
     site.run("redis", "limit", 1, "2MiB")
+    site.run("redis", "slack", 1, "1m")
     for database in (1, 2):
         connect(site, db=database).set("key", 1)
     with connect(site).pubsub() as subscriber:
@@ -293,6 +294,7 @@ def test_an_empty_database_gets_its_layout_limit_and_protection(site: Cluster, t
         output = show(new, "restore", tmp_path, "--yes")
         assert "to use those of the backup, run shardkv redis protect 2" in output
         assert json.loads(new.run("redis", "limit", 1, "--json"))["databases"][0]["limit_bytes"] == 2 << 20
+        assert json.loads(new.run("redis", "slack", "--json"))["databases"] == [{"database": 1, "slack_ms": 60_000}]
         assert new.run("get", "{db1}!layout").strip() == "sharded"
         with pytest.raises(redis.ResponseError, match="protected"):
             connect(new, db=1).flushdb()

@@ -417,6 +417,8 @@ package final class SimulatedCluster: @unchecked Sendable {
             log("\(name) finds live records by shard [\(counts.joined(separator: ", "))]")
             checkers?.note(found, on: name)
         }
+        var slack = SettingsChange()
+        slack.databaseSlacks[RedisRefusalCallers.database] = RedisRefusalCallers.slackMilliseconds
         process.makeNode(
             cluster: identity,
             pool: pool,
@@ -426,7 +428,7 @@ package final class SimulatedCluster: @unchecked Sendable {
             times: times,
             thresholds: thresholds,
             ablations: ablations,
-            settings: ClusterSettings(durability: durability),
+            settings: ClusterSettings(durability: durability).applying(slack),
             hasTokens: hasTokens,
             report: { [unowned self] event in
                 reports.append((name, event))

@@ -94,6 +94,7 @@ package final class SimulatedProcess {
         diskIncarnation = data?.found.incarnation ?? 0
         var slices = thresholds.slices ?? Self.usualSlices(ofProcess: number)
         if let bytes = thresholds.callPageBytes { slices.callPageBytes = bytes }
+        slices.minSlackTTLMilliseconds = 1
         loadedNode = Node(
             name: name,
             process: number,

@@ -185,7 +185,8 @@ struct SimulateCommand: AsyncParsableCommand {
     private static let commonRules: [Ablation] = [
         .membership, .holdWrite, .holdRead, .deduplication, .gather, .inOrder, .flushed, .holders, .receiptFlush,
         .lockQueue, .lockWithdrawal, .subscriberReports, .makingRoom, .detour, .savedWrites, .writeAge, .absences,
-        .callPages, .resumedLog, .resumedPurge, .oneLayout, .secondVoucher,
+        .callPages, .resumedLog, .resumedPurge, .oneLayout, .secondVoucher, .forwardedReplies, .keptReplies,
+        .restoredReplies, .firstAttempt, .refusalLease, .holdRefusal, .slackView, .slackRemains, .slackBound,
     ]
 
     /// The checker is checked: it has to notice servers that break a rule.

@@ -92,7 +92,11 @@ import Testing
         case .increment: try compare { (_: inout IncrementRequest, _) in }
         case .touch: try compare { (_: inout TouchRequest, _) in }
         case .transact: try compare { (_: inout TransactRequest, _) in }
-        case .run: try compare { (run: inout RunRequest, _) in run.clientHost = Self.host }
+        case .run:
+            try compare { (run: inout RunRequest, _) in
+                run.clientHost = Self.host
+                run.attempt = hasNodeCall ? .first : .relayed
+            }
         case .lock:
             try compare { (lock: inout LockRequest, found) in
                 (lock.ticket, lock.waitMilliseconds, lock.ageMilliseconds) = (found.ticket, found.waitMilliseconds, 0)

@@ -20,7 +20,7 @@ struct RequestDigestTests {
     /// drops `transaction_sizes`, and one of 0.4.0 `watch_version`.
     private static let perAttempt: Set = [
         "view", "call", "request_id", "wait_ms", "ticket", "transaction_sizes", "client_host", "age_ms",
-        "watch_version", "any_layout",
+        "watch_version", "attempt", "any_layout",
     ]
 
     private static func changes(of message: UnsafePointer<ProtobufCMessageDescriptor>) -> [Change] {

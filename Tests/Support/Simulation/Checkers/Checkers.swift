@@ -132,6 +132,10 @@ final class Checkers {
         {
             // A retry may be answered as a read, although a dropped primary has made an entry for the call.
             checker.noteAnswer(with: response.version, isRead: !checker.isEntry(response.version, of: call))
+        } else if let run = write as? RunRequest, run.attempt == .retry, !run.readOnly,
+            run.database == RedisRefusalCallers.database, !checker.hasEntry(of: call)
+        {
+            verdict.report(.wrongAnswer, "a retry is answered without an entry, so an earlier attempt may still run")
         } else if !write.callerID.isNone, !write.key.starts(with: SimulatedToken.hostilePrefix.utf8) {
             checker.noteAnswer(to: call, by: process.number)
         }

@@ -432,6 +432,8 @@ final class ShardChecker {
         if let version = versions.max() { noteAnswer(with: version) }
     }
 
+    func hasEntry(of call: LogTree.Call) -> Bool { tree.versionsOfCalls[call] != nil }
+
     func isEntry(_ version: Version, of call: LogTree.Call) -> Bool {
         tree.versionsOfCalls[call]?.contains(version) == true
     }

@@ -11,6 +11,7 @@ final class RedisCallers {
     private let sessions: RedisSessionCaller?
     private let probes: RedisProbes
     private let shared: SharedKeyCallers?
+    private let refusals: RedisRefusalCallers?
     /// The databases that must be sharded before their callers begin.
     private var unsharded: [Int] = []
 
@@ -23,6 +24,7 @@ final class RedisCallers {
         sessions = clients.random.chance(0.4) ? RedisSessionCaller(clients) : nil
         probes = RedisProbes(clients)
         shared = clients.random.chance(0.3) && scenario.shardCount <= 20 ? SharedKeyCallers(clients) : nil
+        refusals = clients.random.chance(0.4) ? RedisRefusalCallers(clients) : nil
         guard clients.isSharded else { return }
         unsharded = [RedisDataCaller.database]
         if queue != nil { unsharded.append(RedisQueueCallers.database) }
@@ -46,7 +48,7 @@ final class RedisCallers {
         if clients.isSharded { rounds.append(("sharder", shardDatabases)) }
         if let sessions { rounds.append(("redisSession", sessions.round)) }
         if clients.scenario.pauses[.hostileToken] != nil { rounds.append(("redisIntruder", intrude)) }
-        return rounds + (shared?.rounds ?? [])
+        return rounds + (shared?.rounds ?? []) + (refusals?.rounds ?? [])
     }
 
     func waitForReplies() { _ = clients.cluster.run(atMost: 30_000) { clients.openCalls == 0 } }
