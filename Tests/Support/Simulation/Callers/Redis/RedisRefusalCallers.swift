@@ -5,7 +5,7 @@ internal import KVShardMap
 /// Callers of one Redis database with slack, whose commands mostly change nothing: they are refused a lock or a
 /// counter, or renew a session whose TTL remains (S6). The session is long enough for its replies to refer to it (S5).
 final class RedisRefusalCallers {
-    static let database = 6
+    static let database = 10
     static let slackMilliseconds = 700
     private static let session = (1...80).map { "\($0 * 37)" }.joined(separator: ",")
 
