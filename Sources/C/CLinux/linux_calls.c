@@ -6,6 +6,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdint.h>
+#include <stdlib.h>
 #include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
@@ -88,7 +89,26 @@ const char *linux_strptime(const char *text, const char *format, struct tm *part
 
 void linux_disable_huge_pages(void) { prctl(PR_SET_THP_DISABLE, 1L, 0L, 0L, 0L); }
 
+enum { large_buffer_bytes = 1 << 20 };
+
 void linux_unmap_large_buffers(void) {
-    mallopt(M_MMAP_THRESHOLD, 1 << 20);
+    mallopt(M_MMAP_THRESHOLD, large_buffer_bytes);
     mallopt(M_TRIM_THRESHOLD, 4 << 20);
+}
+
+void *linux_make_heap_room(size_t bytes) {
+    // Blocks of this size come from the heap, and merge when they are freed. Each points to the previous one.
+    const size_t block_bytes = large_buffer_bytes - 4096;
+    void *volatile *last = NULL;
+    for (size_t count = bytes / block_bytes; count > 0; count--) {
+        void *volatile *block = malloc(block_bytes);
+        if (!block) break;
+        *block = (void *)last;
+        last = block;
+    }
+    for (void *block = last ? *last : NULL, *previous; block; block = previous) {
+        previous = *(void **)block;
+        free(block);
+    }
+    return (void *)last;
 }

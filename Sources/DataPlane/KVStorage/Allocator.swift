@@ -101,7 +101,10 @@ struct Allocator {
 
     private func allocatePages(_ bytes: Int, _ headroom: Headroom) -> UnsafeMutableRawPointer? {
         guard reserve(bytes, headroom) else { return nil }
-        if let address = Pages.map(bytes: bytes) { return address }
+        if let address = Pages.map(bytes: bytes) {
+            linux_populate(address, bytes)
+            return address
+        }
         state.pointee.allocatedBytes.subtract(bytes, ordering: .relaxed)
         return nil
     }

@@ -43,10 +43,19 @@ final class CommandQueue {
     func append(_ arrived: Bytes, _ arrival: Arrival) {
         arrivals.append(arrived.count, at: arrival.time, isFirst: !mayHaveCommand)
         if start > count { move(to: 0) }
+        if buffer.capacity - buffer.count < arrived.count { makeRoom(for: arrived.count) }
         buffer.append(arrived)
         let isRefused = unread.isRefused || arrival.time < refusesUntil
         bytesSinceRefusal = isRefused ? 0 : bytesSinceRefusal.map { $0 + arrived.count }
         unread = (arrival.hasMore, arrival.hasMore && isRefused)
+    }
+
+    /// Grows towards the end of a long argument, so that it is not copied at each doubling. The room stays in
+    /// proportion to the bytes that have arrived, and allows for some short arguments after it.
+    @inline(never)
+    private func makeRoom(for arrivedCount: Int) {
+        guard case let missing = neededBytes - count, missing > arrivedCount else { return }
+        _ = buffer.reserve(min(missing + OutputBuffer.sessionBytes, 3 * (count + arrivedCount)))
     }
 
     /// When the first so many bytes had arrived. Those before them must not be asked for afterwards.

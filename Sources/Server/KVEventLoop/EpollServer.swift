@@ -70,6 +70,9 @@ package final class EpollServer: Sendable {
     /// Replaces `ServerConfiguration.memoryBudgetBytes`.
     package func limitMemory(to bytes: Int) { gauges.budgetBytes.store(bytes, ordering: .relaxed) }
 
+    /// Lets the loops keep a part of this memory for large buffers. By default they keep none.
+    package func offerUnusedMemory(bytes: Int) { gauges.unusedBytes.store(bytes, ordering: .relaxed) }
+
     /// Binds the configured addresses, and serves from then on. To be called once.
     /// - Returns: the listeners' bound addresses, in the order of the configuration.
     package func start() throws(ServerError) -> [BoundAddress] {

@@ -23,6 +23,8 @@ final class ServerGauges: Sendable {
     let heldBytes = Atomic<Int>(0)
     /// The limit of `heldBytes`.
     let budgetBytes = Atomic<Int>(0)
+    /// The memory of the node's budget that nothing uses. The loops may keep a part of it: see `HeapRoom`.
+    let unusedBytes = Atomic<Int>(0)
     /// The least `ConnectionBudget.weight` for which a loop evicts a connection at another loop's request.
     let leastWeight = Atomic<Int>(0)
     /// How many connections were evicted to free memory, and how many were refused at the connection limit.

@@ -32,6 +32,7 @@ struct ServerLoop: ~Copyable {
     /// The listeners at which connections wait. They are accepted after the round, because they may displace others.
     private var readyListeners: [Int] = []
     private var drain = LoopDrain()
+    private var heapRoom = HeapRoom()
     /// Whether this is the first loop, and has yet to start the server's timer.
     private var awaitsTimer: Bool
     private var timerDueAt = LoopTime.max
@@ -122,6 +123,7 @@ struct ServerLoop: ~Copyable {
                 nextMaintenance =
                     clock.passStart + UInt64(max(eventCount > 0 || hasTurns ? 1 : 0, handler.maintain(now: clock.now)))
                 pause = endPass(handler)
+                followLargeBuffers()
                 if exchange(&accessRevision, with: handler.accessRevision) != accessRevision {
                     reaper.findRevoked(in: &dispatcher.sockets, handler)
                 }
@@ -196,6 +198,11 @@ struct ServerLoop: ~Copyable {
         guard let timer = gauges.timer.withLock({ $0 }) else { return }
         timerDueAt = clock.passStart + timer.milliseconds
         timer.body()
+    }
+
+    private mutating func followLargeBuffers() {
+        let unusedBytes = gauges.unusedBytes.load(ordering: .relaxed) / configuration.threadCount
+        heapRoom.follow(growthCount: LargeBuffers.growthCount, unusedBytes: unusedBytes, now: clock.passStart)
     }
 
     private func waitMilliseconds(_ nextMaintenance: LoopTime) -> Int {

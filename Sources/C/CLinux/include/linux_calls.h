@@ -55,6 +55,10 @@ void linux_trim_heap(void);
 /// From now on, a large buffer goes back to the system as soon as it is freed. By default the heap learns to keep them.
 void linux_unmap_large_buffers(void);
 
+/// Makes the calling thread's heap have about this much free space, which large buffers use before they are mapped. It
+/// takes memory only once it is used. Returns a block that keeps the heap from shrinking until it is freed.
+void *linux_make_heap_room(size_t bytes);
+
 /// Keeps the kernel from giving this process transparent huge pages. It would fill the gaps that were given back to it,
 /// and the process would outgrow its memory limit.
 void linux_disable_huge_pages(void);

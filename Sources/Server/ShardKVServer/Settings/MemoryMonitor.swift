@@ -32,9 +32,11 @@ final class MemoryMonitor: Sendable {
         )
         server.limitMemory(to: limits.connectionBytes(workingBytes: budget.workingBytes))
         node.setConnections(server.usage)
+        let used = budget.usedWorkingBytes
+        // Without a limit, the heap keeps large buffers by itself.
+        if limits.totalBytes > 0 { server.offerUnusedMemory(bytes: budget.workingBytes - used) }
         // Trim the heap once the used working memory has fallen well below its peak. Records are allocated outside the
         // heap, so they cannot reuse its free pages.
-        let used = budget.usedWorkingBytes
         guard peakBytes.max(used, ordering: .relaxed).newValue - used > max(Self.trimBytes, budget.workingBytes / 8)
         else { return }
         Task { linux_trim_heap() }
