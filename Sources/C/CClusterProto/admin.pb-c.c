@@ -367,6 +367,51 @@ void   kv__cross_slot_use__free_unpacked
   assert(message->base.descriptor == &kv__cross_slot_use__descriptor);
   protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
 }
+void   kv__cross_slot_pipelines__init
+                     (Kv__CrossSlotPipelines         *message)
+{
+  static const Kv__CrossSlotPipelines init_value = KV__CROSS_SLOT_PIPELINES__INIT;
+  *message = init_value;
+}
+size_t kv__cross_slot_pipelines__get_packed_size
+                     (const Kv__CrossSlotPipelines *message)
+{
+  assert(message->base.descriptor == &kv__cross_slot_pipelines__descriptor);
+  return protobuf_c_message_get_packed_size ((const ProtobufCMessage*)(message));
+}
+size_t kv__cross_slot_pipelines__pack
+                     (const Kv__CrossSlotPipelines *message,
+                      uint8_t       *out)
+{
+  assert(message->base.descriptor == &kv__cross_slot_pipelines__descriptor);
+  return protobuf_c_message_pack ((const ProtobufCMessage*)message, out);
+}
+size_t kv__cross_slot_pipelines__pack_to_buffer
+                     (const Kv__CrossSlotPipelines *message,
+                      ProtobufCBuffer *buffer)
+{
+  assert(message->base.descriptor == &kv__cross_slot_pipelines__descriptor);
+  return protobuf_c_message_pack_to_buffer ((const ProtobufCMessage*)message, buffer);
+}
+Kv__CrossSlotPipelines *
+       kv__cross_slot_pipelines__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data)
+{
+  return (Kv__CrossSlotPipelines *)
+     protobuf_c_message_unpack (&kv__cross_slot_pipelines__descriptor,
+                                allocator, len, data);
+}
+void   kv__cross_slot_pipelines__free_unpacked
+                     (Kv__CrossSlotPipelines *message,
+                      ProtobufCAllocator *allocator)
+{
+  if(!message)
+    return;
+  assert(message->base.descriptor == &kv__cross_slot_pipelines__descriptor);
+  protobuf_c_message_free_unpacked ((ProtobufCMessage*)message, allocator);
+}
 void   kv__etcd_member__init
                      (Kv__EtcdMember         *message)
 {
@@ -1722,7 +1767,7 @@ const ProtobufCMessageDescriptor kv__get_status_request__descriptor =
   (ProtobufCMessageInit) kv__get_status_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[34] =
+static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors[35] =
 {
   {
     "node",
@@ -2025,6 +2070,18 @@ static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
   {
+    "cross_slot_pipelines",
+    33,
+    PROTOBUF_C_LABEL_REPEATED,
+    PROTOBUF_C_TYPE_MESSAGE,
+    offsetof(Kv__GetStatusResponse, n_cross_slot_pipelines),
+    offsetof(Kv__GetStatusResponse, cross_slot_pipelines),
+    &kv__cross_slot_pipelines__descriptor,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
     "tokens",
     40,
     PROTOBUF_C_LABEL_NONE,
@@ -2134,19 +2191,20 @@ static const ProtobufCFieldDescriptor kv__get_status_response__field_descriptors
   },
 };
 static const unsigned kv__get_status_response__field_indices_by_name[] = {
-  32,   /* field[32] = authority_fingerprint */
+  33,   /* field[33] = authority_fingerprint */
   10,   /* field[10] = cluster */
   12,   /* field[12] = connections */
+  25,   /* field[25] = cross_slot_pipelines */
   24,   /* field[24] = cross_slot_uses */
   22,   /* field[22] = databases */
   9,   /* field[9] = draining */
-  29,   /* field[29] = enforces_layouts */
+  30,   /* field[30] = enforces_layouts */
   21,   /* field[21] = etcd_members */
-  26,   /* field[26] = events */
+  27,   /* field[27] = events */
   20,   /* field[20] = has_disk */
-  28,   /* field[28] = host */
+  29,   /* field[29] = host */
   19,   /* field[19] = is_planned */
-  30,   /* field[30] = layouts */
+  31,   /* field[31] = layouts */
   15,   /* field[15] = load */
   2,   /* field[2] = map_epoch */
   8,   /* field[8] = map_error */
@@ -2159,26 +2217,27 @@ static const unsigned kv__get_status_response__field_indices_by_name[] = {
   14,   /* field[14] = peers */
   13,   /* field[13] = problems */
   11,   /* field[11] = registry */
-  31,   /* field[31] = reports_lost_ranges */
+  32,   /* field[32] = reports_lost_ranges */
   1,   /* field[1] = server_version */
   23,   /* field[23] = serves_changes */
   16,   /* field[16] = settings */
   7,   /* field[7] = shards */
-  33,   /* field[33] = token_uses */
-  25,   /* field[25] = tokens */
+  34,   /* field[34] = token_uses */
+  26,   /* field[26] = tokens */
   4,   /* field[4] = uptime_ms */
-  27,   /* field[27] = wall_ms */
+  28,   /* field[28] = wall_ms */
 };
-static const ProtobufCIntRange kv__get_status_response__number_ranges[7 + 1] =
+static const ProtobufCIntRange kv__get_status_response__number_ranges[8 + 1] =
 {
   { 1, 0 },
   { 12, 10 },
   { 15, 12 },
   { 17, 13 },
-  { 40, 25 },
-  { 50, 26 },
-  { 60, 32 },
-  { 0, 34 }
+  { 33, 25 },
+  { 40, 26 },
+  { 50, 27 },
+  { 60, 33 },
+  { 0, 35 }
 };
 const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
 {
@@ -2188,10 +2247,10 @@ const ProtobufCMessageDescriptor kv__get_status_response__descriptor =
   "Kv__GetStatusResponse",
   "kv",
   sizeof(Kv__GetStatusResponse),
-  34,
+  35,
   kv__get_status_response__field_descriptors,
   kv__get_status_response__field_indices_by_name,
-  7,  kv__get_status_response__number_ranges,
+  8,  kv__get_status_response__number_ranges,
   (ProtobufCMessageInit) kv__get_status_response__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
@@ -2707,6 +2766,83 @@ const ProtobufCMessageDescriptor kv__cross_slot_use__descriptor =
   kv__cross_slot_use__field_indices_by_name,
   1,  kv__cross_slot_use__number_ranges,
   (ProtobufCMessageInit) kv__cross_slot_use__init,
+  NULL,NULL,NULL    /* reserved[123] */
+};
+static const ProtobufCFieldDescriptor kv__cross_slot_pipelines__field_descriptors[4] =
+{
+  {
+    "database",
+    1,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__CrossSlotPipelines, database),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "count",
+    2,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__CrossSlotPipelines, count),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "max_writes",
+    3,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_UINT32,
+    0,   /* quantifier_offset */
+    offsetof(Kv__CrossSlotPipelines, max_writes),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+  {
+    "age_ms",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_FIXED64,
+    0,   /* quantifier_offset */
+    offsetof(Kv__CrossSlotPipelines, age_ms),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
+};
+static const unsigned kv__cross_slot_pipelines__field_indices_by_name[] = {
+  3,   /* field[3] = age_ms */
+  1,   /* field[1] = count */
+  0,   /* field[0] = database */
+  2,   /* field[2] = max_writes */
+};
+static const ProtobufCIntRange kv__cross_slot_pipelines__number_ranges[1 + 1] =
+{
+  { 1, 0 },
+  { 0, 4 }
+};
+const ProtobufCMessageDescriptor kv__cross_slot_pipelines__descriptor =
+{
+  PROTOBUF_C__MESSAGE_DESCRIPTOR_MAGIC,
+  "kv.CrossSlotPipelines",
+  "CrossSlotPipelines",
+  "Kv__CrossSlotPipelines",
+  "kv",
+  sizeof(Kv__CrossSlotPipelines),
+  4,
+  kv__cross_slot_pipelines__field_descriptors,
+  kv__cross_slot_pipelines__field_indices_by_name,
+  1,  kv__cross_slot_pipelines__number_ranges,
+  (ProtobufCMessageInit) kv__cross_slot_pipelines__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
 static const ProtobufCFieldDescriptor kv__etcd_member__field_descriptors[5] =

@@ -12,8 +12,9 @@ struct RedisShardCommand: AsyncParsableCommand {
         abstract: "Shard a Redis database online, so that it can grow beyond one node.",
         discussion: """
             Sharding cannot be undone. A sharded database distributes keys over all shards by hash slot, like Redis \
-            Cluster. A transaction or script that spans several slots fails with CROSSSLOT. If the database contains \
-            keys, the command reports whether applications have sent such requests, and asks for confirmation.
+            Cluster. A transaction or script that spans several slots fails with CROSSSLOT, and a pipeline waits for \
+            an fsync wherever its slot changes. If the database contains keys, the command reports whether \
+            applications have sent such requests, and asks for confirmation.
 
             The command copies the keys, so the nodes need enough memory for both copies. Its calls pause briefly \
             during the cutover. An interruption loses no data: run the command again to finish, or add --cancel. \
@@ -106,10 +107,18 @@ struct RedisShardCommand: AsyncParsableCommand {
                 "warning: \(use.count) commands would have failed with CROSSSLOT; the last was "
                 + "\(use.command.uppercased().onOneLine), \(use.ageMilliseconds / 1000) s ago"
         }
+        var slowdown = "no node has seen a pipeline that sharding would slow down"
+        if let pipelines = outlook.crossSlotPipelines {
+            slowdown =
+                "warning: \(pipelines.count) pipelines would have waited for an fsync at each change of hash slot; "
+                + "the longest had \(pipelines.maxWrites) writes, and the last ran "
+                + "\(pipelines.ageMilliseconds / 1000) s ago; a Cluster client avoids these waits"
+        }
         return """
             database \(database) has \(outlook.keyCount) keys, and sharding it cannot be undone
             native clients must select the database: calls for {db\(database)}:KEY will be refused
             \(finding)
+            \(slowdown)
             """
     }
 

@@ -42,10 +42,17 @@ package final class LocalRun {
 
     /// Copies the commands, and makes the Run atomic.
     package func copy(_ commands: [UInt8], transactionSizes: [UInt32]) {
-        transactionSizes.withUnsafeBytes(transactions.append)
+        // With enough room, the commands do not move the sizes.
+        _ = transactions.reserve(MemoryLayout<UInt32>.stride * transactionSizes.count + commands.count)
+        makeAtomic(transactionSizes: transactionSizes)
         let start = transactions.count
         commands.withUnsafeBytes(transactions.append)
         borrow(UnsafeRawBufferPointer(start: transactions.base + start, count: commands.count))
+    }
+
+    /// - Parameter transactionSizes: empty if all commands are one transaction.
+    package func makeAtomic(transactionSizes: [UInt32] = []) {
+        transactionSizes.withUnsafeBytes(transactions.append)
         storage.pointee.atomic = 1
         storage.pointee.n_transaction_sizes = transactionSizes.count
         storage.pointee.transaction_sizes = transactions.base.assumingMemoryBound(to: UInt32.self)

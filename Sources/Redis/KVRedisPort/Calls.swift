@@ -3,7 +3,7 @@ internal import KVServerProtocol
 internal import KVWire
 
 /// Tracks the *calls* of a Redis connection: the ShardKV requests that it sends to the local node to carry out
-/// commands. The batches of ordinary data commands are tracked by `Pipeline` instead.
+/// commands. The batches of ordinary data commands are tracked by `Pipeline` and `SlotRuns` instead.
 ///
 /// A command counts as running only while it has a pending call or step. The last of them must therefore reply
 /// or start another; otherwise the next command would begin with this one unanswered.
@@ -41,7 +41,7 @@ final class Calls {
     private var blockingCount = 0
     private var waitingCount = 0
     private var step: (() -> Void)?
-    private var lastID = Pipeline.requestID
+    private var lastID = SlotGroups.requestIDs.upperBound
     private(set) var heldBytes = 0
 
     var isCommandUnderWay: Bool { blockingCount > 0 || hasStep }
@@ -59,7 +59,7 @@ final class Calls {
         timeoutMilliseconds: UInt32 = Calls.timeoutMilliseconds,
         _ completion: @escaping (Result<Request.Response, RPCError>) -> Void
     ) -> UInt32 {
-        repeat { lastID &+= 1 } while lastID == Pipeline.requestID || calls[lastID] != nil
+        repeat { lastID &+= 1 } while lastID <= SlotGroups.requestIDs.upperBound || calls[lastID] != nil
         let payload = OutputBuffer(capacity: request.maxEncodedBytes)
         request.append(to: payload)
         let call = Call(

@@ -14,6 +14,8 @@ final class Client {
     let meter: CommandMeter
     let listing: ClientList.Entry
     let calls = Calls()
+    /// The current command or batch, if it needs the Runs of several hash slots.
+    var slotRuns: (any SlotRuns)?
     let queue = CommandQueue()
     /// Nil unless this is a connection of the Cluster port.
     let redirector: Redirector?
@@ -54,6 +56,8 @@ final class Client {
     }
 
     var reply: ReplyWriter { ReplyWriter(replies, resp3: resp3) }
+    /// Whether a command that is not the `Pipeline`'s has yet to be answered.
+    var isCommandUnderWay: Bool { calls.isCommandUnderWay || slotRuns != nil }
     var maxConnections: Int { configuration.connectionLimit }
 
     /// Makes the queue's first command the current one.

@@ -74,6 +74,9 @@ final class Database {
         }
     }
 
+    /// Records that a Run of the command may have deleted keys.
+    func noteDeletion() { hasWritten = true }
+
     /// Records a failure, and sends the error reply if no call of the command is still pending.
     func fail(_ error: ErrorReply) {
         failure = failure ?? error
@@ -104,13 +107,11 @@ final class Database {
 
     /// Runs the commands atomically, in one Run request.
     /// - Parameters:
-    ///   - options: a request with only `watched`, `watchVersion`, `withVersion` or `transactionSizes` set.
-    ///   - split: runs instead of `next` if the keys turn out to be in several slots of a sharded database.
+    ///   - options: a request with only `watched`, `watchVersion` or `withVersion` set.
     ///   - ifSharded: runs instead of the commands if the database turns out to be sharded.
     func run(
         _ commands: EncodedCommands,
         options: RunRequest = RunRequest(),
-        split: (() -> Void)? = nil,
         ifSharded: (() -> Void)? = nil,
         then next: @escaping (MutationResponse) -> Void
     ) {
@@ -124,14 +125,13 @@ final class Database {
             send(
                 request,
                 writes: !request.readOnly,
-                resend: { self.run(commands, options: options, split: split, ifSharded: ifSharded, then: next) },
+                resend: { self.run(commands, options: options, ifSharded: ifSharded, then: next) },
                 then: next
             )
         }
         guard isSharded else { return submit(commands) }
         hasRunSharded = true
         let slots = options.watched.reduce(commands.slots) { $0.union(.one($1.key.hashSlot)) }
-        if slots == .several, let split { return split() }
         guard slots != .several else { return fail(.crossSlot) }
         if let ifSharded { return ifSharded() }
         request.partition = partition(slot: slots.only).number
@@ -144,10 +144,8 @@ final class Database {
     }
 
     /// Runs one command, and passes its reply to `next`. An error reply fails the client's command instead.
-    func run(_ command: Command, split: (() -> Void)? = nil, then next: @escaping (inout ReplyReader) -> Void) {
-        // The size tells the node's `SlotTracker` that the command stands alone.
-        run(EncodedCommands([command]), options: RunRequest(transactionSizes: split == nil ? [] : [1]), split: split) {
-            [self] response in
+    func run(_ command: Command, then next: @escaping (inout ReplyReader) -> Void) {
+        run(EncodedCommands([command])) { [self] response in
             response.value.withUnsafeBytes { reply in
                 var reader = ReplyReader(reply)
                 var probe = ReplyReader(reply)
@@ -157,57 +155,20 @@ final class Database {
     }
 
     /// Runs a command of the client, and replies.
-    func execute(_ command: Command) {
-        let name = command.info.name
-        let keys = Array(command.words.dropFirst())
-        switch name {
-        case "mget": getValues(of: keys)
-        case "del", "unlink", "exists": sum(name, over: keys, then: client.reply.integer)
-        default: run(EncodedCommands([command])) { [client] in $0.value.withUnsafeBytes(client.relay) }
+    func execute(_ info: CommandInfo, _ arguments: Arguments) {
+        switch arguments[0] {
+        case "mget": SplitCommand.begin(info, arguments, in: self, .values)
+        case "del", "unlink", "exists": SplitCommand.begin(info, arguments, in: self, .sum(then: client.reply.integer))
+        default:
+            run(EncodedCommands([Command(info, arguments)])) { [client] in $0.value.withUnsafeBytes(client.relay) }
         }
     }
-
-    // MARK: Keys of several slots
 
     /// Runs a command that counts keys, such as DEL, in each partition, and sums the replies.
     func sum(_ name: String, over keys: [[UInt8]], then next: @escaping (Int) -> Void) {
-        var total = 0
-        runByPartition(name, keys) { _, reader in
-            if case .integer(let count) = reader.next() { total += count }
-        } then: {
-            next(total)
-        }
-    }
-
-    private func getValues(of keys: [[UInt8]]) {
-        var values = [[UInt8]](repeating: [], count: keys.count)
-        runByPartition("mget", keys) { [client] indices, reader in
-            _ = reader.next()
-            for index in indices { values[index] = Array(reader.skip() ?? .empty) }
-            client.collectedBytes += reader.offset
-        } then: { [client] in
-            client.reply.array(values.count)
-            for value in values { value.withUnsafeBytes(client.replies.append) }
-        }
-    }
-
-    private func runByPartition(
-        _ name: String,
-        _ keys: [[UInt8]],
-        _ collect: @escaping (_ indices: [Int], inout ReplyReader) -> Void,
-        then next: @escaping () -> Void
-    ) {
-        let groups = Dictionary(grouping: keys.indices) { isSharded ? keys[$0].hashSlot : 0 }
-        func runGroup(_ indices: [Int], done: @escaping () -> Void) {
-            // Only the single group of an ordinary database can need a split, when that has just become sharded.
-            let split = { self.runByPartition(name, keys, collect, then: done) }
-            run(Command(name, indices.map { keys[$0] }), split: split) {
-                collect(indices, &$0)
-                done()
-            }
-        }
-        // In a fixed order, so that a simulation can replay it.
-        forEach(groups.values.sorted { $0[0] < $1[0] }, runGroup, then: next)
+        if keys.isEmpty { return next(0) }
+        let command = Command(name, keys)
+        command.withArguments { SplitCommand.begin(command.info, $0, in: self, .sum(then: next)) }
     }
 
     // MARK: Scripts of a sharded database

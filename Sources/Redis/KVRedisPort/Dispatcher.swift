@@ -110,7 +110,7 @@ final class Dispatcher {
             case .unsubscribe, .punsubscribe:
                 subscriptions.unsubscribe(arguments, fromPatterns: info.session == .punsubscribe)
             case .blpop: try BlockingPop(info, arguments, in: Database(client)).attempt()
-            case .script, .evalsha, nil: try Database(client).execute(Command(info, arguments))
+            case .script, .evalsha, nil: try Database(client).execute(info, arguments)
             }
         } catch { client.fail(error) }
     }

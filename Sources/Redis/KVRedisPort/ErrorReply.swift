@@ -66,6 +66,7 @@ struct ErrorReply: Error {
         limit: .request
     )
     static let notExecuted = Self("TRYAGAIN not executed, because an earlier command of this pipeline has failed")
+    static let malformed = Self("ERR the reply is malformed")
     /// The encoded stand-in for a reply that the node's response lacks.
     static var malformedReply: Bytes { Bytes(literal: "-ERR the reply is malformed\r\n") }
 

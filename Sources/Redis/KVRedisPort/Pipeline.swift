@@ -1,5 +1,3 @@
-internal import CKeyValueProto
-internal import CProtobufC
 internal import KVRedisCommands
 internal import KVServerProtocol
 internal import KVWire
@@ -22,7 +20,6 @@ final class Pipeline {
     static var maxCommands: Int { 128 }
     /// The size limit of a batch. A single command may exceed it.
     static var maxBytes: Int { 256 << 10 }
-    private static var malformedResponse: RPCError { RPCError(.internal, "the node's response is malformed") }
 
     private let client: Client
     private let isForCluster: Bool
@@ -134,28 +131,29 @@ final class Pipeline {
         isUnderWay = false
         request.end()
         client.meter.putBack()
-        if header.flags & LocalRun.repliesFlag != 0 {
-            complete(with: payload, unexecutedCount: Int(header.auxiliary))
-        } else if header.code != 0 {
-            fail(RPCError(header: header, payload: payload))
-        } else {
-            let isValid = Kv__WriteResponse.withUnpacked(payload) {
-                complete(with: $0.value.view, unexecutedCount: max(0, Int($0.counter)))
-            }
-            if !isValid { fail(Self.malformedResponse) }
+        RunReplies.read(header, payload, then: { complete(with: $0.bytes, unexecutedCount: $0.unexecutedCount) }) {
+            fail($0)
         }
     }
 
     private func complete(with replies: Bytes, unexecutedCount: Int) {
         guard let batch = batch.take() else {
-            transactions.take()?.complete(with: replies, remaining: unexecutedCount)
-            return
+            guard let batch = transactions.take() else { return }
+            PipelineSurvey.note(batch.steps.lazy.map { ($0.bytes, $0.writes) }, of: client)
+            return batch.complete(with: replies, remaining: unexecutedCount)
         }
+        if batch.count > 1, batch.writes { survey(batch) }
         client.replies.append(replies)
         var reader = ReplyReader(replies)
         endCommands(batch.count - unexecutedCount, of: batch) { _ in
             client.meter.note(reply: batch.count == 1 ? replies : reader.skip() ?? .empty)
         }
+    }
+
+    @inline(never)
+    private func survey(_ batch: Batch) {
+        let steps = (0..<batch.count).lazy.map { [commands] in $0 == 0 ? batch.first : commands[$0] }
+        PipelineSurvey.note(steps.map { ($0.length, $0.info.writes) }, of: client)
     }
 
     @inline(never)

@@ -27,6 +27,8 @@ package protocol RedisHost: Sendable {
     func topology(of key: [UInt8]) -> RedisTopology
     /// Called when the port itself refuses a command because of a limit that Redis lacks.
     func noteExceeded(_ limit: ExceededLimit.Kind)
+    /// Called for a pipeline that writes to several hash slots of a database that is not sharded.
+    func noteCrossSlotPipeline(writeCount: Int, in database: Int)
     /// Called when a connection of the Cluster port first uses a key, or subscribes to key events.
     func noteClusterClient()
 }

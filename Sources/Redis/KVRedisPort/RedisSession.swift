@@ -60,6 +60,7 @@ final class RedisSession: PortSession {
 
     deinit {
         client.calls.removeAll()
+        client.slotRuns = nil
         client.port.clients.remove(client.listing)
         guard client.meter.isOpen else { return }
         client.meter.fail(CallOutcome(.cancelled))
@@ -67,7 +68,7 @@ final class RedisSession: PortSession {
         client.meter.end()
     }
 
-    private var isBusy: Bool { pipeline.isUnderWay || client.calls.isCommandUnderWay || !client.longReply.isEmpty }
+    private var isBusy: Bool { pipeline.isUnderWay || client.isCommandUnderWay || !client.longReply.isEmpty }
     private var canBeginCommand: Bool { client.queue.mayHaveCommand && !isBusy && !client.isClosing }
 
     // MARK: Commands
@@ -90,7 +91,7 @@ final class RedisSession: PortSession {
     func peekRequests(into requests: UnsafeMutableBufferPointer<RequestFrame>, now: MonotonicTime, turn: Turn) -> Int {
         var isFirst = true
         while !client.isClosing, client.replies.count < configuration.outputLimitBytes {
-            if let request = pipeline.isReady ? pipeline.frame() : client.calls.peek(client.meter) {
+            if let request = pipeline.isReady ? pipeline.frame() : peekOtherRequest() {
                 requests.initializeElement(at: 0, to: request)
                 return 1
             }
@@ -101,6 +102,10 @@ final class RedisSession: PortSession {
             endCommandIfAnswered()
         }
         return 0
+    }
+
+    private func peekOtherRequest() -> RequestFrame? {
+        client.calls.peek(client.meter) ?? client.slotRuns?.peek(client.meter)
     }
 
     private func beginCommand() {
@@ -150,7 +155,7 @@ final class RedisSession: PortSession {
             dispatcher.allowsFastPath, !dispatcher.isWatching,
             let batch = SlotBatch(client, maxBytes: min(Pipeline.maxBytes, maxRequestBytes))
         else { return false }
-        batch.sendNext()
+        client.slotRuns = batch
         return true
     }
 
@@ -161,7 +166,7 @@ final class RedisSession: PortSession {
 
     /// Ends a command of the slow path that has its reply. The pipeline ends its own.
     private func endCommandIfAnswered() {
-        guard client.meter.isOpen, !pipeline.isUnderWay, !client.calls.isCommandUnderWay else { return }
+        guard client.meter.isOpen, !pipeline.isUnderWay, !client.isCommandUnderWay else { return }
         isPlain = !dispatcher.isInTransaction && dispatcher.subscriptions.isEmpty
         client.meter.noteProgress()
         client.meter.end()
@@ -185,7 +190,16 @@ final class RedisSession: PortSession {
         client.listing.activity.withLock { $0 = activity }
     }
 
-    func removeRequests(_ count: Int) { pipeline.isReady ? pipeline.markTaken() : client.calls.markTaken() }
+    func removeRequests(_ count: Int) {
+        if pipeline.isReady {
+            pipeline.markTaken()
+        } else if client.calls.hasReady {
+            client.calls.markTaken()
+        } else {
+            client.slotRuns?.markTaken()
+        }
+    }
+
     func takeCancelled() -> [UInt32] { client.calls.takeCancelled() }
 
     func deliver(_ frames: Bytes) {
@@ -195,6 +209,11 @@ final class RedisSession: PortSession {
             rest = rest.part(FrameHeader.byteCount + payload.count..<rest.count)
             if header.requestID == Pipeline.requestID {
                 pipeline.complete(header, payload)
+            } else if SlotGroups.requestIDs.contains(header.requestID) {
+                // The work may remove itself from the client.
+                let runs = client.slotRuns
+                runs?.deliver(header, payload)
+                endCommandIfAnswered()
             } else {
                 let result: Result<Bytes, RPCError> =
                     header.code == 0 ? .success(payload) : .failure(RPCError(header: header, payload: payload))
@@ -222,6 +241,7 @@ final class RedisSession: PortSession {
             client.listedBytes = 0
         }
         return canBeginCommand || pipeline.isReady || client.calls.hasReady || client.calls.hasStep
+            || client.slotRuns?.hasReady == true
     }
 
     /// Whether all commands have been answered, and the connection stays open for more.
@@ -302,7 +322,7 @@ final class RedisSession: PortSession {
         if now >= fencedAt + SentinelFence.graceMilliseconds {
             hasInputEnded = true
             // Queued commands would otherwise wait for as long as the client does not read its replies.
-            if hasUnsentOutput, !pipeline.isUnderWay, !client.calls.isCommandUnderWay { client.close() }
+            if hasUnsentOutput, !pipeline.isUnderWay, !client.isCommandUnderWay { client.close() }
         }
         if client.isClosing || hasInputEnded && !hasOpenCalls { fenceRegistration = nil }
         guard client.port.fence.isQuiesced else { return }

@@ -68,9 +68,6 @@ struct TransactionBatch {
         steps = [step]
     }
 
-    /// Makes the batch's first command the client's current one. It must be the first in the queue.
-    func makeCurrent() { client.begin(infos[0], length: steps[0].bytes) }
-
     /// The number of steps that the node executes.
     var executedCount: Int { steps.count { $0.count > 0 } }
     var writes: Bool { steps.contains(where: \.writes) }

@@ -95,6 +95,10 @@ private struct NodeAsRedisHost: RedisHost {
     func noteExceeded(_ limit: ExceededLimit.Kind) { node.redis.noteExceeded(limit) }
     func noteClusterClient() { node.redisMasters.noteClient() }
 
+    func noteCrossSlotPipeline(writeCount: Int, in database: Int) {
+        node.redis.noteCrossSlotPipeline(writeCount: writeCount, in: database)
+    }
+
     func topology(of key: [UInt8]) -> RedisTopology {
         let members = node.members(of: shard(of: key))
         let addresses = node.redisAddresses

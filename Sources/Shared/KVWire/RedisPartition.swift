@@ -6,6 +6,8 @@
 package struct RedisPartition: Sendable, Hashable {
     package static var databaseCount: Int { 16 }
     package static var slotCount: Int { 16384 }
+    /// The length of `{db15.16383}`.
+    package static var maxTagBytes: Int { 12 }
 
     package let database: Int
     /// The value of `RunRequest.partition`: 0 for an ordinary database, and 1 + the hash slot for a sharded one.
@@ -36,5 +38,42 @@ package struct RedisPartition: Sendable, Hashable {
     package var slot: Int? { (1...Self.slotCount).contains(number) ? number - 1 : nil }
 
     /// The hash tag, with its braces.
-    package var tag: [UInt8] { Array((slot.map { "{db\(database).\($0)}" } ?? "{db\(database)}").utf8) }
+    package var tag: [UInt8] {
+        [UInt8](unsafeUninitializedCapacity: Self.maxTagBytes) { tag, count in
+            count = writeTag(to: UnsafeMutableRawBufferPointer(tag))
+        }
+    }
+
+    /// Writes `tag` into a buffer of `maxTagBytes`, and returns its length.
+    package func writeTag(to buffer: UnsafeMutableRawBufferPointer) -> Int {
+        var count = 0
+        func append(_ character: Unicode.Scalar) {
+            buffer[count] = UInt8(ascii: character)
+            count += 1
+        }
+        func append(number: Int) {
+            var rest = UInt32(number)
+            repeat {
+                count += 1
+                rest /= 10
+            } while rest > 0
+            rest = UInt32(number)
+            var index = count
+            repeat {
+                index -= 1
+                buffer[index] = UInt8(ascii: "0") + UInt8(rest % 10)
+                rest /= 10
+            } while rest > 0
+        }
+        append("{")
+        append("d")
+        append("b")
+        append(number: database)
+        if let slot {
+            append(".")
+            append(number: slot)
+        }
+        append("}")
+        return count
+    }
 }

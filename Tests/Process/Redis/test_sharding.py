@@ -148,6 +148,33 @@ def test_it_warns_of_the_commands_that_would_get_crossslot(cluster: Cluster) -> 
     assert "6 commands would have failed with CROSSSLOT" in finding()
 
 
+def test_it_warns_of_the_pipelines_that_it_would_slow_down(cluster: Cluster) -> None:
+    def finding() -> str:
+        asking = cluster.launch("redis", "shard", 13)
+        assert asking.finish() == 2
+        return asking.errors
+
+    with Wire(cluster) as first, Wire(cluster, "n2") as second:
+        first.ask("SELECT 13", "SET a 1", "EXPIRE a 600", "SET {a}2 1", "GET b", "GET c")
+        assert "no node has seen a pipeline that sharding would slow down" in finding()
+        first.ask("SET a 1", "SET b 1", "SET c 1")
+        second.ask("SELECT 13", "MULTI", "INCR a", "EXEC", "MULTI", "INCR b", "EXEC")
+    assert "2 pipelines would have waited for an fsync at each change of hash slot; the longest had 3" in finding()
+
+
+def test_commands_with_many_keys_reach_all_their_slots(cluster: Cluster) -> None:
+    cluster.run("redis", "shard", 14)
+    keys = [f"key{number}" for number in range(300)]
+    with connect(cluster, db=14) as client:
+        for key in keys[::2]:
+            client.set(key, key)
+        expected = [None if number % 2 else key.encode() for number, key in enumerate(keys)]
+        assert client.mget(keys + keys) == expected + expected
+        assert client.exists(*keys, *keys) == 300
+        assert client.delete(*keys, *keys) == 150
+        assert client.exists(*keys) == 0
+
+
 def test_it_survives_the_death_of_the_primary(cluster: Cluster) -> None:
     filled(cluster, 8)
     running = stopped_at("copying:", cluster, 8)

@@ -31,6 +31,10 @@ struct SimulatedRedisHost: RedisHost {
     func noteExceeded(_ limit: ExceededLimit.Kind) { node.redis.noteExceeded(limit) }
     func noteClusterClient() { node.redisMasters.noteClient() }
 
+    func noteCrossSlotPipeline(writeCount: Int, in database: Int) {
+        node.redis.noteCrossSlotPipeline(writeCount: writeCount, in: database)
+    }
+
     func topology(of key: [UInt8]) -> RedisTopology {
         let members = node.members(of: shard(of: key))
         let addresses = node.addresses.mapValues { NodeAddress(host: $0.host, port: Self.port) }

@@ -52,6 +52,31 @@ struct ClusterSessionTests {
         #expect(try driver.takeRuns().map(\.text) == ["GET c"])
     }
 
+    @Test(arguments: [("SET {} 1", 100), ("SET {} 1 GET", 64), ("GET {}", 64), ("LPOP {}", 64)])
+    func onlyRunsThatMayReturnValuesAreLimited(command: String, expectedCount: Int) throws {
+        driver.receive((0..<100).map { command.replacing("{}", with: "key\($0)") })
+        let runs = try driver.takeRuns()
+        try #require(runs.count == expectedCount)
+        driver.answer(runs[1], ":1")
+        #expect(try driver.takeRuns().count == min(1, 100 - expectedCount))
+    }
+
+    @Test func stepsThatWereRefusedTogetherAreSentAlone() throws {
+        driver.receive("INCR b", "INCR a", "MULTI", "DECR a", "EXEC", "GET a")
+        let runs = try driver.takeRuns()
+        try #require(runs.map(\.text) == ["INCR b", "INCR a DECR a GET a"])
+        driver.answer(runs[0], ":1")
+        driver.fail(runs[1], .invalidArgument)
+        // These bytes move the queue.
+        driver.receive("ECHO " + String(repeating: "x", count: 5000))
+        for (text, isRefused) in [("INCR a", false), ("DECR a", true), ("GET a", false)] {
+            let alone = try driver.takeRuns()
+            try #require(alone.map(\.text) == [text])
+            if isRefused { driver.fail(alone[0], .invalidArgument) } else { driver.answer(alone[0], ":2") }
+        }
+        #expect(driver.takeReplies() == [":1", ":2", "+OK", "+QUEUED", "-LIMIT", ":2"])
+    }
+
     @Test(arguments: [[], [1]] as [Set<Int>])
     func withoutAgreementTheNodeExecutesAnyCommand(away: Set<Int>) throws {
         driver.setMasters(RedisMasters(away: away, isAgreed: false))

@@ -53,6 +53,26 @@ struct ParsingTests {
         #expect(HashSlot.of(key: Bytes(literal: "foo{}{bar}")) == 8363)
     }
 
+    @Test func slotsOfAllLengthsMatchTheBitwiseCRC() {
+        for count in 0..<600 {
+            let key = (0..<count % 41).map { UInt8(truncatingIfNeeded: 37 * $0 + count) }.filter { $0 != 0x7B }
+            var crc: UInt16 = 0
+            for byte in key {
+                crc ^= UInt16(byte) << 8
+                for _ in 0..<8 { crc = crc & 0x8000 == 0 ? crc << 1 : (crc << 1) ^ 0x1021 }
+            }
+            #expect(key.withUnsafeBytes(HashSlot.of) == Int(crc % 16384))
+        }
+    }
+
+    @Test(arguments: [0, 9, 10, 15]) func tagsNameTheDatabaseAndTheSlot(database: Int) {
+        #expect(RedisPartition(whole: database).tag == Array("{db\(database)}".utf8))
+        #expect(RedisPartition(sharded: database, slot: nil).tag == Array("{db\(database)}".utf8))
+        for slot in [0, 9, 10, 100, 9999, 10000, 16383] {
+            #expect(RedisPartition(sharded: database, slot: slot).tag == Array("{db\(database).\(slot)}".utf8))
+        }
+    }
+
     @Test func globDoesNotBacktrack() throws {
         let pattern = Array(("a\\?" + String(repeating: "*a", count: 200) + "[b-c]").utf8)
         let compiled = pattern.withUnsafeBytes { Glob($0) }

@@ -13,6 +13,7 @@ import Synchronization
 final class SessionDriver {
     struct Run {
         let id: UInt32
+        let partition: Int
         /// The words of all its commands.
         let text: String
     }
@@ -20,6 +21,7 @@ final class SessionDriver {
     private final class Host: RedisHost {
         let shardedDatabases = ShardedDatabases()
         let known = Mutex(RedisMasters(count: 1))
+        let pipelines = Mutex<[Int]>([])
         let stopwatch = Mutex(StopwatchTime.zero)
 
         var masters: RedisMasters { known.withLock { $0 } }
@@ -36,10 +38,12 @@ final class SessionDriver {
         func topology(of key: [UInt8]) -> RedisTopology { fatalError("no test asks for a primary") }
         func noteExceeded(_ limit: ExceededLimit.Kind) {}
         func noteClusterClient() {}
+        func noteCrossSlotPipeline(writeCount: Int, in database: Int) { pipelines.withLock { $0.append(writeCount) } }
     }
 
     let configuration = ServerConfiguration(listeners: [], threadCount: 1)
     private let host = Host()
+    let client: Client
     let session: any PortSession
     let fence: SentinelFence
 
@@ -49,8 +53,12 @@ final class SessionDriver {
         port.layouts.markSharded(0)
         let meter = CallMeter { [host] in host.stopwatch.withLock { $0 } }
         let context = SessionContext(connection: 1, address: "test", authenticator: nil, meter: meter)
-        session = (isForCluster ? port.forClusterClients : port).makeSession(context, configuration: configuration)
+        client = Client(context, port: isForCluster ? port.forClusterClients : port, configuration: configuration)
+        session = RedisSession(client, configuration)
     }
+
+    /// The number of writes of each pipeline that the port has reported to the node.
+    var crossSlotPipelines: [Int] { host.pipelines.withLock { $0 } }
 
     func setMasters(_ masters: RedisMasters) { host.known.withLock { $0 = masters } }
 
@@ -60,7 +68,9 @@ final class SessionDriver {
         if session.needsTimer { _ = session.endStalledCalls(now: .zero) }
     }
 
-    func receive(_ commands: String...) {
+    func receive(_ commands: String...) { receive(commands) }
+
+    func receive(_ commands: [String]) {
         let bytes = Command.encode(each: commands.map { $0.split(separator: " ").map { Array($0.utf8) } })
         let arrival = Arrival(time: host.stopwatch.withLock { $0 })
         bytes.withUnsafeBytes { session.receive($0, arrival, now: .zero) }
@@ -71,9 +81,9 @@ final class SessionDriver {
         defer { frames.deallocate() }
         var runs: [Run] = []
         while runs.count < limit, session.peekRequests(into: frames, now: .zero, turn: .endless) == 1 {
-            let lines = Self.lines(of: try RunRequest(decoding: frames[0].payload).commands)
-            let words = lines.filter { !$0.hasPrefix("*") && !$0.hasPrefix("$") }
-            runs.append(Run(id: frames[0].requestID, text: words.joined(separator: " ")))
+            let request = try RunRequest(decoding: frames[0].payload)
+            let words = Self.lines(of: request.commands).filter { !$0.hasPrefix("*") && !$0.hasPrefix("$") }
+            runs.append(Run(id: frames[0].requestID, partition: request.partition, text: words.joined(separator: " ")))
             session.removeRequests(1)
         }
         return runs
@@ -86,6 +96,12 @@ final class SessionDriver {
     }
 
     func fail(_ run: Run, _ code: StatusCode) { deliver([], code: RPCError(code, "").headerCode, to: run) }
+
+    func fail(_ run: Run, _ error: RPCError) {
+        let output = OutputBuffer(capacity: 1024)
+        ResponseFrames().error(run.id, error, to: output)
+        withExtendedLifetime(output) { session.deliver($0.bytes) }
+    }
 
     func takeOutput() -> [UInt8] {
         let output = OutputBuffer(capacity: 1024)

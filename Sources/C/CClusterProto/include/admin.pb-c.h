@@ -24,6 +24,7 @@ typedef struct Kv__HostUsage Kv__HostUsage;
 typedef struct Kv__TokensInForce Kv__TokensInForce;
 typedef struct Kv__TokenUse Kv__TokenUse;
 typedef struct Kv__CrossSlotUse Kv__CrossSlotUse;
+typedef struct Kv__CrossSlotPipelines Kv__CrossSlotPipelines;
 typedef struct Kv__EtcdMember Kv__EtcdMember;
 typedef struct Kv__ProblemReport Kv__ProblemReport;
 typedef struct Kv__PeerStatus Kv__PeerStatus;
@@ -250,6 +251,11 @@ struct  Kv__GetStatusResponse
    */
   size_t n_cross_slot_uses;
   Kv__CrossSlotUse **cross_slot_uses;
+  /*
+   * The ordinary Redis databases in which this node's Redis port has taken pipelines that sharding would slow down.
+   */
+  size_t n_cross_slot_pipelines;
+  Kv__CrossSlotPipelines **cross_slot_pipelines;
   Kv__TokensInForce *tokens;
   /*
    * What this node has witnessed since its start. Several nodes may report the same event.
@@ -289,7 +295,7 @@ struct  Kv__GetStatusResponse
 };
 #define KV__GET_STATUS_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__get_status_response__descriptor) \
-    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, NULL, 0,NULL, 0, NULL, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL }
+    , (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, 0, 0, 0, 0, 0, 0,NULL, (char *)protobuf_c_empty_string, 0, (char *)protobuf_c_empty_string, (char *)protobuf_c_empty_string, NULL, 0,NULL, 0,NULL, 0,NULL, NULL, 0,NULL, 0, 0, 0, 0,NULL, 0,NULL, 0, 0,NULL, 0,NULL, NULL, 0,NULL, 0, NULL, 0, 0,NULL, 0, (char *)protobuf_c_empty_string, 0,NULL }
 
 
 /*
@@ -441,6 +447,28 @@ struct  Kv__CrossSlotUse
 #define KV__CROSS_SLOT_USE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__cross_slot_use__descriptor) \
     , 0, 0, (char *)protobuf_c_empty_string, 0 }
+
+
+/*
+ * The pipelines whose writes to several hash slots have shared one flush, since the node's start.
+ */
+struct  Kv__CrossSlotPipelines
+{
+  ProtobufCMessage base;
+  uint32_t database;
+  uint64_t count;
+  /*
+   * The most writes of one such pipeline. A transaction counts as one.
+   */
+  uint32_t max_writes;
+  /*
+   * How long ago the last one ran.
+   */
+  uint64_t age_ms;
+};
+#define KV__CROSS_SLOT_PIPELINES__INIT \
+ { PROTOBUF_C_MESSAGE_INIT (&kv__cross_slot_pipelines__descriptor) \
+    , 0, 0, 0, 0 }
 
 
 struct  Kv__EtcdMember
@@ -1593,6 +1621,25 @@ Kv__CrossSlotUse *
 void   kv__cross_slot_use__free_unpacked
                      (Kv__CrossSlotUse *message,
                       ProtobufCAllocator *allocator);
+/* Kv__CrossSlotPipelines methods */
+void   kv__cross_slot_pipelines__init
+                     (Kv__CrossSlotPipelines         *message);
+size_t kv__cross_slot_pipelines__get_packed_size
+                     (const Kv__CrossSlotPipelines   *message);
+size_t kv__cross_slot_pipelines__pack
+                     (const Kv__CrossSlotPipelines   *message,
+                      uint8_t             *out);
+size_t kv__cross_slot_pipelines__pack_to_buffer
+                     (const Kv__CrossSlotPipelines   *message,
+                      ProtobufCBuffer     *buffer);
+Kv__CrossSlotPipelines *
+       kv__cross_slot_pipelines__unpack
+                     (ProtobufCAllocator  *allocator,
+                      size_t               len,
+                      const uint8_t       *data);
+void   kv__cross_slot_pipelines__free_unpacked
+                     (Kv__CrossSlotPipelines *message,
+                      ProtobufCAllocator *allocator);
 /* Kv__EtcdMember methods */
 void   kv__etcd_member__init
                      (Kv__EtcdMember         *message);
@@ -2166,6 +2213,9 @@ typedef void (*Kv__TokenUse_Closure)
 typedef void (*Kv__CrossSlotUse_Closure)
                  (const Kv__CrossSlotUse *message,
                   void *closure_data);
+typedef void (*Kv__CrossSlotPipelines_Closure)
+                 (const Kv__CrossSlotPipelines *message,
+                  void *closure_data);
 typedef void (*Kv__EtcdMember_Closure)
                  (const Kv__EtcdMember *message,
                   void *closure_data);
@@ -2376,6 +2426,7 @@ extern const ProtobufCMessageDescriptor kv__host_usage__descriptor;
 extern const ProtobufCMessageDescriptor kv__tokens_in_force__descriptor;
 extern const ProtobufCMessageDescriptor kv__token_use__descriptor;
 extern const ProtobufCMessageDescriptor kv__cross_slot_use__descriptor;
+extern const ProtobufCMessageDescriptor kv__cross_slot_pipelines__descriptor;
 extern const ProtobufCMessageDescriptor kv__etcd_member__descriptor;
 extern const ProtobufCMessageDescriptor kv__problem_report__descriptor;
 extern const ProtobufCMessageDescriptor kv__peer_status__descriptor;

@@ -99,6 +99,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     package var servesChanges: Bool
     /// The ordinary Redis databases in which this node has executed commands that a sharded one would refuse.
     package var crossSlotUses: [CrossSlotUse]
+    /// The ordinary Redis databases in which this node's Redis port has taken pipelines that sharding would slow down.
+    package var crossSlotPipelines: [CrossSlotPipelines]
     package var tokens: TokensInForce?
     /// What this node has witnessed since its start. Several nodes may report the same event.
     package var events: [EventReport]
@@ -143,6 +145,7 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         databases: [DatabaseMemory] = [],
         servesChanges: Bool = false,
         crossSlotUses: [CrossSlotUse] = [],
+        crossSlotPipelines: [CrossSlotPipelines] = [],
         tokens: TokensInForce? = nil,
         events: [EventReport] = [],
         wallMilliseconds: UInt64 = 0,
@@ -178,6 +181,7 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.databases = databases
         self.servesChanges = servesChanges
         self.crossSlotUses = crossSlotUses
+        self.crossSlotPipelines = crossSlotPipelines
         self.tokens = tokens
         self.events = events
         self.wallMilliseconds = wallMilliseconds
@@ -215,6 +219,7 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         self.databases = UnsafeBufferPointer(start: message.databases, count: message.n_databases).map { DatabaseMemory($0!.pointee) }
         self.servesChanges = message.serves_changes != 0
         self.crossSlotUses = UnsafeBufferPointer(start: message.cross_slot_uses, count: message.n_cross_slot_uses).map { CrossSlotUse($0!.pointee) }
+        self.crossSlotPipelines = UnsafeBufferPointer(start: message.cross_slot_pipelines, count: message.n_cross_slot_pipelines).map { CrossSlotPipelines($0!.pointee) }
         self.tokens = message.tokens == nil ? nil : TokensInForce(message.tokens!.pointee)
         self.events = UnsafeBufferPointer(start: message.events, count: message.n_events).map { EventReport($0!.pointee) }
         self.wallMilliseconds = message.wall_ms
@@ -227,7 +232,7 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
     }
 
     package var maxEncodedBytes: Int {
-        var count = 237
+        var count = 244
         count += self.node.utf8.count
         count += self.serverVersion.utf8.count
         count += 7 * self.shards.count
@@ -251,6 +256,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         for element in self.databases { count += element.maxEncodedBytes }
         count += 7 * self.crossSlotUses.count
         for element in self.crossSlotUses { count += element.maxEncodedBytes }
+        count += 7 * self.crossSlotPipelines.count
+        for element in self.crossSlotPipelines { count += element.maxEncodedBytes }
         count += self.tokens?.maxEncodedBytes ?? 0
         count += 7 * self.events.count
         for element in self.events { count += element.maxEncodedBytes }
@@ -308,6 +315,8 @@ package struct GetStatusResponse: GeneratedMessage, Hashable {
         message.serves_changes = self.servesChanges ? 1 : 0
         message.n_cross_slot_uses = self.crossSlotUses.count
         message.cross_slot_uses = arena.list(self.crossSlotUses) { element, arena in element.stored(in: &arena) }
+        message.n_cross_slot_pipelines = self.crossSlotPipelines.count
+        message.cross_slot_pipelines = arena.list(self.crossSlotPipelines) { element, arena in element.stored(in: &arena) }
         message.tokens = self.tokens?.stored(in: &arena)
         message.n_events = self.events.count
         message.events = arena.list(self.events) { element, arena in element.stored(in: &arena) }
@@ -666,6 +675,58 @@ package struct CrossSlotUse: GeneratedMessage, Hashable {
         message.database = UInt32(clamping: self.database)
         message.count = self.count
         message.command = arena.text(self.command)
+        message.age_ms = self.ageMilliseconds
+        return message
+    }
+}
+
+/// The pipelines whose writes to several hash slots have shared one flush, since the node's start.
+package struct CrossSlotPipelines: GeneratedMessage, Hashable {
+    package var database: Int
+    package var count: UInt64
+    /// The most writes of one such pipeline. A transaction counts as one.
+    package var maxWrites: Int
+    /// How long ago the last one ran.
+    package var ageMilliseconds: UInt64
+
+    package init(
+        database: Int = 0,
+        count: UInt64 = 0,
+        maxWrites: Int = 0,
+        ageMilliseconds: UInt64 = 0
+    ) {
+        self.database = database
+        self.count = count
+        self.maxWrites = maxWrites
+        self.ageMilliseconds = ageMilliseconds
+    }
+
+    package init(_ message: Kv__CrossSlotPipelines) {
+        self.database = Int(clamping: message.database)
+        self.count = message.count
+        self.maxWrites = Int(clamping: message.max_writes)
+        self.ageMilliseconds = message.age_ms
+    }
+
+    package var maxEncodedBytes: Int {
+        34
+    }
+
+    @inline(__always)
+    static var blank: Kv__CrossSlotPipelines {
+        var message = Kv__CrossSlotPipelines()
+        kv__cross_slot_pipelines__init(&message)
+        return message
+    }
+
+    package static var descriptor: UnsafePointer<ProtobufCMessageDescriptor> { blank.base.descriptor }
+
+    @inline(__always)
+    package func cMessage(bulk: ProtobufCBinaryData, in arena: inout Arena) -> Kv__CrossSlotPipelines {
+        var message = Self.blank
+        message.database = UInt32(clamping: self.database)
+        message.count = self.count
+        message.max_writes = UInt32(clamping: self.maxWrites)
         message.age_ms = self.ageMilliseconds
         return message
     }

@@ -56,6 +56,7 @@ package final class RedisSupport: Sendable {
     private let exceeded = Mutex<[ExceededLimit.Kind: (count: Int, reportsUntil: MonotonicTime)]>([:])
     private let reports = Mutex<[Report]>([])
     private let crossings = Mutex<[Int: (count: UInt64, command: StaticString, at: MonotonicTime)]>([:])
+    private let pipelines = Mutex<[Int: (count: UInt64, maxWriteCount: Int, at: MonotonicTime)]>([:])
     private let log: @Sendable (ReplicationEvent) -> Void
 
     package init(
@@ -104,6 +105,26 @@ package final class RedisSupport: Sendable {
         crossings.withLock { $0 }.sorted { $0.key < $1.key }.map { database, last in
             let age = host.now.milliseconds(since: last.at)
             return CrossSlotUse(database: database, count: last.count, command: "\(last.command)", ageMilliseconds: age)
+        }
+    }
+
+    /// Counts a pipeline of an ordinary database that would wait for several flushes in a sharded one.
+    package func noteCrossSlotPipeline(writeCount: Int, in database: Int) {
+        let now = host.now
+        pipelines.withLock { pipelines in
+            let earlier = pipelines[database] ?? (0, 0, now)
+            pipelines[database] = (earlier.count + 1, max(earlier.maxWriteCount, writeCount), now)
+        }
+    }
+
+    package var crossSlotPipelines: [CrossSlotPipelines] {
+        pipelines.withLock { $0 }.sorted { $0.key < $1.key }.map { database, seen in
+            CrossSlotPipelines(
+                database: database,
+                count: seen.count,
+                maxWrites: seen.maxWriteCount,
+                ageMilliseconds: host.now.milliseconds(since: seen.at)
+            )
         }
     }
 

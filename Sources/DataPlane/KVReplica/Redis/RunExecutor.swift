@@ -14,26 +14,36 @@ import Synchronization
 /// pending writes, as for any other write.
 package final class RunExecutor {
     /// Where the records of a partition live. A partition is an unsharded Redis database, or a part of a sharded one.
+    /// Each database has one location, which moves to the partition of each Run.
     private final class Location {
-        let partition: RedisPartition
-        /// The key of the record that says whether the database is sharded. It begins with the partition's hash tag.
+        private(set) var partition: RedisPartition
+        private(set) var tag = Bytes.empty
+        private(set) var shard = 0
+        /// The key of the record that says whether the database is sharded.
         let layoutKey: Bytes
         let layoutHashes: KeyHashes
-        let tag: Bytes
-        let shard: Int
+        private let room = UnsafeMutableRawBufferPointer.allocate(byteCount: RedisPartition.maxTagBytes, alignment: 1)
 
-        init(_ partition: RedisPartition, _ settings: ReplicaSettings) {
-            let key = RecordSpace.layout.prefix(in: partition)
+        init(database: Int, _ settings: ReplicaSettings) {
+            let key = DatabaseLayout.key(of: database)
             let memory = UnsafeMutableRawBufferPointer.allocate(byteCount: key.count, alignment: 1)
             memory.copyBytes(from: key)
-            self.partition = partition
+            partition = RedisPartition(whole: database)
             layoutKey = Bytes(memory)
             layoutHashes = KeyHashes(layoutKey, settings.pool)
-            tag = Bytes(rebasing: layoutKey.dropLast(RecordSpace.layout.separator.utf8CodeUnitCount))
-            shard = settings.shard(of: tag)
+            move(to: partition, settings)
         }
 
-        deinit { layoutKey.deallocate() }
+        deinit {
+            layoutKey.deallocate()
+            room.deallocate()
+        }
+
+        func move(to partition: RedisPartition, _ settings: ReplicaSettings) {
+            self.partition = partition
+            tag = Bytes(rebasing: room[..<partition.writeTag(to: room)])
+            shard = settings.shard(of: tag)
+        }
     }
 
     /// The size of a watched key in a request, and the memory that protobuf-c takes for it, apart from its name.
@@ -50,8 +60,8 @@ package final class RunExecutor {
     private let interpreter: Interpreter
     private let sampleParser = CommandParser()
     private let scripts: (any ScriptRunner)?
-    /// The locations of the databases that are not sharded, by number.
-    private let wholeDatabases: [Location]
+    /// Indexed by the database's number.
+    private let locations: [Location]
 
     private var current: RunRequest.Borrowed?
     private var caller: Caller?
@@ -66,8 +76,8 @@ package final class RunExecutor {
         let clocks = support.clocks
         interpreter = Interpreter(scripts: scripts, shape: support.shape, clocks: clocks)
         keyspace = DraftKeyspace(table.settings, support, budget: interpreter.budget, slots: interpreter.slots)
-        wholeDatabases = (0..<RedisPartition.databaseCount).map { Location(RedisPartition(whole: $0), table.settings) }
-        location = wholeDatabases[0]
+        locations = (0..<RedisPartition.databaseCount).map { Location(database: $0, table.settings) }
+        location = locations[0]
         interpreter.onLimit = support.noteExceeded
         interpreter.slots.onCrossing = { [unowned self] in support.noteCrossSlot($0, in: database) }
     }
@@ -87,7 +97,8 @@ package final class RunExecutor {
             throw .invalid("the database must be 0 to 15, and the partition at most 16,385")
         }
         if partition != location.partition {
-            location = partition.isSharded ? Location(partition, table.settings) : wholeDatabases[partition.database]
+            location = locations[partition.database]
+            if partition != location.partition { location.move(to: partition, table.settings) }
         }
         current = request
         self.caller = caller

@@ -14,6 +14,8 @@ package struct ShardingOutlook: Sendable {
     package let keyCount: Int
     /// The commands that would get CROSSSLOT, at all nodes together, or nil if there were none.
     package let crossSlotUse: CrossSlotUse?
+    /// The pipelines that would wait for several flushes, at all nodes together, or nil if there were none.
+    package let crossSlotPipelines: CrossSlotPipelines?
     /// For how long all nodes of the database have been counting those, in seconds. It is 0 if one does not answer.
     package let observedSeconds: UInt64
     /// Why a second copy does not fit, if it does not.
@@ -43,6 +45,11 @@ package struct ShardingOutlook: Sendable {
         var latest = uses.min { $0.ageMilliseconds < $1.ageMilliseconds }
         latest?.count = uses.reduce(0) { $0 + $1.count }
         crossSlotUse = latest
+        let pipelines = status.statuses.flatMap(\.crossSlotPipelines).filter { $0.database == database }
+        var latestPipelines = pipelines.min { $0.ageMilliseconds < $1.ageMilliseconds }
+        latestPipelines?.count = pipelines.reduce(0) { $0 + $1.count }
+        latestPipelines?.maxWrites = pipelines.reduce(0) { max($0, $1.maxWrites) }
+        crossSlotPipelines = latestPipelines
         let uptimes = map.members(of: shard).map { name in
             status.statuses.first { $0.node == name }?.uptimeMilliseconds ?? 0
         }

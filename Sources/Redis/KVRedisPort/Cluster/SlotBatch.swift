@@ -6,37 +6,47 @@ internal import KVWire
 /// The front of a Cluster client's pipeline in a sharded database. Each hash slot gets a Run of its own, and these are
 /// under way together, so that they share a flush. The commands of one slot keep their order, and so do all replies.
 ///
-/// Its calls keep the connection busy, as those of one command would, until all its commands are answered.
-final class SlotBatch {
+/// Its commands stay in the connection's queue until they are answered.
+final class SlotBatch: SlotRuns {
     /// A command or a transaction.
-    private final class Step {
-        let batch: TransactionBatch
-        /// The node's replies, which wait here for those of earlier steps.
-        var outcome: Result<[UInt8], ErrorReply>?
-
-        init(_ batch: TransactionBatch) { self.batch = batch }
-
-        var commandCount: Int { batch.steps[0].count }
+    private struct Step {
+        /// Its first command.
+        let info: CommandInfo
+        /// Its place in the queue, as it was when the batch began.
+        let offset: Int
+        let bytes: Int
+        let commandCount: Int
+        let writes: Bool
+        /// Whether it is a transaction or a script, which the node cannot get as it has arrived.
+        let isRewritten: Bool
+        let mayReturnValues: Bool
     }
 
-    /// The steps of one slot. At most one Run of it is under way.
-    private final class Slot {
-        let partition: Int
-        /// The indices of its steps that have no outcome yet.
-        var waiting: ArraySlice<Int> = []
-        /// Whether the node has refused several steps together, so that each is sent alone.
+    /// The steps of one hash slot.
+    private struct Slot {
+        /// How many of them its last Run has.
+        var sentCount = 0
+        /// Whether the node has refused several together, so that each is sent alone.
         var isIsolated = false
-
-        init(partition: Int) { self.partition = partition }
+        var mayReturnValues = false
     }
 
-    /// Other nodes may send the replies of all slots at once, so this bounds their memory.
-    private static var maxSlots: Int { 64 }
+    /// Other nodes may send the values of all Runs at once, so this bounds their memory.
+    private static var maxValueRunsUnderWay: Int { 64 }
 
     private let client: Client
+    private let request = LocalRun(capacity: 64)
     private var steps: [Step] = []
+    /// The steps that are rewritten, and the outcomes that wait for those of earlier steps, by the steps' indices.
+    private var rewritten: [Int: TransactionBatch] = [:]
+    private var outcomes: [Result<[UInt8], ErrorReply>?] = []
+    /// The steps that have no outcome yet.
+    private var waiting = SlotGroups(expectedCount: Pipeline.maxCommands)
+    private var slots: [Slot] = []
     /// The slots that have waiting steps, and no Run under way.
-    private var ready: [Slot] = []
+    private var ready: ArraySlice<Int> = []
+    /// The Runs under way that may return values.
+    private var valueRunCount = 0
     private var answeredCount = 0
     /// Whether a Run has met an outage. No further one is then sent: it may be too old as well, or overtake that one.
     private var hasMetOutage = false
@@ -44,91 +54,213 @@ final class SlotBatch {
     /// Returns nil unless the queue begins with several steps.
     init?(_ client: Client, maxBytes: Int) {
         self.client = client
-        var slots: [Int: Slot] = [:]
         var offset = 0
         var commandsLeft = Pipeline.maxCommands
         var bytesLeft = maxBytes
-        while slots.count < Self.maxSlots,
-            let batch = TransactionBatch(stepAt: offset, of: client, maxBytes: bytesLeft),
-            let partition = batch.partition, batch.steps[0].count <= commandsLeft
-        {
-            let slot = slots[partition] ?? Slot(partition: partition)
-            if slots.updateValue(slot, forKey: partition) == nil { ready.append(slot) }
-            slot.waiting.append(steps.count)
-            steps.append(Step(batch))
-            offset += batch.steps[0].bytes
-            commandsLeft -= batch.steps[0].count
-            bytesLeft -= batch.commands.count
+        while let (step, partition, batch) = step(at: offset, maxBytes: bytesLeft), step.commandCount <= commandsLeft {
+            if let batch { rewritten[steps.count] = batch }
+            waiting.add(to: partition)
+            steps.append(step)
+            offset += step.bytes
+            commandsLeft -= step.commandCount
+            bytesLeft -= batch?.commands.count ?? step.bytes
         }
         guard steps.count > 1 else { return nil }
+        slots = Array(repeating: Slot(), count: waiting.count)
+        for slot in slots.indices {
+            waiting.forEach(of: slot) { if steps[$0].mayReturnValues { slots[slot].mayReturnValues = true } }
+        }
+        ready = ArraySlice(0..<waiting.count)
         client.collectedBytes = maxBytes - bytesLeft
     }
 
-    /// Sends one Run, and the next when the node has taken that. The replies of local reads are counted by then.
-    func sendNext() {
-        // With many replies held back, only the step that they wait for goes on.
-        let isFull = client.collectedBytes > client.limit.bytes
-        guard let index = ready.firstIndex(where: { !isFull || $0.waiting.first == answeredCount }) else { return }
-        let slot = ready.remove(at: index)
-        let sent = slot.waiting.prefix(isFull || slot.isIsolated ? 1 : .max).map { steps[$0] }
-        var request = RunRequest(database: client.database, commands: sent.flatMap(\.batch.commands))
-        request.partition = slot.partition
-        request.resp3 = client.resp3
-        request.atomic = true
-        request.readOnly = !sent.contains { $0.batch.writes }
-        request.transactionSizes = sent.count == 1 ? [] : sent.map { .init($0.commandCount) }
-        client.calls.send(request) { [self] in complete(sent, of: slot, with: $0) }
-        if !ready.isEmpty { client.calls.continueInTurn(sendNext) }
+    /// Returns nil unless the step at a byte offset of the queue can be a part of the batch.
+    @inline(__always)
+    private func step(at offset: Int, maxBytes: Int) -> (Step, partition: Int, rewritten: TransactionBatch?)? {
+        guard let (arguments, length) = client.queue.command(at: offset),
+            let info = CommandTable.find(name: arguments[0])
+        else { return nil }
+        if info.session == .multi || info.group == .scripts {
+            guard let batch = TransactionBatch(stepAt: offset, of: client, maxBytes: maxBytes),
+                let partition = batch.partition
+            else { return nil }
+            let own = batch.steps[0]
+            let step = Step(
+                info: info,
+                offset: offset,
+                bytes: own.bytes,
+                commandCount: own.count,
+                writes: own.writes,
+                isRewritten: true,
+                mayReturnValues: true
+            )
+            return (step, partition, batch)
+        }
+        guard length <= maxBytes, info.accepts(argumentCount: arguments.count),
+            let partition = Pipeline.partition(of: info, arguments, in: client.database, isSharded: true),
+            client.redirector?.allows(info, arguments, in: .single) != false
+        else { return nil }
+        let step = Step(
+            info: info,
+            offset: offset,
+            bytes: length,
+            commandCount: 1,
+            writes: info.writes,
+            isRewritten: false,
+            mayReturnValues: !info.writes || !Self.hasShortReply(arguments)
+        )
+        return (step, partition, nil)
     }
 
-    private func complete(_ sent: [Step], of slot: Slot, with result: Result<MutationResponse, RPCError>) {
-        switch result {
-        case .success(let response): distribute(response, among: sent)
-        case .failure(let error):
-            let isOutage = ErrorReply(error, mayHaveWritten: true).isOutage
-            hasMetOutage = hasMetOutage || isOutage
-            if isOutage || sent.count == 1 {
-                for step in sent { step.outcome = .failure(ErrorReply(error, mayHaveWritten: step.batch.writes)) }
-            } else {
-                slot.isIsolated = true
-            }
+    /// Whether the command is one of the usual writes that reply with a status or a number.
+    private static func hasShortReply(_ arguments: Arguments) -> Bool {
+        switch arguments[0] {
+        case "set": return !arguments.dropFirst(3).contains { $0.spells("get") }
+        case "setex", "psetex", "setnx", "del", "unlink", "expire", "pexpire", "incr", "incrby", "decr", "decrby":
+            return true
+        case "hset", "hdel", "hincrby", "sadd", "srem", "zadd", "zrem", "lpush", "rpush": return true
+        default: return false
         }
-        slot.waiting.removeFirst(sent.count { $0.outcome != nil })
-        if !slot.waiting.isEmpty { ready.append(slot) }
-        if hasMetOutage {
-            for index in ready.flatMap(\.waiting) { steps[index].outcome = .failure(.notExecuted) }
-            ready = []
-        }
-        answerInOrder()
-        if !ready.isEmpty { client.calls.continueInTurn(sendNext) }
     }
+
+    // MARK: Sending
+
+    /// With many replies held back, only the step that they wait for goes on.
+    private var isFull: Bool { client.collectedBytes > client.limit.bytes }
+
+    /// The index in `ready` of the slot whose Run is the next.
+    private var nextIndex: Int? {
+        guard valueRunCount < Self.maxValueRunsUnderWay, !ready.isEmpty else { return nil }
+        return isFull ? ready.firstIndex { waiting.first(of: $0) == answeredCount } : ready.startIndex
+    }
+
+    var hasReady: Bool { nextIndex != nil }
+
+    func prepare() -> (run: LocalRun, group: Int)? {
+        guard let index = nextIndex, case let slot = ready[index], let first = waiting.first(of: slot) else {
+            return nil
+        }
+        let isAlone = !waiting.hasSeveral(in: slot) || slots[slot].isIsolated || isFull
+        if isAlone, case let step = steps[first], !step.isRewritten {
+            beginRun(of: slot, stepCount: 1, writes: step.writes)
+            request.borrow(queued(step))
+            request.makeAtomic()
+        } else {
+            var sent: [Int] = []
+            waiting.forEach(of: slot) { if sent.isEmpty || !isAlone { sent.append($0) } }
+            var commands: [UInt8] = []
+            for index in sent {
+                if let batch = rewritten[index] { commands += batch.commands } else { commands += queued(steps[index]) }
+            }
+            beginRun(of: slot, stepCount: sent.count, writes: sent.contains { steps[$0].writes })
+            request.copy(commands, transactionSizes: isAlone ? [] : sent.map { UInt32(steps[$0].commandCount) })
+        }
+        return (request, slot)
+    }
+
+    private func beginRun(of slot: Int, stepCount: Int, writes: Bool) {
+        slots[slot].sentCount = stepCount
+        let partition = waiting.partition(of: slot)
+        request.end()
+        request.begin(database: client.database, partition: partition, resp3: client.resp3, readOnly: !writes)
+    }
+
+    private func queued(_ step: Step) -> Bytes {
+        let start = step.offset - steps[answeredCount].offset
+        return client.queue.bytes.part(start..<start + step.bytes)
+    }
+
+    func markTaken() {
+        guard let index = nextIndex else { preconditionFailure("the node takes only a Run that was prepared") }
+        let slot = index == ready.startIndex ? ready.removeFirst() : ready.remove(at: index)
+        if slots[slot].mayReturnValues { valueRunCount += 1 }
+        request.end()
+    }
+
+    // MARK: Responses
 
     /// Gives the executed steps their replies. The node may have ended the Run before its last steps.
-    private func distribute(_ response: MutationResponse, among sent: [Step]) {
-        var executed = sent.reduce(0) { $0 + $1.commandCount } - Int(response.counter)
-        response.value.withUnsafeBytes { bytes in
-            var reader = ReplyReader(bytes)
-            for step in sent {
-                executed -= step.commandCount
-                guard executed >= 0 else { return }
-                var replies: [UInt8] = []
-                for _ in 0..<step.commandCount { replies += reader.skip() ?? ErrorReply.malformedReply }
-                client.collectedBytes += replies.count
-                step.outcome = .success(replies)
-            }
+    func complete(_ slot: Int, with replies: RunReplies) {
+        var executed = -replies.unexecutedCount
+        var sentLeft = slots[slot].sentCount
+        waiting.forEach(of: slot) { index in
+            if sentLeft > 0 { executed += steps[index].commandCount }
+            sentLeft -= 1
         }
+        var reader = ReplyReader(replies.bytes)
+        while let index = waiting.first(of: slot), case let count = steps[index].commandCount, count <= executed {
+            executed -= count
+            _ = waiting.popFirst(of: slot)
+            let start = reader.offset
+            let isWhole = (0..<count).allSatisfy { _ in reader.skip() != nil }
+            settle(index, with: isWhole ? replies.bytes.part(start..<reader.offset) : ErrorReply.malformedReply)
+        }
+        endRun(of: slot)
     }
 
-    private func answerInOrder() {
-        while answeredCount < steps.count, case let step = steps[answeredCount], let outcome = step.outcome.take() {
+    func fail(_ slot: Int, with error: RPCError) {
+        let isOutage = ErrorReply(error, mayHaveWritten: true).isOutage
+        hasMetOutage = hasMetOutage || isOutage
+        if isOutage || slots[slot].sentCount == 1 {
+            for _ in 0..<slots[slot].sentCount {
+                guard let index = waiting.popFirst(of: slot) else { break }
+                hold(.failure(ErrorReply(error, mayHaveWritten: steps[index].writes)), for: index)
+            }
+        } else {
+            slots[slot].isIsolated = true
+        }
+        endRun(of: slot)
+    }
+
+    private func endRun(of slot: Int) {
+        if slots[slot].mayReturnValues { valueRunCount -= 1 }
+        if waiting.first(of: slot) != nil { ready.append(slot) }
+        while hasMetOutage, let slot = ready.popFirst() {
+            while let index = waiting.popFirst(of: slot) { hold(.failure(.notExecuted), for: index) }
+        }
+        while answeredCount < outcomes.count, let outcome = outcomes[answeredCount].take() {
             switch outcome {
             case .success(let replies):
-                replies.withUnsafeBytes { step.batch.complete(with: $0, remaining: 0) }
+                replies.withUnsafeBytes(answerNext)
                 client.collectedBytes -= replies.count
-            case .failure(let reply): step.batch.fail(with: reply)
+            case .failure(let reply): answerNext(with: reply)
             }
-            answeredCount += 1
         }
-        if answeredCount < steps.count { steps[answeredCount].batch.makeCurrent() }
+        guard answeredCount == steps.count else {
+            return client.begin(steps[answeredCount].info, length: steps[answeredCount].bytes)
+        }
+        client.slotRuns = nil
+    }
+
+    /// Answers a step, or holds its replies if earlier steps have no answer yet.
+    private func settle(_ index: Int, with replies: Bytes) {
+        if index == answeredCount { return answerNext(with: replies) }
+        client.collectedBytes += replies.count
+        hold(.success(Array(replies)), for: index)
+    }
+
+    private func hold(_ outcome: Result<[UInt8], ErrorReply>, for index: Int) {
+        if outcomes.isEmpty { outcomes = Array(repeating: nil, count: steps.count) }
+        outcomes[index] = outcome
+    }
+
+    private func answerNext(with replies: Bytes) {
+        answerNext(command: { client.relay(replies) }, rewritten: { $0.complete(with: replies, remaining: 0) })
+    }
+
+    private func answerNext(with error: ErrorReply) {
+        answerNext(command: { client.fail(error) }, rewritten: { $0.fail(with: error) })
+    }
+
+    /// Answers the queue's first step with one of the two functions, and removes it.
+    @inline(__always)
+    private func answerNext(command reply: () -> Void, rewritten answer: (TransactionBatch) -> Void) {
+        defer { answeredCount += 1 }
+        let step = steps[answeredCount]
+        if step.isRewritten, let batch = rewritten[answeredCount] { return answer(batch) }
+        client.begin(step.info, length: step.bytes)
+        reply()
+        client.meter.end()
+        client.queue.removeFirst(bytes: step.bytes)
     }
 }

@@ -102,6 +102,18 @@ class ConnectionUsage(_message.Message):
     turned_away: int
     def __init__(self, count: _Optional[int] = ..., limit: _Optional[int] = ..., reserved: _Optional[int] = ..., bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., ended_for_memory: _Optional[int] = ..., turned_away: _Optional[int] = ...) -> None: ...
 
+class CrossSlotPipelines(_message.Message):
+    __slots__ = ["age_ms", "count", "database", "max_writes"]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    DATABASE_FIELD_NUMBER: _ClassVar[int]
+    MAX_WRITES_FIELD_NUMBER: _ClassVar[int]
+    age_ms: int
+    count: int
+    database: int
+    max_writes: int
+    def __init__(self, database: _Optional[int] = ..., count: _Optional[int] = ..., max_writes: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
+
 class CrossSlotUse(_message.Message):
     __slots__ = ["age_ms", "command", "count", "database"]
     AGE_MS_FIELD_NUMBER: _ClassVar[int]
@@ -221,10 +233,11 @@ class GetStatusRequest(_message.Message):
     def __init__(self, with_load: bool = ..., node: _Optional[str] = ..., with_details: bool = ...) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ["authority_fingerprint", "cluster", "connections", "cross_slot_uses", "databases", "draining", "enforces_layouts", "etcd_members", "events", "has_disk", "host", "is_planned", "layouts", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "reports_lost_ranges", "server_version", "serves_changes", "settings", "shards", "token_uses", "tokens", "uptime_ms", "wall_ms"]
+    __slots__ = ["authority_fingerprint", "cluster", "connections", "cross_slot_pipelines", "cross_slot_uses", "databases", "draining", "enforces_layouts", "etcd_members", "events", "has_disk", "host", "is_planned", "layouts", "load", "map_epoch", "map_error", "memory_budget_bytes", "memory_bytes", "memory_limit_bytes", "memory_parts", "node", "num_shards", "peers", "problems", "registry", "reports_lost_ranges", "server_version", "serves_changes", "settings", "shards", "token_uses", "tokens", "uptime_ms", "wall_ms"]
     AUTHORITY_FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
+    CROSS_SLOT_PIPELINES_FIELD_NUMBER: _ClassVar[int]
     CROSS_SLOT_USES_FIELD_NUMBER: _ClassVar[int]
     DATABASES_FIELD_NUMBER: _ClassVar[int]
     DRAINING_FIELD_NUMBER: _ClassVar[int]
@@ -259,6 +272,7 @@ class GetStatusResponse(_message.Message):
     authority_fingerprint: str
     cluster: str
     connections: ConnectionUsage
+    cross_slot_pipelines: _containers.RepeatedCompositeFieldContainer[CrossSlotPipelines]
     cross_slot_uses: _containers.RepeatedCompositeFieldContainer[CrossSlotUse]
     databases: _containers.RepeatedCompositeFieldContainer[DatabaseMemory]
     draining: bool
@@ -290,7 +304,7 @@ class GetStatusResponse(_message.Message):
     tokens: TokensInForce
     uptime_ms: int
     wall_ms: int
-    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ..., is_planned: bool = ..., has_disk: bool = ..., etcd_members: _Optional[_Iterable[_Union[EtcdMember, _Mapping]]] = ..., databases: _Optional[_Iterable[_Union[DatabaseMemory, _Mapping]]] = ..., serves_changes: bool = ..., cross_slot_uses: _Optional[_Iterable[_Union[CrossSlotUse, _Mapping]]] = ..., tokens: _Optional[_Union[TokensInForce, _Mapping]] = ..., events: _Optional[_Iterable[_Union[EventReport, _Mapping]]] = ..., wall_ms: _Optional[int] = ..., host: _Optional[_Union[HostUsage, _Mapping]] = ..., enforces_layouts: bool = ..., layouts: _Optional[_Iterable[_Union[LayoutReport, _Mapping]]] = ..., reports_lost_ranges: bool = ..., authority_fingerprint: _Optional[str] = ..., token_uses: _Optional[_Iterable[_Union[TokenUse, _Mapping]]] = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., server_version: _Optional[str] = ..., map_epoch: _Optional[int] = ..., num_shards: _Optional[int] = ..., uptime_ms: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_limit_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[ShardStatus, _Mapping]]] = ..., map_error: _Optional[str] = ..., draining: bool = ..., cluster: _Optional[str] = ..., registry: _Optional[str] = ..., connections: _Optional[_Union[ConnectionUsage, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[ProblemReport, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerStatus, _Mapping]]] = ..., load: _Optional[_Iterable[_Union[LoadSample, _Mapping]]] = ..., settings: _Optional[_Union[Settings, _Mapping]] = ..., memory_parts: _Optional[_Iterable[_Union[MemoryPart, _Mapping]]] = ..., memory_budget_bytes: _Optional[int] = ..., is_planned: bool = ..., has_disk: bool = ..., etcd_members: _Optional[_Iterable[_Union[EtcdMember, _Mapping]]] = ..., databases: _Optional[_Iterable[_Union[DatabaseMemory, _Mapping]]] = ..., serves_changes: bool = ..., cross_slot_uses: _Optional[_Iterable[_Union[CrossSlotUse, _Mapping]]] = ..., cross_slot_pipelines: _Optional[_Iterable[_Union[CrossSlotPipelines, _Mapping]]] = ..., tokens: _Optional[_Union[TokensInForce, _Mapping]] = ..., events: _Optional[_Iterable[_Union[EventReport, _Mapping]]] = ..., wall_ms: _Optional[int] = ..., host: _Optional[_Union[HostUsage, _Mapping]] = ..., enforces_layouts: bool = ..., layouts: _Optional[_Iterable[_Union[LayoutReport, _Mapping]]] = ..., reports_lost_ranges: bool = ..., authority_fingerprint: _Optional[str] = ..., token_uses: _Optional[_Iterable[_Union[TokenUse, _Mapping]]] = ...) -> None: ...
 
 class GetTopRequest(_message.Message):
     __slots__ = ["node"]

@@ -139,6 +139,7 @@ final class StatusReporter: Sendable {
         status.reportsLostRanges = true
         status.layouts = layouts.reports
         status.crossSlotUses = redis.crossSlotUses
+        status.crossSlotPipelines = redis.crossSlotPipelines
         status.memoryBudgetBytes = node.budget.totalBytes
         return status
     }
