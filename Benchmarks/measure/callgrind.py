@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import re
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from cluster import ReferenceCluster
@@ -105,10 +106,12 @@ class CountedCluster(ReferenceCluster):
     The registry is a directory, because etcd's clock cannot be stopped.
     """
 
-    def __init__(self, shards: int) -> None:
+    def __init__(self, shards: int, fill: Callable[[ReferenceCluster], None]) -> None:
+        """fill: runs before the clocks stop."""
         install("valgrind:valgrind", "strip:binutils", "cc:gcc")
         super().__init__(shards, grpc=True, redis=True, etcd_members=0)
         with self.starting():
+            fill(self)
             time.sleep(CALM_SECONDS * STARTING_FACTOR)
             self.clock.slow_by(STOPPED_FACTOR)
 

@@ -13,6 +13,7 @@ the primary, except for the SET *via a follower*, which that follower forwards.
 - A *quota* is a transaction of INCR and PEXPIRE.
 - A *lock* is a SET with NX, and then a script that releases the lock.
 - A *bucket* is a script that implements a token bucket.
+- A *sharded MGET* reads 16 keys of different hash slots in a sharded database.
 
 CI fails if a count is more than 5% above its baseline. `--save` lowers the baseline, and raises it only for
 [a correctness fix](../../CONTRIBUTING.md#instructions-per-request).
@@ -38,6 +39,7 @@ from harness.floods import command, field
 from harness.results import RESULTS
 from programs import MeasureError, note
 from report import Report
+from sharded_keys import ShardedCaller, store_sharded_keys
 
 OPTIONS = {"batches": (int, 4, 1, "of requests in a run"), "shards": SHARDS}
 BASELINE = RESULTS / "instructions.json"
@@ -65,6 +67,7 @@ class Caller:
         self._clock, self._shards, self._lane, self._calls = cluster.clock, shards, number << 32, [0] * (shards + 1)
         self._times = itertools.count(1_800_000_000_000)
         self._redis = [cluster.enter_context(RedisCaller(cluster, node)) for node in (primary, follower)]
+        self._sharded = cluster.enter_context(ShardedCaller(cluster, primary))
         self._native = cluster.enter_context(NativeCaller(cluster, primary, is_routed=False))
         self._grpc = {method: cluster.enter_context(GRPCCaller(cluster, primary)) for method in ("Get", "Set")}
 
@@ -72,6 +75,10 @@ class Caller:
         lines = commands.format(key=key, now=next(self._times)).split(";")
         self._redis[at].socket.sendall(b"".join(command(*line.split()) for line in lines))
         return [partial(redis_answer, self._redis[at])] * len(lines)
+
+    def sharded_mget(self, _: str) -> Replies:
+        self._sharded.send_mget()
+        return [self._sharded.mget_answer]
 
     def native_get(self, key: str) -> Replies:
         self._native.send_call("Get", get_request(key), NATIVE_TIMEOUT_SECONDS)
@@ -158,6 +165,7 @@ PARTS = {
         [redis(f"SET locking:{{key}} {OWNER} NX PX 60000"), redis(f"{evalsha(RELEASE)} locking:{{key}} {OWNER}")]
     ),
     "bucket": Request([redis(f"{evalsha(BUCKET)} buckets:{{key}} {{now}}")]),
+    "sharded MGET": Request([Caller.sharded_mget]),
     "native Get": Request([Caller.native_get]),
     "native Set": Request([Caller.native_set]),
     "gRPC Get": Request([partial(Caller.grpc, method="Get")]),
@@ -209,7 +217,7 @@ class Bench:
 
 
 def count_all(options: Namespace, parts: Mapping[str, Request]) -> dict[str, int]:
-    with CountedCluster(options.shards) as cluster:
+    with CountedCluster(options.shards, store_sharded_keys) as cluster:
         bench = Bench(cluster, options)
         return {f"{name}, {role}": count for name, part in parts.items() for role, count in bench.count(part).items()}
 
