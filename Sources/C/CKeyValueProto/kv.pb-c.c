@@ -3559,7 +3559,7 @@ const ProtobufCMessageDescriptor kv__run_request__descriptor =
   (ProtobufCMessageInit) kv__run_request__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__scan_request__field_descriptors[8] =
+static const ProtobufCFieldDescriptor kv__scan_request__field_descriptors[9] =
 {
   {
     "prefix",
@@ -3657,6 +3657,18 @@ static const ProtobufCFieldDescriptor kv__scan_request__field_descriptors[8] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "redis_type",
+    44,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_STRING,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanRequest, redis_type),
+    NULL,
+    &protobuf_c_empty_string,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__scan_request__field_indices_by_name[] = {
   6,   /* field[6] = any_layout */
@@ -3666,13 +3678,14 @@ static const unsigned kv__scan_request__field_indices_by_name[] = {
   5,   /* field[5] = name_prefix */
   1,   /* field[1] = page_token */
   0,   /* field[0] = prefix */
+  8,   /* field[8] = redis_type */
   7,   /* field[7] = with_deleted */
 };
 static const ProtobufCIntRange kv__scan_request__number_ranges[2 + 1] =
 {
   { 1, 0 },
   { 40, 4 },
-  { 0, 8 }
+  { 0, 9 }
 };
 const ProtobufCMessageDescriptor kv__scan_request__descriptor =
 {
@@ -3682,7 +3695,7 @@ const ProtobufCMessageDescriptor kv__scan_request__descriptor =
   "Kv__ScanRequest",
   "kv",
   sizeof(Kv__ScanRequest),
-  8,
+  9,
   kv__scan_request__field_descriptors,
   kv__scan_request__field_indices_by_name,
   2,  kv__scan_request__number_ranges,
@@ -3792,7 +3805,7 @@ const ProtobufCMessageDescriptor kv__scan_response__item__descriptor =
   (ProtobufCMessageInit) kv__scan_response__item__init,
   NULL,NULL,NULL    /* reserved[123] */
 };
-static const ProtobufCFieldDescriptor kv__scan_response__field_descriptors[3] =
+static const ProtobufCFieldDescriptor kv__scan_response__field_descriptors[4] =
 {
   {
     "items",
@@ -3830,8 +3843,21 @@ static const ProtobufCFieldDescriptor kv__scan_response__field_descriptors[3] =
     0,             /* flags */
     0,NULL,NULL    /* reserved1,reserved2, etc */
   },
+  {
+    "in_sequence",
+    4,
+    PROTOBUF_C_LABEL_NONE,
+    PROTOBUF_C_TYPE_BOOL,
+    0,   /* quantifier_offset */
+    offsetof(Kv__ScanResponse, in_sequence),
+    NULL,
+    NULL,
+    0,             /* flags */
+    0,NULL,NULL    /* reserved1,reserved2, etc */
+  },
 };
 static const unsigned kv__scan_response__field_indices_by_name[] = {
+  3,   /* field[3] = in_sequence */
   0,   /* field[0] = items */
   1,   /* field[1] = next_page_token */
   2,   /* field[2] = next_shard */
@@ -3839,7 +3865,7 @@ static const unsigned kv__scan_response__field_indices_by_name[] = {
 static const ProtobufCIntRange kv__scan_response__number_ranges[1 + 1] =
 {
   { 1, 0 },
-  { 0, 3 }
+  { 0, 4 }
 };
 const ProtobufCMessageDescriptor kv__scan_response__descriptor =
 {
@@ -3849,7 +3875,7 @@ const ProtobufCMessageDescriptor kv__scan_response__descriptor =
   "Kv__ScanResponse",
   "kv",
   sizeof(Kv__ScanResponse),
-  3,
+  4,
   kv__scan_response__field_descriptors,
   kv__scan_response__field_indices_by_name,
   1,  kv__scan_response__number_ranges,

@@ -63,6 +63,7 @@ FIELD_NAMES = {
     "StoreRequest.now_ms": "now",
     "StoreRequest.runs": "batches",
     "View.epoch": "number",
+    "ScanResponse.in_sequence": "isInSequence",
     "WatchResponse.existing_complete": "isExistingComplete",
     "WriteResponse.condition_failed": "isConditionFailed",
 }

@@ -873,10 +873,15 @@ struct  Kv__ScanRequest
    * Also return the keys that were deleted or have expired in about the last minute.
    */
   protobuf_c_boolean with_deleted;
+  /*
+   * Only the values of this Redis type, such as "hash", each cut to the five bytes that show its type. A node may
+   * ignore the field, so check those bytes.
+   */
+  char *redis_type;
 };
 #define KV__SCAN_REQUEST__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__scan_request__descriptor) \
-    , {0,NULL}, {0,NULL}, 0, 0, 0, {0,NULL}, 0, 0 }
+    , {0,NULL}, {0,NULL}, 0, 0, 0, {0,NULL}, 0, 0, (char *)protobuf_c_empty_string }
 
 
 struct  Kv__ScanResponse__Item
@@ -913,10 +918,15 @@ struct  Kv__ScanResponse
    * The shard of the next page. A request to its primary saves a hop.
    */
   int32_t next_shard;
+  /*
+   * The page begins exactly where the request's token points. Otherwise the scan may have begun a shard again, so that
+   * this page and later ones may repeat keys.
+   */
+  protobuf_c_boolean in_sequence;
 };
 #define KV__SCAN_RESPONSE__INIT \
  { PROTOBUF_C_MESSAGE_INIT (&kv__scan_response__descriptor) \
-    , 0,NULL, {0,NULL}, 0 }
+    , 0,NULL, {0,NULL}, 0, 0 }
 
 
 /*

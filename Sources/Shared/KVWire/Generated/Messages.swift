@@ -1286,6 +1286,9 @@ package struct ScanRequest: GeneratedMessage, Hashable {
     package var anyLayout: Bool
     /// Also return the keys that were deleted or have expired in about the last minute.
     package var withDeleted: Bool
+    /// Only the values of this Redis type, such as "hash", each cut to the five bytes that show its type. A node may
+    /// ignore the field, so check those bytes.
+    package var redisType: String
 
     package init(
         prefix: [UInt8] = [],
@@ -1295,7 +1298,8 @@ package struct ScanRequest: GeneratedMessage, Hashable {
         beginsDeletion: Bool = false,
         namePrefix: [UInt8] = [],
         anyLayout: Bool = false,
-        withDeleted: Bool = false
+        withDeleted: Bool = false,
+        redisType: String = ""
     ) {
         self.prefix = prefix
         self.pageToken = pageToken
@@ -1305,6 +1309,7 @@ package struct ScanRequest: GeneratedMessage, Hashable {
         self.namePrefix = namePrefix
         self.anyLayout = anyLayout
         self.withDeleted = withDeleted
+        self.redisType = redisType
     }
 
     package init(_ message: Kv__ScanRequest) {
@@ -1316,13 +1321,15 @@ package struct ScanRequest: GeneratedMessage, Hashable {
         self.namePrefix = [UInt8](message.name_prefix.view)
         self.anyLayout = message.any_layout != 0
         self.withDeleted = message.with_deleted != 0
+        self.redisType = String(cString: message.redis_type!)
     }
 
     package var maxEncodedBytes: Int {
-        var count = 40
+        var count = 47
         count += self.prefix.count
         count += self.pageToken.count
         count += self.namePrefix.count
+        count += self.redisType.utf8.count
         return count
     }
 
@@ -1346,6 +1353,7 @@ package struct ScanRequest: GeneratedMessage, Hashable {
         message.name_prefix = arena.bytes(self.namePrefix)
         message.any_layout = self.anyLayout ? 1 : 0
         message.with_deleted = self.withDeleted ? 1 : 0
+        message.redis_type = arena.text(self.redisType)
         return message
     }
 }
@@ -1356,25 +1364,31 @@ package struct ScanResponse: GeneratedMessage, Hashable {
     package var nextPageToken: [UInt8]
     /// The shard of the next page. A request to its primary saves a hop.
     package var nextShard: Int
+    /// The page begins exactly where the request's token points. Otherwise the scan may have begun a shard again, so that
+    /// this page and later ones may repeat keys.
+    package var isInSequence: Bool
 
     package init(
         items: [ScanResponse.Item] = [],
         nextPageToken: [UInt8] = [],
-        nextShard: Int = 0
+        nextShard: Int = 0,
+        isInSequence: Bool = false
     ) {
         self.items = items
         self.nextPageToken = nextPageToken
         self.nextShard = nextShard
+        self.isInSequence = isInSequence
     }
 
     package init(_ message: Kv__ScanResponse) {
         self.items = UnsafeBufferPointer(start: message.items, count: message.n_items).map { ScanResponse.Item($0!.pointee) }
         self.nextPageToken = [UInt8](message.next_page_token.view)
         self.nextShard = Int(clamping: message.next_shard)
+        self.isInSequence = message.in_sequence != 0
     }
 
     package var maxEncodedBytes: Int {
-        var count = 26
+        var count = 29
         count += 7 * self.items.count
         for element in self.items { count += element.maxEncodedBytes }
         count += self.nextPageToken.count
@@ -1397,6 +1411,7 @@ package struct ScanResponse: GeneratedMessage, Hashable {
         message.items = arena.list(self.items) { element, arena in element.stored(in: &arena) }
         message.next_page_token = arena.bytes(self.nextPageToken)
         message.next_shard = Int32(clamping: self.nextShard)
+        message.in_sequence = self.isInSequence ? 1 : 0
         return message
     }
 }

@@ -345,7 +345,7 @@ class RunRequest(_message.Message):
     def __init__(self, database: _Optional[int] = ..., commands: _Optional[bytes] = ..., partition: _Optional[int] = ..., view: _Optional[int] = ..., call: _Optional[_Union[CallId, _Mapping]] = ..., request_id: _Optional[str] = ..., resp3: bool = ..., atomic: bool = ..., read_only: bool = ..., with_version: bool = ..., watched: _Optional[_Iterable[_Union[RunRequest.WatchedKey, _Mapping]]] = ..., transaction_sizes: _Optional[_Iterable[int]] = ..., client_host: _Optional[str] = ..., watch_version: _Optional[int] = ...) -> None: ...
 
 class ScanRequest(_message.Message):
-    __slots__ = ["any_layout", "begins_deletion", "keys_only", "max_page_bytes", "name_prefix", "page_token", "prefix", "with_deleted"]
+    __slots__ = ["any_layout", "begins_deletion", "keys_only", "max_page_bytes", "name_prefix", "page_token", "prefix", "redis_type", "with_deleted"]
     ANY_LAYOUT_FIELD_NUMBER: _ClassVar[int]
     BEGINS_DELETION_FIELD_NUMBER: _ClassVar[int]
     KEYS_ONLY_FIELD_NUMBER: _ClassVar[int]
@@ -353,6 +353,7 @@ class ScanRequest(_message.Message):
     NAME_PREFIX_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     PREFIX_FIELD_NUMBER: _ClassVar[int]
+    REDIS_TYPE_FIELD_NUMBER: _ClassVar[int]
     WITH_DELETED_FIELD_NUMBER: _ClassVar[int]
     any_layout: bool
     begins_deletion: bool
@@ -361,11 +362,12 @@ class ScanRequest(_message.Message):
     name_prefix: bytes
     page_token: bytes
     prefix: bytes
+    redis_type: str
     with_deleted: bool
-    def __init__(self, prefix: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., keys_only: bool = ..., max_page_bytes: _Optional[int] = ..., begins_deletion: bool = ..., name_prefix: _Optional[bytes] = ..., any_layout: bool = ..., with_deleted: bool = ...) -> None: ...
+    def __init__(self, prefix: _Optional[bytes] = ..., page_token: _Optional[bytes] = ..., keys_only: bool = ..., max_page_bytes: _Optional[int] = ..., begins_deletion: bool = ..., name_prefix: _Optional[bytes] = ..., any_layout: bool = ..., with_deleted: bool = ..., redis_type: _Optional[str] = ...) -> None: ...
 
 class ScanResponse(_message.Message):
-    __slots__ = ["items", "next_page_token", "next_shard"]
+    __slots__ = ["in_sequence", "items", "next_page_token", "next_shard"]
     class Item(_message.Message):
         __slots__ = ["deleted", "key", "ttl_ms_remaining", "value", "value_bytes", "version"]
         DELETED_FIELD_NUMBER: _ClassVar[int]
@@ -381,13 +383,15 @@ class ScanResponse(_message.Message):
         value_bytes: int
         version: int
         def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., ttl_ms_remaining: _Optional[int] = ..., version: _Optional[int] = ..., value_bytes: _Optional[int] = ..., deleted: bool = ...) -> None: ...
+    IN_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     ITEMS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     NEXT_SHARD_FIELD_NUMBER: _ClassVar[int]
+    in_sequence: bool
     items: _containers.RepeatedCompositeFieldContainer[ScanResponse.Item]
     next_page_token: bytes
     next_shard: int
-    def __init__(self, items: _Optional[_Iterable[_Union[ScanResponse.Item, _Mapping]]] = ..., next_page_token: _Optional[bytes] = ..., next_shard: _Optional[int] = ...) -> None: ...
+    def __init__(self, items: _Optional[_Iterable[_Union[ScanResponse.Item, _Mapping]]] = ..., next_page_token: _Optional[bytes] = ..., next_shard: _Optional[int] = ..., in_sequence: bool = ...) -> None: ...
 
 class SetRequest(_message.Message):
     __slots__ = ["call", "condition", "keep_ttl", "key", "request_id", "ttl_ms", "value", "view", "with_old_value", "with_version"]
