@@ -4,11 +4,14 @@ import KVWire
 ///
 /// A typed value begins with the magic number `FF 52 44 53` and this byte. A string is stored plain, so that native
 /// clients can use it, unless it begins with the magic number itself.
-package enum ValueType: UInt8, Sendable {
+package enum ValueType: UInt8, CaseIterable, Sendable {
     case string, hash, set, list, zset
 
-    static var headerBytes: Int { 5 }
+    package static var headerBytes: Int { 5 }
     private static var magic: UInt32 { RedisString.mark }
+
+    /// The type for which TYPE replies with this name.
+    package static func named(_ name: String) -> ValueType? { allCases.first { "\($0)" == name } }
 
     /// Splits a stored value into its type and its content. A value without a valid header is a string.
     package static func split(_ value: Bytes) -> (type: ValueType, content: Bytes) {

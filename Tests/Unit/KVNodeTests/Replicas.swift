@@ -70,10 +70,12 @@ final class Replicas {
     /// Puts a new view in force at its replicas. All members get a lease.
     /// - Parameters:
     ///   - members: the primary first.
+    ///   - shards: by default all.
     ///   - isReady: the primary has the tails of the others.
     func publish(
         _ members: [Server],
         joining: [Server] = [],
+        shards: ClosedRange<Int>? = nil,
         isReady: Bool = true,
         isNew: Bool = true,
         change: (inout ReplicaState) -> Void = { _ in }
@@ -84,7 +86,7 @@ final class Replicas {
         }
         for server in members + joining {
             let (isMember, isFirst) = (members.contains { $0 === server }, members[0] === server)
-            for shard in 1...server.node.shardCount {
+            for shard in shards ?? 1...server.node.shardCount {
                 var replicaState = ReplicaState(
                     redirect: View(shard: shard, number: view, members: names(members), joining: names(joining))
                 )

@@ -126,6 +126,44 @@ import Testing
         #expect(Set(rest).count == 9)
     }
 
+    @Test func onlyAPageThatBeginsItsShardAgainIsOutOfSequence() throws {
+        let replicas = Replicas()
+        for number in 1...9 as ClosedRange<UInt8> { replicas.store([number], [number]) }
+        for tokenBytes in [0, 8] {
+            let request = ScanRequest(pageToken: Array(repeating: 0, count: tokenBytes), maxPageBytes: 1)
+            #expect(try pages(request, at: replicas.n1).allSatisfy(\.isInSequence))
+        }
+        let token = try replicas.n1.call(ScanRequest(maxPageBytes: 1)).nextPageToken
+        replicas.publish([replicas.n2, replicas.n3])
+        replicas.settleCommits()
+        let rest = try pages(ScanRequest(pageToken: token), at: replicas.n2)
+        #expect(rest.map(\.isInSequence) == [false])
+        #expect(rest.first?.items.count == 9)
+    }
+
+    @Test func aRedisTypeSelectsValuesAndCutsThemToTheirHeaders() throws {
+        let server = Server(shardCount: 1)
+        let hashHeader: [UInt8] = [0xFF, 0x52, 0x44, 0x53, 1]
+        let values: [[UInt8]] = [[], [7, 7, 7], Array(repeating: 7, count: 1000), hashHeader + [7, 7]]
+        for value in values { _ = try server.call(SetRequest(key: Array("\(value.count)".utf8), value: value)) }
+        let page = try server.call(ScanRequest(maxPageBytes: 100, redisType: "string"))
+        let strings = page.items.sorted { $0.valueBytes < $1.valueBytes }
+        #expect(strings.map(\.valueBytes) == [0, 3, 1000])
+        #expect(strings.map(\.value) == [[], [7, 7, 7], [7, 7, 7, 7, 7]])
+        #expect(page.nextPageToken.isEmpty)
+        #expect(try server.call(ScanRequest(redisType: "hash")).items.map(\.value) == [hashHeader])
+        #expect(server.submit(ScanRequest(redisType: "stream")).error?.code == .invalidArgument)
+    }
+
+    @Test func aValueOfAnotherTypeIsLeftOutOnlyAfterItsCommit() {
+        let replicas = Replicas()
+        _ = replicas.n1.submit(replicas.set([1], [2]))
+        let page = replicas.n1.submit(ScanRequest(redisType: "hash"))
+        #expect(page.isWaiting)
+        replicas.settle()
+        #expect(page.response?.items == [])
+    }
+
     @Test func aWrongTokenIsRefused() {
         #expect(Server().submit(ScanRequest(pageToken: [1, 2, 3])).error?.code == .invalidArgument)
         #expect(Server().submit(ScanRequest(pageToken: ScanToken(shard: 5).bytes)).error?.code == .invalidArgument)

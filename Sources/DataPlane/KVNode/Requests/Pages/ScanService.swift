@@ -1,6 +1,7 @@
 import KVCore
 import KVMembership
 import KVMetadata
+import KVRedisCommands
 import KVRedisKeys
 import KVReplica
 import KVServerProtocol
@@ -32,6 +33,9 @@ struct ScanService {
                 "invalid page token: use the token from the previous page, with the same prefix"
             )
         }
+        guard request.redisType.isEmpty || ValueType.named(request.redisType) != nil else {
+            throw RPCError(.invalidArgument, "invalid redis_type: use string, hash, set, list or zset")
+        }
         if let named = namedLayout(of: request), try !LayoutService(loop).admit(named, frame) { return nil }
         if exchange(&request.beginsDeletion, with: false) {
             try requireUnprotected(request.prefix, frame)
@@ -44,7 +48,7 @@ struct ScanService {
         if shard != token.shard { token = ScanToken(shard: shard, isForwarded: token.isForwarded) }
         let asked = request.maxPageBytes == 0 ? 256 << 10 : request.maxPageBytes
         request.maxPageBytes = min(asked, ContentsPageBuilder.maxPageBytes)
-        if let place = scanPlace(numeric?.redeem(token) ?? token, now: now) {
+        if let place = scanPlace(numeric?.redeem(token) ?? token, now: now), place.isPrimary {
             return ScanPageBuilder(loop, service: self, request, for: frame.caller, at: place, shards: shards, now: now)
         }
         if token.isForwarded { throw node.directory.notReady(token.shard) }
@@ -91,20 +95,24 @@ struct ScanService {
         loop.access.audit(.change, frame, "began to delete \(keys)")
     }
 
-    /// Where the token's page starts in the local replica, or nil if this node cannot answer.
+    /// Where the token points in the local replica, or nil if this node may not read that (S6).
     ///
-    /// Only the primary answers, because only it can expire values. A cursor is valid only in the hash table that it
-    /// came from, so a token from another table restarts the shard.
+    /// A cursor is valid only in the hash table that it came from, so a token from another table restarts the shard.
     func scanPlace(_ token: ScanToken, now: MonotonicTime) -> ScanPageBuilder.Place? {
         loop.withReplica(token.shard) { replica in
-            guard let store = replica.records, replica.role.isPrimary,
-                let proof = replica.confirmPage(now: now)
-            else { return nil }
+            guard let store = replica.records, let proof = replica.confirmPage(now: now) else { return nil }
             let isOwn = token.isOfTable(process: node.process, replicaID: replica.replicaID)
-            let cursor = isOwn ? token.page?.cursor : nil
+            let cursor = token.page?.cursor ?? .start
             var dependency = replica.dependencyOfEmptyPage(rule: .holdPage)
             dependency.include(proof)
-            return .init(shard: token.shard, store: store, dependency: dependency, cursor: cursor ?? .start)
+            return .init(
+                shard: token.shard,
+                store: store,
+                isPrimary: replica.role.isPrimary,
+                isRestart: !isOwn && cursor != .start,
+                dependency: dependency,
+                cursor: isOwn ? cursor : .start
+            )
         }
     }
 }

@@ -28,7 +28,14 @@ struct ResponseParts<Response: Message>: ~Copyable {
 
     func append(_ part: Response) { part.append(to: output) }
 
-    func removeAll() { output.truncate(to: start + FrameHeader.byteCount) }
+    func removeAll() { truncate(to: FrameHeader.byteCount) }
+
+    /// Removes the parts that were appended since the frame had this `byteCount`.
+    func truncate(to byteCount: Int) { output.truncate(to: start + byteCount) }
+}
+
+extension ResponseParts where Response == ScanResponse {
+    func append(_ item: BorrowedScanItem) { item.append(to: output) }
 }
 
 /// Runs a `SteppedResponse`, and frames it.
