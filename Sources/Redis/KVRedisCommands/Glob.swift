@@ -49,7 +49,10 @@ package struct Glob: Sendable {
         withUnsafeTemporaryAllocation(of: UInt64.self, capacity: loops.count) { states in
             states.initialize(repeating: 0)
             states[0] = 1
+            // After a final star, the rest of the text does not matter.
+            let endless = loops[finalState / 64] & (1 << (finalState % 64))
             for byte in text {
+                if states[finalState / 64] & endless != 0 { return true }
                 var carry: UInt64 = 0
                 var alive: UInt64 = 0
                 for word in states.indices {

@@ -9,9 +9,9 @@ final class KeyListing {
         let first: Int
         let second: Int
 
-        init(_ key: [UInt8]) {
+        init(_ key: Bytes) {
             var hasher = Hasher()
-            key.withUnsafeBytes { hasher.combine(bytes: $0) }
+            hasher.combine(bytes: key)
             var other = hasher
             other.combine(1 as UInt8)
             first = hasher.finalize()
@@ -22,27 +22,39 @@ final class KeyListing {
     /// The memory of a fingerprint in a set that has just grown.
     private static let fingerprintBytes = 48
 
-    /// The keys so far, because a scan repeats some after a failover. A set copies all its elements when it grows, so
-    /// there are many small ones.
-    private var seen = [Set<Fingerprint>](repeating: [], count: 256)
-    private let writer = ReplyWriter(OutputBuffer(capacity: OutputBuffer.sessionBytes), resp3: false)
+    /// The keys of the checked pages. A set copies all its elements when it grows, so there are many small ones.
+    private lazy var seen = [Set<Fingerprint>](repeating: [], count: 256)
+    private var pages: [EncodedKeys] = []
+    /// How many of the `pages` have lost their repeated keys. It is nil unless the scan may have repeated some, as it
+    /// does after a failover.
+    private var checkedCount: Int?
     private(set) var count = 0
-    /// The keys as bulk strings, in one piece for each page.
-    private(set) var pieces: [[UInt8]] = []
     private(set) var heldBytes = 0
 
-    func add(_ keys: [[UInt8]]) {
-        for key in keys {
+    /// The keys as bulk strings, in one piece for each page.
+    var pieces: [[UInt8]] { pages.map(\.bytes) }
+
+    func add(_ page: KeyPage) {
+        if page.mayRepeat, !pages.isEmpty, checkedCount == nil { checkedCount = 0 }
+        guard page.keys.count > 0 else { return }
+        pages.append(page.keys)
+        count += page.keys.count
+        heldBytes += page.keys.bytes.count
+    }
+
+    /// Removes the repeated keys of one more page. Returns false if no page can have any.
+    func checkNextPage() -> Bool {
+        guard let index = checkedCount, index < pages.count else { return false }
+        let found = pages[index]
+        let distinct = found.filter { key in
             let fingerprint = Fingerprint(key)
-            guard seen[fingerprint.first & 255].insert(fingerprint).inserted else { continue }
-            writer.bulk(key)
-            count += 1
-            heldBytes += Self.fingerprintBytes
+            return seen[fingerprint.first & 255].insert(fingerprint).inserted
         }
-        guard writer.output.count > 0 else { return }
-        pieces.append(Array(writer.output.bytes))
-        heldBytes += writer.output.count
-        writer.output.clear()
+        pages[index] = distinct
+        checkedCount = index + 1
+        count -= found.count - distinct.count
+        heldBytes += distinct.count * Self.fingerprintBytes - (found.bytes.count - distinct.bytes.count)
+        return true
     }
 }
 

@@ -7,7 +7,30 @@ internal import KVWire
 
 /// The commands that iterate over all keys of a database. They read one page at a time with Scan requests to the node.
 struct Scans {
-    private typealias Page = (keys: [[UInt8]], cursor: UInt64)
+    /// Gets a page, and calls `readOn` for the next one.
+    private typealias Visitor = (KeyPage, _ readOn: @escaping () -> Void) -> Void
+
+    /// The keys that a command asks for.
+    private struct Filter {
+        var pattern: Glob?
+        /// The name of a type, which need not exist.
+        var type: String?
+        var slots = SlotSet.all
+
+        var selector: KeyPage.Selector {
+            let hasAllSlots = slots == .all
+            let hasAllTypes = type == nil
+            let wanted = type.flatMap(ValueType.named)
+            return { [pattern, slots] record, value in
+                guard let tag = DatabaseTag(of: record), tag.count < record.count,
+                    record[tag.count] == UInt8(ascii: ":"), hasAllTypes || ValueType.split(value).type == wanted
+                else { return nil }
+                let key = record.part(tag.count + 1..<record.count)
+                guard pattern?.matches(key) != false else { return nil }
+                return hasAllSlots || slots.contains(HashSlot.of(key: key)) ? key : nil
+            }
+        }
+    }
 
     private static let pageBytes = 32 << 10
     /// The most pages that one SCAN reads. It may need several, because many pages of a sharded database are empty.
@@ -23,15 +46,14 @@ struct Scans {
     func scan(_ arguments: Arguments) throws(ErrorReply) {
         guard let cursor = UInt64(arguments[1].word) else { throw ErrorReply("ERR invalid cursor") }
         guard cursor < 1 << 53 else { throw ErrorReply("LIMIT invalid cursor: no SCAN of ShardKV has returned it") }
-        var pattern = Glob?.none
+        var filter = Filter(slots: slotsToScan(from: cursor))
         var count = 10
-        var type = String?.none
         var options = arguments.dropFirst(2)
         while let option = options.popFirst() {
             guard let value = options.popFirst() else { throw .syntax }
             switch option {
-            case "match": pattern = try Self.glob(value)
-            case "type": type = value.word.lowercased()
+            case "match": filter.pattern = try Self.glob(value)
+            case "type": filter.type = value.word.lowercased()
             case "count":
                 guard let number = value.integer else { throw .notAnInteger }
                 guard number > 0 else { throw .syntax }
@@ -39,19 +61,17 @@ struct Scans {
             default: throw .syntax
             }
         }
-        let slots = slotsToScan(from: cursor)
-        var found = [[UInt8]]()
+        var found = EncodedKeys()
         var pagesLeft = Self.maxPagesPerScan
-        readKeys(matching: pattern, from: cursor, pageBytes: 64 * count) { page, readOn in
-            found += slots.select(page.keys)
+        readKeys(filter, from: cursor, pageBytes: 64 * count) { [slots = filter.slots] page, readOn in
+            found.append(page.keys)
             client.lastScan = page.cursor == 0 ? nil : (page.cursor, slots)
             pagesLeft -= 1
             if page.cursor != 0, found.count < count, pagesLeft > 0 { return readOn() }
-            filter(found, byType: type) {
-                client.reply.array(2)
-                client.reply.bulk(String(page.cursor))
-                reply(with: $0)
-            }
+            client.reply.array(2)
+            client.reply.bulk(String(page.cursor))
+            client.reply.array(found.count)
+            found.bytes.withUnsafeBytes(client.replies.append)
         }
     }
 
@@ -66,35 +86,22 @@ struct Scans {
 
     func keys(matching pattern: Bytes) throws(ErrorReply) {
         let listing = KeyListing()
-        let slots = client.port.listedSlots
-        readKeys(matching: try Self.glob(pattern)) { page, readOn in
-            listing.add(slots.select(page.keys))
+        readKeys(Filter(pattern: try Self.glob(pattern), slots: client.port.listedSlots)) { page, readOn in
+            listing.add(page)
             client.listedBytes = listing.heldBytes
-            page.cursor == 0 ? client.reply(withArrayOf: listing.count, in: listing.pieces) : readOn()
+            if page.cursor == 0 { reply(with: listing) } else { readOn() }
         }
+    }
+
+    private func reply(with listing: KeyListing) {
+        guard listing.checkNextPage() else { return client.reply(withArrayOf: listing.count, in: listing.pieces) }
+        client.listedBytes = listing.heldBytes
+        client.calls.continueInTurn { reply(with: listing) }
     }
 
     private static func glob(_ pattern: Bytes) throws(ErrorReply) -> Glob {
         guard let glob = Glob(pattern) else { throw ErrorReply(Glob.tooLong) }
         return glob
-    }
-
-    private func filter(_ keys: [[UInt8]], byType type: String?, then next: @escaping ([[UInt8]]) -> Void) {
-        guard let type else { return next(keys) }
-        var matching: [[UInt8]] = []
-        database.forEach(keys) { key, done in
-            database.run(Command("type", [key])) {
-                if case .status(let name) = $0.next(), name.text == type { matching.append(key) }
-                done()
-            }
-        } then: {
-            next(matching)
-        }
-    }
-
-    private func reply(with keys: [[UInt8]]) {
-        client.reply.array(keys.count)
-        keys.forEach(client.reply.bulk)
     }
 
     // MARK: Deleting
@@ -128,7 +135,9 @@ struct Scans {
         guard let number = numbers.first else { return client.reply.ok() }
         database.select(number)
         readKeys { page, readOn in
-            database.sum("del", over: page.keys) { _ in page.cursor == 0 ? flush(numbers.dropFirst()) : readOn() }
+            database.sum("del", over: page.keys.decoded) { _ in
+                page.cursor == 0 ? flush(numbers.dropFirst()) : readOn()
+            }
         }
     }
 
@@ -136,8 +145,9 @@ struct Scans {
         try Self.checkMode(arguments.dropFirst(2))
         let prefix = RecordSpace.script.prefix(in: RedisPartition(whole: database.number))
         if client.mayWrite(prefix) { audit(.change, "ran SCRIPT FLUSH in database \(database.number)") }
-        readRecords(prefix, from: 0, pageBytes: Self.pageBytes) { page, readOn in
-            database.forEach(page.keys) { key, done in
+        let request = ScanRequest(prefix: prefix, keysOnly: true, maxPageBytes: Self.pageBytes, anyLayout: true)
+        readRecords(request, from: 0, selecting: { record, _ in record }) { page, readOn in
+            database.forEach(page.keys.decoded) { key, done in
                 database.send(DeleteRequest(key: key), writes: true) { _ in done() }
             } then: {
                 client.port.scripts.removeAll()
@@ -155,54 +165,64 @@ struct Scans {
     /// Calls `visit` with the first page of Redis keys, and with the next page whenever it calls `readOn`. The last
     /// page's cursor is 0.
     private func readKeys(
-        matching pattern: Glob? = nil,
+        _ filter: Filter = Filter(),
         from cursor: UInt64 = 0,
         pageBytes: Int = pageBytes,
-        _ visit: @escaping (Page, _ readOn: @escaping () -> Void) -> Void
+        _ visit: @escaping Visitor
     ) {
         let whole = RedisPartition(whole: database.number)
         let host = client.port.host
-        if !database.isSharded, host.isUnassigned(host.shard(of: whole.tag)) { return visit(([], 0)) {} }
+        if !database.isSharded, host.isUnassigned(host.shard(of: whole.tag)) { return visit(KeyPage()) {} }
         database.learnLayout {
             let wasSharded = database.isSharded
-            let prefix: [UInt8] =
-                wasSharded
-                ? whole.tag.dropLast() + [UInt8(ascii: ".")]
-                : RecordSpace.key.prefix(in: whole) + (pattern?.literalPrefix ?? [])
-            readRecords(prefix, from: cursor, pageBytes: pageBytes) { page, readOn in
-                let keys = page.keys.compactMap { record -> [UInt8]? in
-                    guard let tag = record.withUnsafeBytes({ DatabaseTag(of: $0) }) else { return nil }
-                    let rest = record[tag.count...]
-                    return rest.starts(with: ":".utf8) ? Array(rest.dropFirst()) : nil
-                }
-                let matching = keys.filter { $0.withUnsafeBytes { pattern?.matches($0) ?? true } }
-                if wasSharded { return visit((matching, page.cursor), readOn) }
+            let request = request(for: filter, pageBytes: pageBytes)
+            readRecords(request, from: cursor, selecting: filter.selector) { page, readOn in
+                if wasSharded { return visit(page, readOn) }
                 // If the database has become sharded meanwhile, its old records may be stale or gone.
                 func goOn() {
-                    guard database.isSharded else { return visit((matching, page.cursor), readOn) }
-                    readKeys(matching: pattern, pageBytes: pageBytes, visit)
+                    guard database.isSharded else { return visit(page, readOn) }
+                    readKeys(filter, pageBytes: pageBytes) { page, readOn in
+                        var page = page
+                        page.mayRepeat = true
+                        visit(page, readOn)
+                    }
                 }
                 page.cursor == 0 ? database.learnLayout(then: goOn) : goOn()
             }
         }
     }
 
-    /// Like `readKeys`, but yields the raw ShardKV keys with this prefix. An 8-byte page token makes the node return
-    /// numeric cursors, which Redis clients need.
-    private func readRecords(
-        _ prefix: [UInt8],
-        from cursor: UInt64,
-        pageBytes: Int,
-        _ visit: @escaping (Page, _ readOn: @escaping () -> Void) -> Void
-    ) {
-        let token = withUnsafeBytes(of: cursor.littleEndian) { [UInt8]($0) }
-        var request = ScanRequest(prefix: prefix, pageToken: token, keysOnly: true, maxPageBytes: pageBytes)
+    /// Asks for the records in the database's current layout that may pass the filter.
+    private func request(for filter: Filter, pageBytes: Int) -> ScanRequest {
         // `readKeys` checks the layout itself, and starts again after a cutover.
-        request.anyLayout = true
-        database.send(request) { page in
-            let next = page.nextPageToken.reversed().reduce(0) { $0 << 8 | UInt64($1) }
+        var request = ScanRequest(keysOnly: true, maxPageBytes: pageBytes, anyLayout: true)
+        if let type = filter.type, ValueType.named(type) != nil {
+            request.keysOnly = false
+            request.redisType = type
+        }
+        let namePrefix = filter.pattern?.literalPrefix ?? []
+        if database.isSharded {
+            request.prefix = DatabaseTag.slotPrefix(of: database.number)
+            request.namePrefix = namePrefix
+        } else {
+            request.prefix = RecordSpace.key.prefix(in: RedisPartition(whole: database.number)) + namePrefix
+        }
+        return request
+    }
+
+    /// Like `readKeys`, but for any records.
+    private func readRecords(
+        _ request: ScanRequest,
+        from cursor: UInt64,
+        selecting select: @escaping KeyPage.Selector,
+        _ visit: @escaping Visitor
+    ) {
+        database.send(KeyPage.Request(request, from: cursor)) { response in
             client.calls.continueInTurn {
-                visit((page.items.map(\.key), next)) { readRecords(prefix, from: next, pageBytes: pageBytes, visit) }
+                guard let page = KeyPage(response, select: select) else {
+                    return database.fail(ErrorReply("ERR a page of the scan is malformed"))
+                }
+                visit(page) { [cursor = page.cursor] in readRecords(request, from: cursor, selecting: select, visit) }
             }
         }
     }

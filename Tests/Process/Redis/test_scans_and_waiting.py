@@ -38,6 +38,29 @@ def test_a_cursor_works_at_every_node(cluster: Cluster, client: redis.Redis, dat
     assert client.dbsize() == 501
 
 
+def test_scan_finds_each_type_by_its_header(cluster: Cluster, client: redis.Redis, database: int) -> None:
+    def runs() -> float:
+        return sum(node.metric('internal_requests_total{method="Run"}') for node in cluster.nodes.values())
+
+    strings = {"empty": b"", "large": bytes(500_000), "mark": b"\xffRDS", "like a hash": b"\xffRDS\x01rest"}
+    strings |= {f"plain{number}": b"value" for number in range(300)}
+    for name, value in strings.items():
+        client.set(name, value)
+    client.hset("hash", "a", "1")
+    client.hset("large hash", mapping={f"field{number}": "v" * 100 for number in range(2000)})
+    client.sadd("set", "a")
+    client.rpush("list", "a")
+    client.zadd("zset", {"a": 1})
+    expected = {"string": sorted(strings), "HASH": ["hash", "large hash"], "stream": [], "none": []}
+    expected |= {kind: [kind] for kind in ("set", "list", "zset")}
+    before = runs()
+    for node in cluster.nodes:
+        with connect(cluster, node, db=database, decode_responses=True) as other:
+            assert {kind: sorted(other.scan_iter(_type=kind, count=1000)) for kind in expected} == expected
+            assert list(other.scan_iter("la*", _type="hash")) == ["large hash"]
+    assert runs() - before < len(strings)
+
+
 def test_a_long_listing_is_whole_and_in_its_place(cluster: Cluster, client: redis.Redis, database: int) -> None:
     """The reply is sent over several turns. Neither later replies nor published messages may get into it."""
     keys = [f"{{{number // 1000}}}{number:0200}" for number in range(10_000)]

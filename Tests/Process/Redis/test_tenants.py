@@ -112,6 +112,9 @@ def test_the_prefix_of_all_slots_shows_only_keys_of_the_database(
         assert watched.strip().endswith(":own 1")
         limited = add_tenant(cluster, "carts", f"{{db{sharded}}}:cart:")
         operator.set("cart:1", 1)
+        with Wire(cluster) as wire:
+            wire.ask(f"AUTH {limited}", f"SELECT {sharded}")
+            assert wire.ask("KEYS cart:*", "KEYS c*", "KEYS *") == ["[cart:1]", "-NOPERM", "-NOPERM"]
         token_file.write_text(limited)
         cluster.run("delete", "--prefix", "cart:", "--database", sharded, "--yes", "--token-file", token_file)
         assert operator.keys() == [b"own"]

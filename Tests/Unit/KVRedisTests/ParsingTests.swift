@@ -53,6 +53,14 @@ struct ParsingTests {
         #expect(HashSlot.of(key: Bytes(literal: "foo{}{bar}")) == 8363)
     }
 
+    @Test(arguments: [0, 63, 64, 130]) func aFinalStarMatchesAnyRest(prefixBytes: Int) throws {
+        let prefix = String(repeating: "a", count: prefixBytes) + "b"
+        let compiled = Array((prefix + "*").utf8).withUnsafeBytes { Glob($0) }
+        let glob = try #require(compiled)
+        let texts = [prefix, prefix + "c", prefix + "cde", "c" + prefix, prefix.dropLast() + "cc"]
+        #expect(texts.map { Array($0.utf8).withUnsafeBytes(glob.matches) } == [true, true, true, false, false])
+    }
+
     @Test func globDoesNotBacktrack() throws {
         let pattern = Array(("a\\?" + String(repeating: "*a", count: 200) + "[b-c]").utf8)
         let compiled = pattern.withUnsafeBytes { Glob($0) }

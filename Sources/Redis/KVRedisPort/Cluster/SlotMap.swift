@@ -41,13 +41,10 @@ struct SlotSet: Equatable {
 
     let ranges: [Range<Int>]
 
-    /// The result's ranges may overlap, so it is only for `contains` and `select`.
+    /// The result's ranges may overlap, so it is only for `contains`.
     func union(_ other: SlotSet) -> SlotSet { SlotSet(ranges: ranges + other.ranges.filter { !ranges.contains($0) }) }
 
     func contains(_ slot: Int) -> Bool { ranges.contains { $0.contains(slot) } }
-
-    /// Returns the keys that are in these slots.
-    func select(_ keys: [[UInt8]]) -> [[UInt8]] { self == .all ? keys : keys.filter { contains($0.hashSlot) } }
 
     /// These slots' share of a database's number of keys, because shards do not count keys by slot. The shares of all
     /// masters add up to exactly `total`.
