@@ -214,7 +214,7 @@ MUTATIONS = [
         "healthy",
         "though no other call is open",
         "call_ids.py",
-        "self._open.pop(call.number, None)",
+        "self._open.pop(number, None)",
         "None",
     ),
     Mutation(

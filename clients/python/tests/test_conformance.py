@@ -10,10 +10,10 @@ import pytest
 from google.protobuf.message import DecodeError, Message
 
 from shardkv import Reason, ShardMapError, StatusCode, admin_pb2, kv_pb2, peer_pb2
+from shardkv.fields import key_field
 from shardkv.frames import HEADER_BYTES, PREFACE, Frame, FrameParser, FrameType, Method
 from shardkv.hashing import fnv1, shard_of, tag_of
 from shardkv.keyspaces import Keyspace, is_collection, shown_value, slot_of, stored_string
-from shardkv.reads import get_request
 from shardkv.replica_errors import ReplicaError
 from shardkv.shard_map_reader import parse_shard_map
 
@@ -124,7 +124,7 @@ def test_keys() -> None:
         key = bytes.fromhex(vector["key"])
         assert fnv1(key) == vector["hash"]
         assert [shard_of(key, count) for count in vectors["shard_counts"]] == vector["shards"]
-        assert kv_pb2.GetRequest(key=key).SerializeToString() == get_request(key) or not key
+        assert kv_pb2.GetRequest(key=key).SerializeToString() == key_field(key) or not key
 
 
 def test_hash_tags() -> None:

@@ -202,7 +202,7 @@ def test_the_times_in_a_lane_never_fall(server_time_ms: int, is_reused: bool) ->
     other_shard.adjust(server_time_ms, floor_ms=0)
     first, second = kv_pb2.CallId(), kv_pb2.CallId()
     one_shard.begin(first)
-    one_shard.end(first)
+    one_shard.end(first.number)
     other_shard.begin(second)
     assert (second.lane == first.lane) == is_reused
 

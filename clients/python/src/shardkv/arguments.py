@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 import operator
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from datetime import timedelta
 from enum import Enum
 from typing import Any, SupportsIndex
@@ -67,18 +68,35 @@ def keys(given: Iterable[Key]) -> dict[str | bytes, bytes]:
     """Maps each key to its bytes. Buffers cannot be keys of a dict, so they become bytes. A single key is rejected."""
     if isinstance(given, (str, bytes, bytearray, memoryview)) or not isinstance(given, Iterable):
         raise TypeError(f"the keys must be a list or another iterable, not {type(given).__name__}")
-    found: dict[str | bytes, bytes] = {}
-    for each in given:
-        name = key(each)
-        found[each if isinstance(each, str) else name] = name
-    return found
+    listed = list(given)
+    names = _each_key(listed)
+    return {each if isinstance(each, str) else name: name for each, name in zip(listed, names, strict=True)}
 
 
 def items(given: Mapping[Any, Value]) -> dict[bytes, bytes]:
     """Keys with their values."""
     if not isinstance(given, Mapping):
         raise TypeError(f"the values must be a dict or another mapping, not {type(given).__name__}")
-    return {key(name): data("value", value) for name, value in given.items()}
+    pairs = list(given.items())
+    names = _each_key([name for name, _ in pairs])
+    return dict(zip(names, _each_data("value", [value for _, value in pairs]), strict=True))
+
+
+def _each_data(what: str, given: list[Any]) -> list[bytes]:
+    """As `data` for each element. A list of only text or only bytes needs no call for each."""
+    kinds = set(map(type, given))
+    found = None
+    if kinds == {bytes}:
+        found = given
+    elif kinds == {str}:
+        with suppress(UnicodeEncodeError):
+            found = list(map(str.encode, given))
+    return found if found and max(map(len, found)) <= MAX_BYTES else [data(what, each) for each in given]
+
+
+def _each_key(given: list[Any]) -> list[bytes]:
+    found = _each_data("key", given)
+    return found if all(found) else [key(each) for each in found]
 
 
 def number(what: str, value: Any) -> float:

@@ -15,9 +15,10 @@ from google.protobuf.message import DecodeError
 from . import kv_pb2
 from .connection import Answer, Waiter
 from .errors import ClientClosedError, ShardKVError
+from .fields import WriteEncoder, key_field
 from .frames import Method
 from .links import Link
-from .reads import RunningRead, get_request
+from .reads import RunningRead
 from .replica_errors import AnyMessage
 from .retries import SharedRetries
 from .routing import Route
@@ -105,12 +106,11 @@ class Batch(ABC, Generic[AnyMessage]):
 
     def _send(self, keys: list[bytes], waiter: Waiter, timeout: float) -> dict[str | None, list[_First]]:
         """Returns the first attempts by node."""
-        shard_of, first_request = self._cluster.routing.map.shard_of, self._first_request
+        first_request = self._first_request
         parts: defaultdict[str | None, list[_First]] = defaultdict(list)
         targets: dict[int, tuple[Route, str | None]] = {}
         chosen: list[str] = []
-        for key in keys:
-            shard = shard_of(key)
+        for key, shard in zip(keys, self._cluster.routing.map.shards_of(keys), strict=True):
             if shard not in targets:
                 route = self._cluster.current_route(shard)
                 targets[shard] = route, self._first_node(route, chosen) if route.members else None
@@ -140,12 +140,13 @@ class Batch(ABC, Generic[AnyMessage]):
         """Takes the responses, and adds a call for each other key."""
         deadline = min(self._deadline, heard_at + self._key_timeout)
         decode, responses, succeeded = self._response.FromString, self.responses, self._succeeded
+        empty = self._response()  # the response to most writes, and for an absent key
         for node, part in parts.items():
             others = len(calls)
             for key, route, answer in part:
                 if type(answer.outcome) is bytes:
                     try:
-                        responses[key] = decode(answer.outcome)
+                        responses[key] = decode(answer.outcome) if answer.outcome else empty
                         succeeded(key, route)
                         continue
                     except DecodeError:
@@ -212,12 +213,12 @@ class ReadBatch(Batch[kv_pb2.GetResponse]):
         return node
 
     def _first_request(self, key: bytes, route: Route) -> bytes:
-        return get_request(key)
+        return key_field(key)
 
     def _go_on(
         self, key: bytes, route: Route, deadline: float, first: tuple[str, Answer, float] | None
     ) -> RunningCall[kv_pb2.GetResponse]:
-        read = RunningRead(self._link, route, Method.GET, get_request(key), kv_pb2.GetResponse, deadline)
+        read = RunningRead(self._link, route, Method.GET, key_field(key), kv_pb2.GetResponse, deadline)
         if first:
             node, answer, sent_at = first
             read.adopt(
@@ -227,26 +228,31 @@ class ReadBatch(Batch[kv_pb2.GetResponse]):
 
 
 class WriteBatch(Batch[kv_pb2.WriteResponse]):
-    """Sets or Deletes, not both, and at least one. Each key is a call with an id of its own."""
+    """Sets or Deletes, not both. Each key is a call with an id of its own."""
 
     def __init__(
         self,
         link: Link,
-        requests: dict[bytes, kv_pb2.SetRequest] | dict[bytes, kv_pb2.DeleteRequest],
+        kind: type[kv_pb2.SetRequest] | type[kv_pb2.DeleteRequest],
+        fields: dict[bytes, bytes],
         began: float,
         timeout: float | None,
     ) -> None:
-        sample = requests[next(iter(requests))]
-        super().__init__(link, METHODS[type(sample)], kv_pb2.WriteResponse, began, timeout)
-        self._requests = requests
+        """fields: for each key, the encoded fields of its request, apart from the key and those of an attempt."""
+        super().__init__(link, METHODS[kind], kv_pb2.WriteResponse, began, timeout)
+        self._kind, self._fields = kind, fields
+        self._encode = WriteEncoder(kind).attempt
+        self._series = link.series
+        self._call_numbers: dict[bytes, int] = {}
 
     def _rounds(self) -> Iterator[list[bytes]]:
+        max_keys = self._cluster.options.max_concurrent_keys
         keys: list[bytes] = []
         size = 0
-        for key, request in self._requests.items():
+        for key, fields in self._fields.items():
             keys.append(key)
-            size += request.ByteSize()
-            if size >= ROUND_BYTES or len(keys) == self._cluster.options.max_concurrent_keys:
+            size += len(key) + len(fields)
+            if size >= ROUND_BYTES or len(keys) == max_keys:
                 yield keys
                 keys, size = [], 0
         if keys:
@@ -257,18 +263,17 @@ class WriteBatch(Batch[kv_pb2.WriteResponse]):
         return route.members[0] if is_direct else None
 
     def _first_request(self, key: bytes, route: Route) -> bytes:
-        request = self._requests[key]
-        request.view = route.view
-        self._link.series[route.shard].begin(request.call)
-        return request.SerializeToString()
+        self._call_numbers[key], call = self._series[route.shard].begin_encoded()
+        return self._encode(key, self._fields[key], route.view, call)
 
     def _succeeded(self, key: bytes, route: Route) -> None:
-        self._link.series[route.shard].end(self._requests[key].call)
+        self._series[route.shard].end(self._call_numbers[key])
 
     def _go_on(
         self, key: bytes, route: Route, deadline: float, first: tuple[str, Answer, float] | None
     ) -> RunningCall[kv_pb2.WriteResponse]:
-        write = RunningWrite(self._link, route, self._requests[key], self._link.series[route.shard], deadline)
+        request = self._kind.FromString(first[1].request if first else key_field(key) + self._fields[key])
+        write = RunningWrite(self._link, route, request, self._series[route.shard], deadline)
         if first:
             write.adopt(*first[1:])
         return write

@@ -8,7 +8,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from . import kv_pb2
+from . import fields, kv_pb2
 
 Lane = tuple[int, int]
 """The number of a lane, and the `began_ms` of its latest call."""
@@ -50,19 +50,28 @@ class CallSeries:
 
     def begin(self, call: kv_pb2.CallId) -> None:
         """Opens a call, and fills in its id. `end` must follow, whatever becomes of it."""
-        self._number += 1
-        began_ms = max(self._now_ms() + self._offset_ms, self._floor_ms + 1) % 2**64
+        call.client = self._client
+        call.number, call.first_open, call.began_ms, call.lane = self._open_call()
+
+    def begin_encoded(self) -> tuple[int, bytes]:
+        """Like `begin`, but returns the call's number and its encoded id."""
+        number, first_open, began_ms, lane = self._open_call()
+        return number, fields.call_id(self._client, number, first_open, began_ms, lane)
+
+    def _open_call(self) -> tuple[int, int, int, int]:
+        self._number = number = self._number + 1
+        now_ms = self._now_ms() + self._offset_ms
+        began_ms = (now_ms if now_ms > self._floor_ms else self._floor_ms + 1) % 2**64
         lane, previous_ms = self._lanes.pop() if self._lanes else (new_client_number(), 0)
         if began_ms < previous_ms:
             # The shards' offsets differ. In that lane, a server would take this call for over, and free its result.
             lane = new_client_number()
-        self._open[self._number] = (lane, began_ms)
-        call.client, call.number, call.first_open = self._client, self._number, next(iter(self._open))
-        call.lane, call.began_ms = lane, began_ms
+        self._open[number] = (lane, began_ms)
+        return number, next(iter(self._open)), began_ms, lane
 
-    def end(self, call: kv_pb2.CallId) -> None:
-        """The client will not send this call again."""
-        if lane := self._open.pop(call.number, None):
+    def end(self, number: int) -> None:
+        """The client will not send the call with this number again."""
+        if lane := self._open.pop(number, None):
             self._lanes.append(lane)
 
     def adjust(self, server_time_ms: int, floor_ms: int) -> None:

@@ -11,7 +11,8 @@ from .arguments import OMITTED, Duration, Key, Omitted, Value
 from .batches import ReadBatch, WriteBatch
 from .databases import selected
 from .errors import BatchError, LimitError
-from .keyspaces import Keyspace, parts_of
+from .fields import key_field, set_fields
+from .keyspaces import parts_of, stored_string
 from .links import Link
 from .operations import Check, Do, Entry, Operation, Outcome, entry_in, seconds_left, transaction, value_in
 from .options import Options
@@ -52,7 +53,7 @@ class Calls:
         name, seconds = arguments.key(key), self.options.timeout_of(timeout)
         began = monotonic()
         with await self._session.borrow(seconds) as link:
-            response = await reads.get(link, name, reads.get_request(name), began, seconds)
+            response = await reads.get(link, name, key_field(name), began, seconds)
         return response.value if response.was_found else None
 
     async def get_entry(self, key: Key, *, timeout: Duration | None = None) -> Entry | None:
@@ -235,8 +236,8 @@ class Calls:
         distinct = list(dict.fromkeys(names.values()))
         if self._database:
 
-            def prepare(link: Link, keyspace: Keyspace, due: list[bytes]) -> ReadBatch:
-                return ReadBatch(link, [keyspace.record(name) for name in due], began, seconds)
+            def prepare(link: Link, names: dict[bytes, bytes]) -> ReadBatch:
+                return ReadBatch(link, list(names), began, seconds)
 
             responses, failures = await self._database.call_many(distinct, self.options.timeout_of(seconds), prepare)
         else:
@@ -261,17 +262,16 @@ class Calls:
     ) -> None:
         """Stores values, each independently. Raises BatchError if some keys fail; the others are stored."""
         ttl_ms = arguments.ttl_ms(ttl)
-        requests = {
-            key: kv_pb2.SetRequest(key=key, value=value, ttl_ms=ttl_ms)
-            for key, value in arguments.items(values).items()
-        }
-        await self._write_each(requests, values, timeout)
+        stored = arguments.items(values)
+        if self._database:
+            stored = {name: stored_string(value) for name, value in stored.items()}
+        await self._write_each(kv_pb2.SetRequest, set_fields(stored, ttl_ms), values, timeout)
 
     async def delete_many(self, keys: Iterable[Key], *, timeout: Duration | None = None) -> int:
         """Removes keys, each independently. Returns how many had a value. Raises BatchError if some fail."""
         names = arguments.keys(keys)
-        requests = {name: kv_pb2.DeleteRequest(key=name) for name in names.values()}
-        return sum(response.was_found for response in await self._write_each(requests, names, timeout))
+        responses = await self._write_each(kv_pb2.DeleteRequest, dict.fromkeys(names.values(), b""), names, timeout)
+        return sum(response.was_found for response in responses)
 
     def _read(self, request: kv_pb2.GetRequest, timeout: Duration | None) -> Awaitable[kv_pb2.GetResponse]:
         seconds = self.options.timeout_of(timeout)
@@ -303,7 +303,8 @@ class Calls:
 
     async def _write_each(
         self,
-        requests: dict[bytes, kv_pb2.SetRequest] | dict[bytes, kv_pb2.DeleteRequest],
+        kind: type[kv_pb2.SetRequest] | type[kv_pb2.DeleteRequest],
+        fields: dict[bytes, bytes],
         keys: Iterable[Key],
         timeout: Duration | None,
     ) -> Iterable[kv_pb2.WriteResponse]:
@@ -311,16 +312,13 @@ class Calls:
         began = monotonic()
         if self._database:
 
-            def prepare(link: Link, keyspace: Keyspace, due: list[bytes]) -> WriteBatch:
-                stored: list[Any] = [keyspace.stored(requests[name]) for name in due]
-                return WriteBatch(link, {request.key: request for request in stored}, began, seconds)
+            def prepare(link: Link, names: dict[bytes, bytes]) -> WriteBatch:
+                return WriteBatch(link, kind, {record: fields[name] for record, name in names.items()}, began, seconds)
 
-            responses, failures = await self._database.call_many(requests, self.options.timeout_of(seconds), prepare)
+            responses, failures = await self._database.call_many(fields, self.options.timeout_of(seconds), prepare)
         else:
             with await self._session.borrow(self.options.timeout_of(seconds)) as link:
-                if not requests:
-                    return ()
-                batch = WriteBatch(link, requests, began, seconds)
+                batch = WriteBatch(link, kind, fields, began, seconds)
                 await batch.run()
             responses, failures = batch.responses, batch.failures
         if failures:

@@ -11,7 +11,7 @@ from .batches import Batch
 from .cluster import check_timeout
 from .errors import InvalidArgumentError, ShardKVError
 from .frames import Method
-from .keyspaces import Keyspace, Request, is_collection
+from .keyspaces import Keyspace, Request, is_collection, is_marked
 from .links import Link
 from .sessions import Session
 from .status import Reason, StatusCode
@@ -62,9 +62,9 @@ class Database:
         return await self._call_in(other, request, deadline, send)
 
     async def call_many(
-        self, names: Iterable[bytes], timeout: float, prepare: Callable[[Link, Keyspace, list[bytes]], Batch[Any]]
+        self, names: Iterable[bytes], timeout: float, prepare: Callable[[Link, dict[bytes, bytes]], Batch[Any]]
     ) -> tuple[dict[bytes, Any], dict[bytes, ShardKVError]]:
-        """Runs the batch that `prepare` makes for some names. Only the keys that were refused are sent again.
+        """Runs the batch that `prepare` makes of some names, by their records. Only refused keys are sent again.
 
         Returns the responses and the failures, by name. `timeout` is for finding the layout.
         """
@@ -72,18 +72,18 @@ class Database:
         failures: dict[bytes, ShardKVError] = {}
 
         async def run(keyspace: Keyspace, due: list[bytes]) -> None:
+            by_record = {keyspace.record(name): name for name in due}
             with await self._session.borrow(timeout) as link:
-                batch = prepare(link, keyspace, due)
+                batch = prepare(link, by_record)
                 await batch.run()
-            for name in due:
-                record = keyspace.record(name)
+            for record, name in by_record.items():
                 failures.pop(name, None)
                 if record in batch.failures:
                     failures[name] = batch.failures[record]
                     continue
                 response = batch.responses[record]
                 try:
-                    responses[name] = _shown(response, None, keyspace)
+                    responses[name] = _shown(response, None, keyspace) if is_marked(response.value) else response
                 except ShardKVError as error:
                     failures[name] = error
 

@@ -26,6 +26,11 @@ def slot_of(name: bytes) -> int:
     return crc_hqx(tag if tag and closing else name, 0) % SLOT_COUNT
 
 
+def is_marked(value: bytes) -> bool:
+    """Any other value is stored as it is shown."""
+    return value.startswith(_MARK)
+
+
 def stored_string(string: bytes) -> bytes:
     return _STRING_HEADER + string if string.startswith(_MARK) else string
 
@@ -87,8 +92,6 @@ class Keyspace:
         """Changes a response into the answer to the caller's own request."""
         if isinstance(response, kv_pb2.ScanResponse):
             self._show_items(response.items, request.prefix)
-            for item in response.items:
-                item.value_bytes = item.value_bytes if request.keys_only else len(item.value)
             if response.next_page_token:
                 response.next_page_token = self._layout_mark + response.next_page_token
         elif isinstance(response, kv_pb2.WatchResponse):
@@ -127,13 +130,17 @@ class Keyspace:
             part.condition.value = stored_string(part.condition.value)
 
     def _show_items(self, items: Any, prefix: bytes) -> None:
-        for index in reversed(range(len(items))):
-            item = items[index]
+        foreign = []
+        for index, item in enumerate(items):
             name = self.name(item.key)
-            if name is not None and name.startswith(prefix):
-                item.key, item.value = name, shown_value(item.value)
-            else:
-                del items[index]
+            if name is None or not name.startswith(prefix):
+                foreign.append(index)
+                continue
+            item.key = name
+            if is_marked(value := item.value):
+                item.value = shown_value(value)
+        for index in reversed(foreign):
+            del items[index]
 
 
 def parts_of(request: kv_pb2.TransactRequest) -> Iterator[Any]:

@@ -17,12 +17,6 @@ from .running import NO_ANSWER, Attempt, RunningCall, Wait
 from .status import StatusCode
 
 _GET = Method.GET
-_KEY_PREFIXES = [bytes([0x0A, length]) for length in range(128)]
-
-
-def get_request(key: bytes) -> bytes:
-    """A GetRequest that has only its key: the field's tag, the length, the key. The generated class costs more."""
-    return _KEY_PREFIXES[len(key)] + key if len(key) < 128 else kv_pb2.GetRequest(key=key).SerializeToString()
 
 
 async def get(link: Link, key: bytes, request: bytes, began: float, timeout: float) -> kv_pb2.GetResponse:

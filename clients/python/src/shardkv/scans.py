@@ -22,7 +22,7 @@ RETRY_SECONDS = 30.0
 """How long a scan that has begun retries a page."""
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, init=False)
 class Item:
     """A key that a scan found."""
 
@@ -34,6 +34,12 @@ class Item:
     version: int
     size: int
     """Of the value, in bytes."""
+
+    def __init__(self, key: bytes, value: bytes, ttl: float | None, version: int, size: int) -> None:
+        # The generated method calls `object.__setattr__` for each field, which takes half of a scan's time.
+        fields = self.__dict__
+        fields["key"], fields["value"], fields["ttl"] = key, value, ttl
+        fields["version"], fields["size"] = version, size
 
 
 class Pages:
@@ -77,13 +83,12 @@ class Pages:
             page = await self._send(self._request, self._timeout)
         self._request.page_token, self._shard = page.next_page_token, page.next_shard
         self.has_more = bool(page.next_page_token)
+        if self._request.keys_only:
+            return [
+                Item(each.key, b"", seconds_left(each.ttl_ms_remaining), each.version, each.value_bytes)
+                for each in page.items
+            ]
         return [
-            Item(
-                each.key,
-                each.value,
-                seconds_left(each.ttl_ms_remaining),
-                each.version,
-                each.value_bytes or len(each.value),
-            )
+            Item(each.key, value := each.value, seconds_left(each.ttl_ms_remaining), each.version, len(value))
             for each in page.items
         ]

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from .hashing import shard_of
+from .hashing import shard_of, shards_of
 from .strict_json import quoted
 
 MAX_EPOCH = 2**63 - 1
@@ -41,6 +41,9 @@ class ShardMap:
 
     def shard_of(self, key: bytes) -> int:
         return shard_of(key, self.num_shards, self.hash_tags)
+
+    def shards_of(self, keys: list[bytes]) -> list[int]:
+        return shards_of(keys, self.num_shards, self.hash_tags)
 
     def members(self, shard: int) -> tuple[str, ...]:
         """The names of the nodes that host a shard, in the file's order; empty = no node."""

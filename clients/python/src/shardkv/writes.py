@@ -68,7 +68,7 @@ async def write(
         try:
             response = decoded(kv_pb2.WriteResponse, answer.outcome)
             cluster.health.answered(node)
-            series.end(request.call)
+            series.end(request.call.number)
             return response
         except ReplicaError:
             pass  # the RunningWrite meets it again
@@ -128,7 +128,7 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         super().close()
         if self._receipts:
             self._receipts.close()
-        self._series.end(self._request.call)
+        self._series.end(self._request.call.number)
 
     @property
     def _may_have_happened(self) -> bool:
@@ -250,5 +250,5 @@ class RunningWrite(RunningCall[kv_pb2.WriteResponse]):
         for attempt in self._in_flight:  # they wait for their connections
             attempt.answer.cancel()
             attempt.is_in_flight = False
-        self._series.end(self._request.call)
+        self._series.end(self._request.call.number)
         self._series.begin(self._request.call)
