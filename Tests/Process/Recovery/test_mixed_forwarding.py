@@ -131,3 +131,18 @@ def test_redis_commands_run_once(cluster: Cluster, node: str, key: bytes) -> Non
         # Only the primary sees this key, so it must have learned the token's prefixes.
         assert caller.ask("EVAL", "return redis.call('SET', 'other', 1)", 0).code != "OK"
         assert primary.ask("EXISTS", "other").content == 0
+
+
+def test_redis_scans(cluster: Cluster, node: str, key: bytes) -> None:
+    """An older primary ignores the type, and does not say that its pages are in sequence."""
+    strings = [b"%b:%04d" % (key, number) for number in range(2000)]
+    with RedisCaller(cluster, node, "app") as caller:
+        assert caller.ask("MSET", *(word for name in strings for word in (name, "a value"))).code == "OK"
+        assert caller.ask("HSET", key, "field", "value").code == "OK"
+        assert sorted(caller.ask("KEYS", key + b"*").content) == [key, *strings]
+        for kind, expected in ("hash", [key]), ("string", strings):
+            cursor, found = None, []
+            while cursor != b"0":
+                cursor, page = caller.ask("SCAN", cursor or 0, "MATCH", key + b"*", "TYPE", kind, "COUNT", 300).content
+                found += page
+            assert sorted(found) == expected
