@@ -13,6 +13,7 @@ the primary, except for the SET *via a follower*, which that follower forwards.
 - A *quota* is a transaction of INCR and PEXPIRE.
 - A *lock* is a SET with NX, and then a script that releases the lock.
 - A *bucket* is a script that implements a token bucket.
+- A *SCAN with TYPE* lists the 64 sessions of database 0 in one call, on one connection.
 
 CI fails if a count is more than 5% above its baseline. `--save` lowers the baseline, and raises it only for
 [a correctness fix](../../CONTRIBUTING.md#instructions-per-request).
@@ -136,6 +137,18 @@ def redis(commands: str, at: int = 0) -> Step:
     return partial(Caller.redis, commands=commands, at=at)
 
 
+def scan_sessions(caller: Caller, key: str) -> Replies:
+    """One call that lists the sessions of all callers, and tests the type of each."""
+    (read_reply,) = caller.redis(key, "SCAN 0 MATCH session:* TYPE string COUNT 1000")
+
+    def read_page() -> Answer:
+        answer = read_reply()
+        is_whole = isinstance(answer.content, list) and answer.content[0] == b"0" and session(key) in answer.content[1]
+        return answer._replace(code="OK" if is_whole else "UNEXPECTED")
+
+    return [read_page]
+
+
 def evalsha(script: str) -> str:
     return f"EVALSHA {hashlib.sha1(script.encode()).hexdigest()} 1"
 
@@ -158,6 +171,7 @@ PARTS = {
         [redis(f"SET locking:{{key}} {OWNER} NX PX 60000"), redis(f"{evalsha(RELEASE)} locking:{{key}} {OWNER}")]
     ),
     "bucket": Request([redis(f"{evalsha(BUCKET)} buckets:{{key}} {{now}}")]),
+    "SCAN with TYPE": Request([scan_sessions], callers=1),
     "native Get": Request([Caller.native_get]),
     "native Set": Request([Caller.native_set]),
     "gRPC Get": Request([partial(Caller.grpc, method="Get")]),
