@@ -35,7 +35,7 @@ package struct DatabaseTag {
 
     /// The database whose slots all begin with these bytes, which are `{dbN.`. Nil for any other bytes.
     package static func database(ofSlotPrefix prefix: some Collection<UInt8>) -> Int? {
-        slotPrefixes.firstIndex { $0.elementsEqual(prefix) }
+        slotPrefixes.firstIndex(of: Array(prefix))
     }
 
     package static func slotPrefix(of database: Int) -> [UInt8] { slotPrefixes[database] }
