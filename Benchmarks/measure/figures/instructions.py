@@ -14,6 +14,7 @@ the primary, except for the SET *via a follower*, which that follower forwards.
 - A *lock* is a SET with NX, and then a script that releases the lock.
 - A *bucket* is a script that implements a token bucket.
 - A *sharded MGET* reads 16 keys of different hash slots in a sharded database.
+- A *SCAN with TYPE* lists the 64 sessions of database 0 in one call, on one connection.
 
 CI fails if a count is more than 5% above its baseline. `--save` lowers the baseline, and raises it only for
 [a correctness fix](../../CONTRIBUTING.md#instructions-per-request).
@@ -143,6 +144,18 @@ def redis(commands: str, at: int = 0) -> Step:
     return partial(Caller.redis, commands=commands, at=at)
 
 
+def scan_sessions(caller: Caller, key: str) -> Replies:
+    """One call that lists the sessions of all callers, and tests the type of each."""
+    (read_reply,) = caller.redis(key, "SCAN 0 MATCH session:* TYPE string COUNT 1000")
+
+    def read_page() -> Answer:
+        answer = read_reply()
+        is_whole = isinstance(answer.content, list) and answer.content[0] == b"0" and session(key) in answer.content[1]
+        return answer._replace(code="OK" if is_whole else "UNEXPECTED")
+
+    return [read_page]
+
+
 def evalsha(script: str) -> str:
     return f"EVALSHA {hashlib.sha1(script.encode()).hexdigest()} 1"
 
@@ -166,6 +179,7 @@ PARTS = {
     ),
     "bucket": Request([redis(f"{evalsha(BUCKET)} buckets:{{key}} {{now}}")]),
     "sharded MGET": Request([Caller.sharded_mget]),
+    "SCAN with TYPE": Request([scan_sessions], callers=1),
     "native Get": Request([Caller.native_get]),
     "native Set": Request([Caller.native_set]),
     "gRPC Get": Request([partial(Caller.grpc, method="Get")]),
