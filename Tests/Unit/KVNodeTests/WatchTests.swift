@@ -2,6 +2,7 @@ import KVCore
 import KVHistory
 import KVMembership
 import KVMetadata
+import KVServerProtocol
 import KVShardMap
 import KVWire
 import Synchronization
@@ -99,6 +100,102 @@ extension Server {
         server.delete("k0")
         for number in 1..<count { server.set("k\(number)", "1") }
         #expect(try watch.drain().sorted() == (["k0"] + (1..<count).map { "k\($0)=1" }).sorted())
+    }
+
+    @Test func aWriteAdvancesOnlyItsShardUntilAllAreRefreshed() throws {
+        let server = Server(shardCount: 8)
+        func write(_ name: String, in shard: Int) throws -> Version {
+            let set = SetRequest(key: server.key(shard: shard, name), value: [49], withVersion: true)
+            return try #require(server.submit(set).response).version
+        }
+        for shard in 1...8 { _ = try write("other", in: shard) }
+        let watch = Watch("k", at: server)
+        func positions() throws -> [Version] {
+            try watch.next()
+            return try #require(WatchCursor(watch.request.cursor)).shards.map(\.position.since)
+        }
+        var expected = try positions()
+        let unwatched = try write("other", in: 2)
+        expected[4] = try write("k", in: 5)
+        #expect(try positions() == expected)
+        server.now += 2000
+        expected[1] = unwatched
+        expected[4] = try write("k", in: 5)
+        #expect(try positions() == expected)
+    }
+
+    /// Writes come while the watchers wait, while they rest between two requests, and while their changes are held.
+    @Test(arguments: 0..<20 as Range<UInt64>) func watchersOfManyShardsGetEachWriteOnce(seed: UInt64) throws {
+        var random = SeededRandom(seed: seed)
+        let replicas = Replicas(shardCount: 8)
+        for shard in 1...8 { replicas.store(replicas.n1.key(shard: shard, "other"), [49]) }
+        for shard in 5...8 { replicas.n3.setLease(false, of: shard) }
+        let watches = replicas.all.map { Watch("k", at: $0) }
+        replicas.settleCommits()
+        var written: [String] = []
+        var heard = watches.map { _ in [String]() }
+        for number in 0..<60 {
+            if Bool.random(using: &random) {
+                replicas.n1.set("k\(number)", "1")
+                written.append("k\(number)=1")
+            }
+            if Int.random(in: 0..<3, using: &random) == 0 { replicas.settleCommits() }
+            let index = Int.random(in: watches.indices, using: &random)
+            if !watches[index].pending.isWaiting { heard[index] += try watches[index].next() }
+        }
+        repeat {
+            for index in watches.indices { heard[index] += try watches[index].drain() }
+            replicas.settleCommits()
+        } while watches.contains { !$0.pending.isWaiting }
+        for changes in heard { #expect(changes.sorted() == written.sorted()) }
+    }
+
+    @Test func aWatcherThatRestsWhileALeaseEndsAsksThePrimary() throws {
+        let replicas = Replicas(shardCount: 4)
+        for shard in 1...4 { replicas.store(replicas.n1.key(shard: shard, "other"), [49]) }
+        let watch = Watch("k", at: replicas.n2)
+        replicas.settleCommits()
+        try watch.next()
+        replicas.store(replicas.n1.key(shard: 1), [49])
+        replicas.settleCommits()
+        replicas.n2.setLease(false, of: 3)
+        replicas.n2.now += 100
+        replicas.n2.run()
+        _ = replicas.n2.world.takeSent()
+        #expect(try watch.next().count == 1)
+        #expect(replicas.n2.world.takeSent().contains { $0.method == .watch })
+    }
+
+    /// A resting watcher is not interrupted by a change of the access list, and filters by its first caller's rights.
+    @Test func aRestingWatcherGoesOnOnlyWithTheSameRights() throws {
+        let server = Server()
+        var request = WatchRequest(key: [107], isPrefix: true)
+        request.cursor = try #require(server.submit(request).response).cursor
+        let watcher = try #require(server.handler.waiting.room.restingWatchers.values.first)
+        let callers = server.node.context.callers
+        let narrower = try #require(callers.caller(encodedGrant: CallerGrant(readPrefixes: [[107]]).encoded()))
+        #expect(watcher.expects(request, of: callers.unrestricted))
+        #expect(!watcher.expects(request, of: narrower))
+    }
+
+    /// Release 0.5.0 reads and writes these bytes.
+    @Test func aCursorKeepsItsEncoding() {
+        func word(_ byte: UInt8) -> [UInt8] { [byte, 0, 0, 0, 0, 0, 0, 0] }
+        let pass = WatchPosition.Pass(through: Version(rawValue: 11), node: 12, store: 13, stripe: 14, position: 15)
+        let shards = [
+            WatchCursor.Shard(number: 2, position: WatchPosition(since: Version(rawValue: 9))),
+            WatchCursor.Shard(number: 3, position: WatchPosition(isFromNow: true)),
+            WatchCursor.Shard(number: 4, position: WatchPosition(since: Version(rawValue: 10), pass: pass)),
+        ]
+        let cursor = WatchCursor(WatchCursor.Header(id: 8, isRelayed: true, check: 7), shards: shards)
+        let fields: [[UInt8]] = [
+            [1, 1], [7, 0, 0, 0], word(8), [2, 0, 0, 0], word(9), [0], [3, 0, 0, 0], word(0), [1],
+            [4, 0, 0, 0], word(10), [2], word(11), word(12), word(13), [14, 0, 0, 0], word(15),
+        ]
+        let bytes = Array(fields.joined())
+        #expect(cursor.bytes == bytes)
+        #expect(WatchCursor(bytes) == cursor)
+        #expect(WatchCursor(Array(bytes.dropLast())) == nil)
     }
 
     @Test func aWatchBeginsAfterAVersion() throws {

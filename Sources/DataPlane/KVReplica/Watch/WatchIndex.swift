@@ -27,6 +27,9 @@ package final class WatchTarget: @unchecked Sendable {
     /// For a prefix, each shard's journal of recently written keys. An element is nil until a watcher reads that shard
     /// here.
     fileprivate var journals: [WatchJournal?]
+    /// The number of matching writes to a prefix, and for each element of `journals` that number at its latest write.
+    fileprivate var writeCount: UInt64 = 0
+    fileprivate var lastWrites: [UInt64]
 
     fileprivate init(key: [UInt8], isPrefix: Bool, shards: ClosedRange<Int>, fewShards: [Int]?) {
         self.key = key
@@ -35,6 +38,7 @@ package final class WatchTarget: @unchecked Sendable {
         self.fewShards = fewShards
         feed = isPrefix ? Feed(key: key, isPrefix: true) : nil
         journals = isPrefix ? Array(repeating: nil, count: fewShards?.count ?? shards.count) : []
+        lastWrites = Array(repeating: 0, count: journals.count)
     }
 
     fileprivate func journalIndex(of shard: Int) -> Int? {
@@ -42,8 +46,10 @@ package final class WatchTarget: @unchecked Sendable {
         return shards.contains(shard) ? shard - shards.lowerBound : nil
     }
 
+    fileprivate func shard(ofJournal index: Int) -> Int { fewShards?[index] ?? shards.lowerBound + index }
+
     /// The target's estimated memory, excluding the entries of its journals.
-    fileprivate var bytes: Int { 256 + key.count + journals.count * MemoryLayout<WatchJournal?>.stride }
+    fileprivate var bytes: Int { 256 + key.count + journals.count * (MemoryLayout<WatchJournal?>.stride + 8) }
 
     func matches(_ other: UnsafeRawBufferPointer) -> Bool {
         (isPrefix || other.count == key.count) && other.begins(with: key)
@@ -198,6 +204,8 @@ package final class WatchIndex: @unchecked Sendable {
                         (hasRoom
                             ? watchTarget.journals[index]?.append(entry, maxKeys: slices.journalKeys)
                             : watchTarget.journals[index]?.skip(entry.version)) ?? 0
+                    watchTarget.writeCount += 1
+                    watchTarget.lastWrites[index] = watchTarget.writeCount
                     ring(watchTarget)
                 }
             }
@@ -268,6 +276,17 @@ package final class WatchIndex: @unchecked Sendable {
         state.withLock { _ in
             watchTarget.usedAt = now
             if !watchTarget.listeners.contains(where: { $0 === mailbox }) { watchTarget.listeners.append(mailbox) }
+        }
+    }
+
+    /// Returns the shards in which a prefix was written after its first `count` writes, and updates `count`. The writes
+    /// are noted whether or not anybody listens.
+    package func writtenShards(of watchTarget: WatchTarget, after count: inout UInt64) -> [Int] {
+        state.withLock { _ in
+            let known = exchange(&count, with: watchTarget.writeCount)
+            if known == count { return [] }
+            let lastWrites = watchTarget.lastWrites
+            return lastWrites.indices.filter { lastWrites[$0] > known }.map(watchTarget.shard)
         }
     }
 

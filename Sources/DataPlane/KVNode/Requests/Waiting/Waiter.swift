@@ -41,8 +41,11 @@ class Waiter {
     /// - Parameter budget: the work still allowed in this iteration of the event loop, in estimated nanoseconds.
     func run(now: MonotonicTime, budget: inout Int) {}
 
-    /// Wakes the waiter, for example because an awaited write was applied or a shard's replicas changed.
+    /// Wakes the waiter, for example because its time has come or a shard's replicas changed.
     func notice() { room.schedule(self) }
+
+    /// Wakes the waiter because an awaited write was applied.
+    func noticeWrite() { notice() }
 
     /// Whether the waiter must be woken when the replicas of these shards change. The shards are in ascending order.
     func concerns(_ shards: [Int]) -> Bool { false }

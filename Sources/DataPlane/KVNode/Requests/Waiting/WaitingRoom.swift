@@ -66,7 +66,7 @@ final class WaitingRoom {
     let watchIndex: WatchIndex
     let mailbox: Mailbox
     var random: SeededRandom
-    /// The watchers that are kept for their caller's next request, by `WatchCursor.name`.
+    /// The watchers that are kept for their caller's next request, by `WatchCursor.Header.name`.
     var restingWatchers: [UInt64: Watcher] = [:]
     private(set) var isDraining = false
 
@@ -83,6 +83,8 @@ final class WaitingRoom {
     /// The listeners that take turns, by watch target.
     private var queues: [ObjectIdentifier: WakeupQueue] = [:]
     private var routes: [Route]
+    /// The shards whose routes a waiter has changed since they were last refreshed.
+    private var lostLeases: Set<Int> = []
     /// `ShardedDatabases.mask` when the routes were last refreshed.
     private var shardedMask: UInt32 = 0
     private var routesDueAt = MonotonicTime.zero
@@ -241,8 +243,12 @@ final class WaitingRoom {
 
     func route(of shard: Int) -> Route { routes[shard - 1] }
 
-    /// Records that the local replica has lost its read lease, so that waiters are woken when the lease returns.
-    func noteLostLease(of shard: Int) { routes[shard - 1].leased = nil }
+    /// Records that the local replica has lost its read lease, so that waiters are woken when the lease returns. The
+    /// other waiters hear of the loss when the routes are next refreshed.
+    func noteLostLease(of shard: Int) {
+        routes[shard - 1].leased = nil
+        lostLeases.insert(shard)
+    }
 
     private func refreshRoutes(now: MonotonicTime) {
         routesDueAt = now + loop.node.times.lease / 10
@@ -257,8 +263,11 @@ final class WaitingRoom {
                     (hasLease && $0.role.isMember ? $0.replicaID : nil, $0.role.isPrimary)
                 }
             }
-            if exchange(&routes[shard - 1], with: route) != route { changed.append(shard) }
+            if exchange(&routes[shard - 1], with: route) != route || lostLeases.contains(shard) {
+                changed.append(shard)
+            }
         }
+        lostLeases = []
         // The watchers of a database that has become sharded must end.
         let mask = loop.settings.shardedDatabases.mask
         if exchange(&shardedMask, with: mask) != mask { changed = Array(1...routes.count) }
@@ -302,12 +311,14 @@ final class WaitingRoom {
         switch event {
         case .written(let watchTarget):
             let listeners = listeners.removeValue(forKey: ObjectIdentifier(watchTarget)) ?? [:]
-            for waiter in listeners.values { waiter.awaited = nil }
-            notify(Array(listeners.values))
+            for waiter in listeners.values.sorted(by: { $0.number < $1.number }) {
+                waiter.awaited = nil
+                waiter.noticeWrite()
+            }
             guard let first = queues[ObjectIdentifier(watchTarget)]?.noteWrite() else { return }
             // Listen again for the rest of the queue, in case the first leaves before it does so itself.
             watchIndex.listen(to: watchTarget, mailbox, now: now)
-            first.notice()
+            first.noticeWrite()
         case .wake(let number): waiters[number]?.notice()
         case .relayed(let number, let request, let result):
             (waiters[number] as? Watcher)?.take(result, of: request, now: now)

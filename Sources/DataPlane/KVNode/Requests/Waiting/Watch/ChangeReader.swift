@@ -2,6 +2,7 @@ import KVCore
 import KVMembership
 import KVRedisKeys
 import KVReplica
+import KVServerProtocol
 import KVStorage
 import KVWire
 
@@ -275,6 +276,14 @@ struct ChangeReader {
         }
         return .read(found)
     }
+}
+
+extension WatchPosition.Pass {
+    fileprivate init(through: Version, node: UInt64, store: UInt64, cursor: ScanCursor) {
+        self.init(through: through, node: node, store: store, stripe: cursor.stripe, position: cursor.position)
+    }
+
+    fileprivate var cursor: ScanCursor { ScanCursor(stripe: stripe, position: position) }
 }
 
 extension WatchResponse.Change {

@@ -2,6 +2,7 @@ import KVCore
 import KVMetadata
 import KVRedisKeys
 import KVReplica
+import KVServerProtocol
 import KVShardMap
 import KVWire
 
@@ -45,38 +46,47 @@ struct WatchService {
             ^ (request.isPrefix ? 1 : 0)
         let room = waiting.room
         let channel = feed?.database == nil ? feed : nil
-        let cursor = try cursor(of: request, check: check, shards: shards, channel: channel, for: frame.caller)
-        var watcher = room.restingWatchers.removeValue(forKey: cursor.name(for: frame.caller))
-        if let resting = watcher, !resting.expects(request) {
-            room.remove(resting)
-            watcher = nil
+        func watchTarget() -> WatchTarget {
+            room.watchIndex.watchTarget(
+                in: key,
+                isPrefix: request.isPrefix,
+                shards: shards,
+                fewShards: channel.map { self.shards(of: $0, in: Array($0.databases)) },
+                now: now
+            )
         }
-        guard watcher != nil || room.hasRoom(for: frame.connection, of: frame.caller, now: now) else {
+        if let resting = takeRestingWatcher(for: request, check: check, of: frame.caller) {
+            return resting.begin(request, frame, of: watchTarget(), now: now)
+        }
+        let cursor = try cursor(of: request, check: check, shards: shards, channel: channel, for: frame.caller)
+        guard room.hasRoom(for: frame.connection, of: frame.caller, now: now) else {
             node.budget.noteRefusal()
             throw Refusal.tooManyWaiters.error(method: .watch, node: node)
         }
-        let watchTarget = room.watchIndex.watchTarget(
-            in: key,
-            isPrefix: request.isPrefix,
-            shards: shards,
-            fewShards: channel.map { self.shards(of: $0, in: Array($0.databases)) },
+        let target = watchTarget()
+        let watcher = Watcher(
+            cursor,
+            of: target,
+            feed: feed,
+            layout: named,
+            namePrefix: request.namePrefix,
+            for: frame.caller,
+            in: room,
+            gate: gate,
             now: now
         )
-        let next =
-            watcher
-            ?? Watcher(
-                cursor,
-                of: watchTarget,
-                feed: feed,
-                layout: named,
-                namePrefix: request.namePrefix,
-                check: check,
-                for: frame.caller,
-                in: room,
-                gate: gate,
-                now: now
-            )
-        next.begin(request, frame, of: watchTarget, now: now)
+        watcher.begin(request, frame, of: target, now: now)
+    }
+
+    /// Returns the watcher that has issued the request's cursor, which then need not be decoded. It ends a watcher of
+    /// the same watch that expects another request.
+    private func takeRestingWatcher(for request: WatchRequest, check: UInt32, of caller: Caller) -> Watcher? {
+        guard let header = WatchCursor.header(of: request.cursor), header.check == check,
+            let resting = waiting.room.restingWatchers.removeValue(forKey: header.name(for: caller))
+        else { return nil }
+        if resting.expects(request, of: caller) { return resting }
+        waiting.room.remove(resting)
+        return nil
     }
 
     /// The shards that have a channel's messages of these databases, in ascending order.
@@ -125,13 +135,13 @@ struct WatchService {
             ?? Array(shards)
         guard !numbers.isEmpty else { throw RPCError(.permissionDenied, "the token may not read this channel") }
         return WatchCursor(
-            id: waiting.room.random.next(),
+            WatchCursor.Header(id: waiting.room.random.next(), check: check),
             shards: numbers.map { .init(number: $0, position: position) }
         )
     }
 }
 
-extension WatchCursor {
+extension WatchCursor.Header {
     /// The key under which a node keeps the cursor's watcher. It differs for each caller, and for a relayed cursor,
     /// because a node may serve the same watch both directly and for another node.
     func name(for caller: Caller) -> UInt64 { (isRelayed ? ~id : id) ^ caller.id.rawValue }

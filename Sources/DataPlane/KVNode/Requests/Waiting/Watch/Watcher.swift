@@ -1,3 +1,4 @@
+import Glibc
 import KVCore
 import KVMembership
 import KVRedisKeys
@@ -11,6 +12,9 @@ import KVWire
 /// It reads a shard locally if this node has an in-sync replica with a read lease. For the other shards it asks their
 /// primaries, with one request per node. Between two requests, the watcher is cached briefly with the changes that it
 /// has read ahead. That is only an optimisation: another watcher can take over from the cursor alone.
+///
+/// A write makes it visit only the shard that was written. It *refreshes* all shards when a route changes, when a wait
+/// ends, and otherwise only often enough to keep their positions ahead of the removed tombstones (W3).
 final class Watcher: Waiter {
     private struct Part {
         enum State: Equatable {
@@ -22,9 +26,9 @@ final class Watcher: Waiter {
         }
 
         let shard: Int
-        /// The position that the next cursor may report for the shard, not counting undelivered batches.
-        var position: WatchPosition
         var state = State.idle
+        /// Whether the shard may have unread changes, or another source, since it was last read or asked for.
+        var isDue = true
         /// Whether an attempt to read the shard has completed, successfully or not.
         var isHeard = false
         /// When attempts to read the shard began to fail, or nil if they are not failing.
@@ -60,10 +64,7 @@ final class Watcher: Waiter {
     private static let maxCopies = 4
 
     private unowned let gate: CommitGate
-    private let id: UInt64
     private let caller: Caller
-    private let isRelayed: Bool
-    private let check: UInt32
     private let beganAt: MonotonicTime
     /// What the Redis port waits for, or nil in an ordinary watch (F1 to F3).
     private let feed: Feed?
@@ -72,14 +73,18 @@ final class Watcher: Waiter {
     private let namePrefix: [UInt8]
     private var watchTarget: WatchTarget
     private var parts: [Part]
+    /// The position of each part that the next response may report, not counting undelivered batches.
+    private var cursor: WatchCursor
+    /// It has at least the parts that are not settled.
+    private var agenda: WatchAgenda
     private var batches: [Batch] = []
     private var poll: Poll?
     /// The cursor that was sent in the last response.
     private var issued: [UInt8] = []
-    /// The index of the next shard to visit. A round visits each shard once, and starts where the previous round
-    /// stopped.
-    private var nextPart: Int
-    private var partsLeft = 0
+    /// How many of the target's writes have made their parts due.
+    private var writeCount: UInt64 = 0
+    /// From when on a round visits all shards.
+    private var refreshAt = MonotonicTime.zero
     private var needsRound = false
     private var lastRequest = 0
     /// When to retry the shards whose requests failed.
@@ -93,58 +98,60 @@ final class Watcher: Waiter {
         feed: Feed?,
         layout: NamedLayout?,
         namePrefix: [UInt8],
-        check: UInt32,
         for caller: Caller,
         in room: WaitingRoom,
         gate: CommitGate,
         now: MonotonicTime
     ) {
-        id = cursor.id
-        isRelayed = cursor.isRelayed
+        self.cursor = cursor
         beganAt = now
         self.gate = gate
-        self.check = check
         self.caller = caller
         self.feed = feed
         unshardedDatabase = layout?.isSharded == false ? layout?.database : nil
         self.namePrefix = namePrefix
         self.watchTarget = watchTarget
-        parts = cursor.shards.map { Part(shard: $0.number, position: $0.position) }
-        nextPart = Int(room.random.next() % UInt64(parts.count))
+        parts = cursor.shards.map { Part(shard: $0.number) }
+        agenda = WatchAgenda(partCount: parts.count, first: Int(room.random.next() % UInt64(parts.count)))
         super.init(in: room)
         takesTurns = feed?.kind == .pushes
         let keyBytes = watchTarget.key.count + namePrefix.count
-        room.book(1024 + keyBytes + parts.count * (MemoryLayout<Part>.stride + 16), for: self)
+        let partBytes = MemoryLayout<Part>.stride + MemoryLayout<WatchCursor.Shard>.stride + 24
+        room.book(1024 + keyBytes + parts.count * partBytes, for: self)
     }
 
     private var node: Node { room.loop.node }
     /// The longest time that one request may wait: 20 s in a server, so that tombstones outlast two such waits.
     private var longestWait: UInt64 { node.context.slices.tombstoneMilliseconds / 3 }
     private var maxBytes: Int { node.context.slices.watchBytes }
-    private var name: UInt64 { WatchCursor(id: id, isRelayed: isRelayed, shards: []).name(for: caller) }
+    private var isRelayed: Bool { cursor.header.isRelayed }
+    private var name: UInt64 { cursor.header.name(for: caller) }
     /// Whether the starting version is known for every shard.
-    private var hasBegun: Bool { !parts.contains { $0.position.isFromNow } }
+    private var hasBegun: Bool { !agenda.parts.contains { position(of: $0).isFromNow } }
+
+    private func position(of index: Int) -> WatchPosition { cursor.shards[index].position }
 
     /// The key of the watch's requests.
     private var key: [UInt8] { feed?.key ?? watchTarget.key }
 
     /// Whether the initial listing of existing values is unfinished. For messages, every scan of a table counts (F1).
     private var isCopying: Bool {
-        parts.contains { part in
-            if feed?.kind == .messages { return part.position.pass != nil }
-            return feed == nil && part.position.isCopying && !room.route(of: part.shard).isUnassigned
+        agenda.parts.contains { index in
+            if feed?.kind == .messages { return position(of: index).pass != nil }
+            return feed == nil && position(of: index).isCopying && !room.route(of: parts[index].shard).isUnassigned
         }
     }
 
     // MARK: Requests
 
-    /// Whether the request continues from the cursor of this watcher's last answer.
-    func expects(_ request: WatchRequest) -> Bool {
-        request.cursor == issued && request.key == key && request.namePrefix == namePrefix
+    /// Whether the request continues from the cursor of this watcher's last answer, with the same rights.
+    func expects(_ request: WatchRequest, of caller: Caller) -> Bool {
+        request.cursor.count == issued.count && memcmp(request.cursor, issued, issued.count) == 0
+            && request.key == key && request.namePrefix == namePrefix && caller.encodedGrant == self.caller.encodedGrant
     }
 
     func begin(_ request: WatchRequest, _ frame: NodeRequest, of watchTarget: WatchTarget, now: MonotonicTime) {
-        self.watchTarget = watchTarget
+        if exchange(&self.watchTarget, with: watchTarget) !== watchTarget { refreshAt = .zero }
         issued = request.cursor
         let asked = UInt64(clamping: request.waitMilliseconds)
         let wait = request.cursor.isEmpty || !hasBegun ? 0 : asked == 0 ? longestWait : min(asked, longestWait)
@@ -156,19 +163,22 @@ final class Watcher: Waiter {
             latestEnd: latestEnd,
             wasCopying: isCopying
         )
-        partsLeft = 0
+        agenda.endRound()
         needsRound = true
         room.park(self, for: frame)
     }
 
     override func notice() {
+        refreshAt = .zero
+        noticeWrite()
+    }
+
+    override func noticeWrite() {
         needsRound = true
         room.schedule(self)
     }
 
-    override func concerns(_ shards: [Int]) -> Bool {
-        poll != nil && shards.contains(where: watchTarget.shards.contains)
-    }
+    override func concerns(_ shards: [Int]) -> Bool { shards.contains(where: watchTarget.shards.contains) }
 
     override func run(now: MonotonicTime, budget: inout Int) {
         guard let poll else { return now >= dueAt ? end() : () }
@@ -177,7 +187,7 @@ final class Watcher: Waiter {
             if interruption == .callerLeft { poll.reply.send(RPCError(.cancelled, "the watch is cancelled")) }
             if interruption == .askAgain {
                 if hasBegun {
-                    poll.reply.send(changes: [], cursor: cursor, isExistingComplete: !poll.wasCopying)
+                    poll.reply.send(changes: [], cursor: cursor.bytes, isExistingComplete: !poll.wasCopying)
                 } else {
                     poll.reply.send(notReady(parts[0]))
                 }
@@ -189,29 +199,24 @@ final class Watcher: Waiter {
             return end()
         }
         releaseCommitted()
-        if partsLeft == 0, exchange(&needsRound, with: false) {
-            partsLeft = parts.count
-            expiresAt = .max
-            room.listen(self, to: watchTarget, now: now)
-        }
+        if agenda.isRoundOver, exchange(&needsRound, with: false) { beginRound(now: now) }
         let wasBegun = hasBegun
         var isFull = isFull
         // While existing values are reported, finish every round. Otherwise the shards that are done would fall behind
         // until tombstones that they need are removed.
         let here = poll.wasCopying ? node.name.hash64 : 0
-        var copies = poll.wasCopying ? parts.count { $0.position.isCopying && $0.position.pass?.node == here } : 0
-        while partsLeft > 0, !isLost, !isFull || poll.wasCopying && hasRoom {
+        var copies = agenda.parts.count { position(of: $0).isCopying && position(of: $0).pass?.node == here }
+        while !agenda.isRoundOver, !isLost, !isFull || poll.wasCopying && hasRoom {
             guard budget > 0 else { return room.schedule(self) }
+            let index = agenda.takeNext()
             let count = batches.count
-            let position = parts[nextPart].position
-            let isNewCopy = position.isCopying && position.pass == nil && source(of: parts[nextPart]) == .here
-            if wasBegun || position.isFromNow, !isNewCopy || !isFull && copies < Self.maxCopies {
-                budget -= visit(nextPart, now: now)
-                let next = batches.count > count ? batches.last?.positions.first?.position : parts[nextPart].position
+            let start = position(of: index)
+            let isNewCopy = start.isCopying && start.pass == nil && source(of: index) == .here
+            if wasBegun || start.isFromNow, !isNewCopy || !isFull && copies < Self.maxCopies {
+                budget -= visit(index, now: now)
+                let next = batches.count > count ? batches.last?.positions.first?.position : position(of: index)
                 if isNewCopy, next?.pass != nil { copies += 1 }
             }
-            nextPart = (nextPart + 1) % parts.count
-            partsLeft -= 1
             if batches.count != count { isFull = self.isFull }
         }
         if isLost {
@@ -219,10 +224,47 @@ final class Watcher: Waiter {
             return end()
         }
         askOtherNodes(onlyUnbegun: !wasBegun, now: now)
-        budget -= 50 * parts.count
+        budget -= 50 * agenda.parts.count
         if answer(poll, now: now, budget: &budget) { return rest(now: now) }
         if needsRound, !isFull { room.schedule(self) }
         room.schedule(self, at: nextTime(poll, isFull: isFull, now: now))
+    }
+
+    /// Begins a round of the shards that have been written, and of those that earlier rounds have not settled.
+    private func beginRound(now: MonotonicTime) {
+        room.listen(self, to: watchTarget, now: now)
+        let written = parts.count == 1 ? [] : room.watchIndex.writtenShards(of: watchTarget, after: &writeCount)
+        if parts.count == 1 || now >= min(refreshAt, expiresAt) {
+            refreshAt = now + longestWait / 10
+            expiresAt = .max
+            for index in parts.indices { makeDue(index) }
+        } else {
+            for shard in written { index(of: shard).map(makeDue) }
+        }
+        agenda.beginRound(dropping: isSettled)
+    }
+
+    private func makeDue(_ index: Int) {
+        parts[index].isDue = true
+        agenda.add(index)
+    }
+
+    /// Whether the part only waits for a write, or for another node's response.
+    private func isSettled(_ index: Int) -> Bool {
+        let part = parts[index]
+        if case .read = part.state { return false }
+        return !part.isDue && part.isHeard && part.failingSince == nil && position(of: index).isVersion
+    }
+
+    /// Finds a shard's part by binary search. A channel's watcher and a relayed one have only some of the shards.
+    private func index(of shard: Int) -> Int? {
+        var low = 0
+        var high = parts.count - 1
+        while low < high {
+            let middle = (low + high) / 2
+            if parts[middle].shard < shard { low = middle + 1 } else { high = middle }
+        }
+        return parts[low].shard == shard ? low : nil
     }
 
     /// Whether the watcher may buffer more changes.
@@ -238,8 +280,9 @@ final class Watcher: Waiter {
 
     private func nextTime(_ poll: Poll, isFull: Bool, now: MonotonicTime) -> MonotonicTime {
         var times = [poll.waitEnd, poll.latestEnd, expiresAt, retryAt, isFull ? now + 10 : .max]
-        if parts.contains(where: { !$0.isHeard }) { times.append(poll.graceEnd) }
-        if let since = parts.compactMap(\.failingSince).min() { times.append(since + node.times.isolation) }
+        if agenda.parts.contains(where: { !parts[$0].isHeard }) { times.append(poll.graceEnd) }
+        let failingSince = agenda.parts.compactMap { parts[$0].failingSince }.min()
+        if let failingSince { times.append(failingSince + node.times.isolation) }
         return times.filter { $0 > now }.min() ?? now
     }
 
@@ -249,14 +292,14 @@ final class Watcher: Waiter {
         let hasChanges = batches.contains { !$0.changes.isHeld }
         // Fail if a shard has long been unreachable: this node may be partitioned, so the caller should try another
         // (W4).
-        let failing = parts.first { $0.failingSince.map { now >= $0 + node.times.isolation } ?? false }
-        let unbegun = now >= poll.latestEnd ? parts.first { $0.position.isFromNow } : nil
-        if !(hasBegun && hasChanges), let part = failing ?? unbegun, !node.ablations.contains(.isolatedWatch) {
-            for index in parts.indices where parts[index].failingSince != nil { parts[index].failingSince = now }
-            poll.reply.send(notReady(part))
+        let failing = agenda.parts.first { parts[$0].failingSince.map { now >= $0 + node.times.isolation } ?? false }
+        let unbegun = now >= poll.latestEnd ? agenda.parts.first { position(of: $0).isFromNow } : nil
+        if !(hasBegun && hasChanges), let index = failing ?? unbegun, !node.ablations.contains(.isolatedWatch) {
+            for index in agenda.parts where parts[index].failingSince != nil { parts[index].failingSince = now }
+            poll.reply.send(notReady(parts[index]))
             return true
         }
-        let isHeard = now >= poll.graceEnd || !parts.contains { !$0.isHeard && $0.state != .idle }
+        let isHeard = now >= poll.graceEnd || !agenda.parts.contains { !parts[$0].isHeard && parts[$0].state != .idle }
         guard hasBegun, isHeard, hasChanges || now >= poll.waitEnd || poll.wasCopying && !isCopying else {
             return false
         }
@@ -270,17 +313,17 @@ final class Watcher: Waiter {
             advance(by: batch)
             return true
         }
-        issued = cursor
+        issued = cursor.bytes
         poll.reply.send(changes: changes, cursor: issued, isExistingComplete: !isCopying)
-        budget -= 5000 + bytes / 2
+        budget -= 5000 + (bytes + issued.count) / 2
         return true
     }
 
-    private var cursor: [UInt8] { cursor(of: Array(parts.indices), isRelayed: isRelayed) }
-
-    private func cursor(of indices: [Int], isRelayed: Bool) -> [UInt8] {
-        let shards = indices.map { WatchCursor.Shard(number: parts[$0].shard, position: parts[$0].position) }
-        return WatchCursor(id: id, isRelayed: isRelayed, shards: shards).bytes(check: check)
+    /// The cursor with which another node watches some of the parts.
+    private func relayedCursor(of indices: [Int]) -> [UInt8] {
+        var header = cursor.header
+        header.isRelayed = true
+        return WatchCursor(header, shards: indices.map { cursor.shards[$0] }).bytes
     }
 
     private func notReady(_ part: Part) -> RPCError {
@@ -305,10 +348,10 @@ final class Watcher: Waiter {
 
     // MARK: This node's shards
 
-    private func source(of part: Part) -> Source {
-        let route = room.route(of: part.shard)
+    private func source(of index: Int) -> Source {
+        let route = room.route(of: parts[index].shard)
         if route.isUnassigned, !isRelayed { return .unassigned }
-        if !isRelayed, let pass = part.position.pass, part.failingSince == nil,
+        if !isRelayed, let pass = position(of: index).pass, parts[index].failingSince == nil,
             let member = route.members.first(where: { $0.hash64 == pass.node }), member != node.name
         {
             return .node(member)
@@ -323,19 +366,22 @@ final class Watcher: Waiter {
 
     /// Reads one shard's changes if this node can serve it. Returns the work done, in estimated nanoseconds.
     private func visit(_ index: Int, now: MonotonicTime) -> Int {
-        let source = source(of: parts[index])
-        if case .asked(let request, let node) = parts[index].state, source != .node(node) {
-            // The shard's source has changed, and the old one may hang. Abandon that whole request, because its
+        let source = source(of: index)
+        if case .asked(let request, let node) = parts[index].state {
+            parts[index].isDue = false
+            // If the shard's source has changed, the old one may hang. Abandon that whole request, because its
             // response would not say which shard each change belongs to.
-            for other in parts(askedBy: request) { parts[other].state = .idle }
-            needsRound = true
+            if source != .node(node) {
+                for other in parts(askedBy: request) { reset(other) }
+                needsRound = true
+            }
         }
         guard parts[index].state == .idle else { return 50 }
         if source == .nowhere { fail(index, now: now) }
         if source == .unassigned { skipUnassigned(index) }
         guard source == .here else { return 50 }
         let shard = parts[index].shard
-        switch ChangeReader(room.loop).changes(for: watchTarget, in: shard, from: parts[index].position, now: now) {
+        switch ChangeReader(room.loop).changes(for: watchTarget, in: shard, from: position(of: index), now: now) {
         case .lost: isLost = true
         case .unavailable:
             room.noteLostLease(of: shard)
@@ -351,9 +397,10 @@ final class Watcher: Waiter {
 
     /// Passes over a shard without a node. Any keys that it had are gone, and all that it gets later are new.
     private func skipUnassigned(_ index: Int) {
-        let position = parts[index].position
+        let position = position(of: index)
         if !position.since.isNone || position.pass != nil { isLost = true }
-        parts[index] = Part(shard: parts[index].shard, position: WatchPosition(), isHeard: true)
+        parts[index] = Part(shard: parts[index].shard, isHeard: true)
+        cursor.shards[index].position = WatchPosition()
     }
 
     /// Whether the feed's database has become sharded. Its old records then say nothing about its keys (M6).
@@ -374,6 +421,7 @@ final class Watcher: Waiter {
     private func take(_ found: ShardChanges, for index: Int, now: MonotonicTime) {
         let shard = parts[index].shard
         let changes = gate.admit(wanted(found.changes), after: found.dependency, for: number)
+        parts[index].isDue = found.hasMore
         add(Batch(changes: changes, positions: [(index, found.next)], bytes: found.bytes, hasMore: found.hasMore))
         guard found.expiresAt <= now else {
             expiresAt = found.expiresAt
@@ -424,7 +472,7 @@ final class Watcher: Waiter {
     private func advance(by batch: Batch) {
         room.book(-batch.bytes, for: self)
         for (index, position) in batch.positions {
-            parts[index].position = position
+            cursor.shards[index].position = position
             parts[index].state = .idle
         }
         if batch.hasMore { needsRound = true }
@@ -450,10 +498,16 @@ final class Watcher: Waiter {
             } else if hasReplica, room.route(of: shard).leased != nil {
                 add(batch)
             } else {
-                parts[index].state = .idle
+                reset(index)
                 needsRound = true
             }
         }
+    }
+
+    /// Gives up the part's request or batch, so that it is read again.
+    private func reset(_ index: Int) {
+        parts[index].state = .idle
+        makeDue(index)
     }
 
     private func fail(_ index: Int, now: MonotonicTime) {
@@ -471,13 +525,18 @@ final class Watcher: Waiter {
     private func askOtherNodes(onlyUnbegun: Bool, now: MonotonicTime) {
         guard !isRelayed, node.budget.admitsChanges else { return }
         var groups: [String: [Int]] = [:]
-        for (index, part) in parts.enumerated() where part.state == .idle {
-            guard part.position.isFromNow || !onlyUnbegun, part.failingSince == nil || now >= retryAt else { continue }
-            if case .node(let name) = source(of: part) { groups[name, default: []].append(index) }
+        for index in agenda.parts where parts[index].state == .idle {
+            guard position(of: index).isFromNow || !onlyUnbegun, parts[index].failingSince == nil || now >= retryAt
+            else { continue }
+            if case .node(let name) = source(of: index) { groups[name, default: []].append(index) }
         }
-        for (name, indices) in groups.sorted(by: { $0.key < $1.key }) {
+        for (name, group) in groups.sorted(by: { $0.key < $1.key }) {
+            let indices = group.sorted()
             lastRequest += 1
-            for index in indices { parts[index].state = .asked(request: lastRequest, node: name) }
+            for index in indices {
+                parts[index].state = .asked(request: lastRequest, node: name)
+                parts[index].isDue = false
+            }
             // The first request, and a retry after a failure, return at once, to check that the node responds. Other
             // requests wait for only one heartbeat interval until this watcher is that old. Otherwise a caller that
             // keeps switching nodes would leave many abandoned requests waiting. No wait is long, because nothing but
@@ -488,7 +547,7 @@ final class Watcher: Waiter {
             let request = WatchRequest(
                 key: key,
                 isPrefix: watchTarget.isPrefix,
-                cursor: cursor(of: indices, isRelayed: true),
+                cursor: relayedCursor(of: indices),
                 waitMilliseconds: Int(wait),
                 namePrefix: namePrefix
             )
@@ -508,7 +567,8 @@ final class Watcher: Waiter {
     func take(_ result: Result<WatchResponse, RPCError>, of request: Int, now: MonotonicTime) {
         let indices = parts(askedBy: request)
         if indices.isEmpty { return }
-        if poll != nil { notice() }
+        for index in indices { reset(index) }
+        if poll != nil { noticeWrite() }
         if let unshardedDatabase, case .failure(let error) = result, error.reason == .shardedDatabase {
             node.settings.shardedDatabases.insert(unshardedDatabase)
         }
@@ -518,18 +578,16 @@ final class Watcher: Waiter {
             isLost = true
             return
         }
-        guard let response, let cursor = WatchCursor(response.cursor, check: check, shards: watchTarget.shards),
-            cursor.shards.map(\.number) == indices.map({ parts[$0].shard })
+        guard let response,
+            let next = WatchCursor(response.cursor, check: cursor.header.check, shards: watchTarget.shards),
+            next.shards.map(\.number) == indices.map({ parts[$0].shard })
         else {
             for index in indices { fail(index, now: now) }
             retryAt = now + node.times.heartbeat / 2
             return
         }
-        guard response.changes.isEmpty || node.budget.admitsChanges else {
-            for index in indices { parts[index].state = .idle }
-            return
-        }
-        let positions = zip(indices, cursor.shards).map { (part: $0, position: $1.position) }
+        guard response.changes.isEmpty || node.budget.admitsChanges else { return }
+        let positions = zip(indices, next.shards).map { (part: $0, position: $1.position) }
         let bytes = response.changes.reduce(0) { $0 + $1.bytes }
         add(Batch(changes: GatedChanges(relayed: response), positions: positions, bytes: bytes))
     }
