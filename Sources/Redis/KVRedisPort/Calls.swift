@@ -15,7 +15,8 @@ final class Calls {
         case command
         /// A wait for a change, as in BLPOP. It is abandoned if the client disconnects or the server shuts down.
         case waiting
-        /// A poll for a feed's messages, which does not block the connection's commands.
+        /// A poll for a feed's messages, which does not block the connection's commands. Other connections may wait for
+        /// it too, so it needs no turn.
         case subscription
     }
 
@@ -33,9 +34,10 @@ final class Calls {
     static var timeoutMilliseconds: UInt32 { 4000 }
 
     private var calls: [UInt32: Call] = [:]
-    /// The ids of the calls that are ready for the node to take. Those in `delayed` become ready at `retryDelayed`.
-    /// Both may have cancelled calls, which `peek` skips.
+    /// The ids of the calls and polls that are ready for the node to take. The polls in `delayed` become ready at
+    /// `retryDelayed`. All may have cancelled calls, which are skipped.
     private var ready: ArraySlice<UInt32> = []
+    private var polls: ArraySlice<UInt32> = []
     private var delayed: [UInt32] = []
     private var cancelled: [UInt32] = []
     private var blockingCount = 0
@@ -47,6 +49,7 @@ final class Calls {
     var isCommandUnderWay: Bool { blockingCount > 0 || hasStep }
     var isCommandWaiting: Bool { waitingCount > 0 }
     var hasReady: Bool { !ready.isEmpty }
+    var hasPolls: Bool { !polls.isEmpty }
     var hasStep: Bool { step != nil }
     var hasDelayed: Bool { !delayed.isEmpty }
 
@@ -72,7 +75,11 @@ final class Calls {
         }
         calls[lastID] = call
         count(call, by: 1)
-        if isDelayed { delayed.append(lastID) } else { ready.append(lastID) }
+        switch purpose {
+        case .subscription where isDelayed: delayed.append(lastID)
+        case .subscription: polls.append(lastID)
+        case .command, .waiting: ready.append(lastID)
+        }
         return lastID
     }
 
@@ -99,7 +106,20 @@ final class Calls {
     /// Returns the next request, which is valid until it is answered.
     func peek(_ meter: CommandMeter) -> RequestFrame? {
         while let id = ready.first, calls[id] == nil { ready.removeFirst() }
-        guard let id = ready.first, let call = calls[id] else { return nil }
+        guard let id = ready.first else { return nil }
+        return frame(of: id, meter)
+    }
+
+    /// Removes the next poll, which is valid until it is answered.
+    func takePoll(_ meter: CommandMeter) -> RequestFrame? {
+        while let id = polls.popFirst() { if let frame = frame(of: id, meter) { return frame } }
+        return nil
+    }
+
+    func isPoll(_ id: UInt32) -> Bool { calls[id]?.purpose == .subscription }
+
+    private func frame(of id: UInt32, _ meter: CommandMeter) -> RequestFrame? {
+        guard let call = calls[id] else { return nil }
         let timeout = call.timeoutMilliseconds
         let origin =
             call.purpose == .subscription
@@ -115,7 +135,7 @@ final class Calls {
 
     func markTaken() { ready.removeFirst() }
     func takeCancelled() -> [UInt32] { exchange(&cancelled, with: []) }
-    func retryDelayed() { ready += exchange(&delayed, with: []) }
+    func retryDelayed() { polls += exchange(&delayed, with: []) }
 
     func complete(_ id: UInt32, with result: Result<Bytes, RPCError>) {
         guard let call = calls[id] else { return }

@@ -9,6 +9,7 @@ internal import Synchronization
 final class Client {
     let number: UInt64
     let port: RedisPort
+    let loop: SessionLoop
     /// The size limit of a request. It also applies to a transaction, and to a reply that the port assembles.
     let limit: RequestLimit
     let meter: CommandMeter
@@ -33,6 +34,12 @@ final class Client {
     var longReply = LongReply()
     /// The memory of the subscriptions' patterns, and of the messages that they hold back.
     var subscriptionBytes = 0
+    /// The feeds whose latest messages have yet to be written, oldest first.
+    var unreadFeeds: ArraySlice<FeedMember> = []
+    /// Whether the loop has been asked to wake the session, and has not done so yet.
+    var isWaking = false
+    /// How often the connection's token has been set.
+    private(set) var loginCount = 0
     /// Whether the connection runs no further commands, and closes once its replies are sent.
     private(set) var isClosing = false
 
@@ -45,6 +52,7 @@ final class Client {
     init(_ context: SessionContext, port: RedisPort, configuration: ServerConfiguration) {
         number = context.connection
         self.port = port
+        loop = context.loop
         limit = configuration.requestLimit
         self.configuration = configuration
         authenticator = context.authenticator
@@ -86,6 +94,9 @@ final class Client {
         if let error, !isClosing { fail(error) }
         isClosing = true
     }
+
+    /// Has the loop write the replies and take a poll, outside of the connection's turn.
+    func wake() { if !exchange(&isWaking, with: true) { loop.wake(number) } }
 
     // MARK: Access
 
@@ -141,6 +152,7 @@ final class Client {
 
     private func present(_ token: [UInt8]?) {
         self.token = token
+        loginCount += 1
         authenticator?.present(token: token, on: number)
         reviewAccess()
     }

@@ -188,11 +188,19 @@ final class RedisSession: PortSession {
     func removeRequests(_ count: Int) { pipeline.isReady ? pipeline.markTaken() : client.calls.markTaken() }
     func takeCancelled() -> [UInt32] { client.calls.takeCancelled() }
 
+    func takeSharedRequest() -> RequestFrame? {
+        client.isWaking = false
+        let poll = client.calls.takePoll(client.meter)
+        if client.calls.hasPolls { client.wake() }
+        return poll
+    }
+
     func deliver(_ frames: Bytes) {
         client.meter.noteProgress()
         var rest = frames
-        while !client.isClosing, case .frame(let header, let payload) = FrameParser.next(rest, maxPayloadBytes: .max) {
+        while case .frame(let header, let payload) = FrameParser.next(rest, maxPayloadBytes: .max) {
             rest = rest.part(FrameHeader.byteCount + payload.count..<rest.count)
+            if client.isClosing, !client.calls.isPoll(header.requestID) { continue }
             if header.requestID == Pipeline.requestID {
                 pipeline.complete(header, payload)
             } else {
@@ -215,6 +223,11 @@ final class RedisSession: PortSession {
         client.meter.report(to: client)
         // A client that has read all replies may send its next command at once, and that one must not be refused.
         if client.queue.refusesNewCommands, canHoldReplies { return false }
+        let hasMessages = !isPlain && !client.unreadFeeds.isEmpty
+        if hasMessages {
+            client.writeUnreadFeeds(limit: limit)
+            hasMoved = true
+        }
         if receivedBytes > 0 { output.append(client.replies.bytes) }
         client.replies.clear()
         if !isBusy {
@@ -222,6 +235,7 @@ final class RedisSession: PortSession {
             client.listedBytes = 0
         }
         return canBeginCommand || pipeline.isReady || client.calls.hasReady || client.calls.hasStep
+            || hasMessages && !client.unreadFeeds.isEmpty
     }
 
     /// Whether all commands have been answered, and the connection stays open for more.
@@ -259,6 +273,7 @@ final class RedisSession: PortSession {
     func endStalledCalls(now: MonotonicTime) -> MonotonicTime {
         showActivity()
         client.calls.retryDelayed()
+        if client.calls.hasPolls { client.wake() }
         client.queue.advance(to: client.meter.now)
         fencedAt == nil ? dispatcher.subscriptions.announceNewPrimaries() : advanceFence(now: now)
         let period = max(1, configuration.frameTimeoutMilliseconds)

@@ -3,13 +3,15 @@ import KVRedisKeys
 internal import KVShardMap
 internal import KVWire
 
-/// The channels and patterns to which one connection is subscribed. Each has a `FeedReader` for each of its sources.
+/// The channels and patterns to which one connection is subscribed. Each has a `FeedMember` for each of its sources.
 final class Subscriptions {
     private struct Subscription {
         let topic: Topic
         /// Nil if PUBLISH does not count the subscription.
         let subscriber: Subscriber?
-        var readers: [FeedReader] = []
+        var feeds: [FeedMember] = []
+        /// Orders the connection's subscriptions by their age.
+        let number: Int
     }
 
     /// A name that awaits its confirmation, and the number of subscriptions that the confirmation states.
@@ -19,16 +21,17 @@ final class Subscriptions {
     private static let maxBatch = 64
     private static let maxRemovals = 256
 
-    /// A closing connection frees its readers in one step, which must not stall its loop.
-    private static let maxReaders = 20_000
+    /// A closing connection leaves its feeds in one step, which must not stall its loop.
+    private static let maxFeeds = 20_000
     private static let tooMany = ErrorReply(
-        "LIMIT a connection may have at most \(maxReaders) subscriptions: use more connections, or a pattern",
+        "LIMIT a connection may have at most \(maxFeeds) subscriptions: use more connections, or a pattern",
         limit: .request
     )
 
     private let client: Client
-    /// A subscription without a reader counts as one.
-    private var readerCount = 0
+    /// A subscription without a feed counts as one.
+    private var feedCount = 0
+    private var lastNumber = 0
     private(set) var patternCount = 0
     /// What the current command has removed, and not yet confirmed.
     private var removed: [Confirmation] = []
@@ -45,12 +48,21 @@ final class Subscriptions {
     init(_ client: Client) { self.client = client }
 
     deinit {
-        if !isEmpty { client.port.host.subscribers.removeSoon(subscriptions.values.compactMap(\.subscriber)) }
+        client.unreadFeeds = []
+        if isEmpty { return }
+        client.port.host.subscribers.removeSoon(subscriptions.values.compactMap(\.subscriber))
+        for feed in oldestFirst.flatMap(\.feeds) { feed.leave() }
     }
 
     var isEmpty: Bool { subscriptions.isEmpty }
     var channelCount: Int { subscriptions.count - patternCount }
     var followsPrimaries: Bool { !sentinelTopics.isEmpty }
+
+    /// Subscriptions end in this order, so that a simulation is repeatable: other connections take over their polls.
+    private var oldestFirst: [Subscription] {
+        let all = Array(subscriptions.values)
+        return all.indices.sorted { all[$0].number < all[$1].number }.map { all[$0] }
+    }
 
     // MARK: Subscribing
 
@@ -83,9 +95,10 @@ final class Subscriptions {
         do throws(ErrorReply) {
             let topic = try Topic(name, in: client.database)
             let sources = try topic.sources(for: client)
-            guard readerCount + max(1, sources.count) <= Self.maxReaders else { throw Self.tooMany }
-            let subscription = Subscription(topic: topic, subscriber: topic.subscriber(with: sources, of: client))
-            open(sources[...], of: subscription, then: next)
+            guard feedCount + max(1, sources.count) <= Self.maxFeeds else { throw Self.tooMany }
+            let subscriber = topic.subscriber(with: sources, of: client)
+            lastNumber += 1
+            open(sources[...], of: Subscription(topic: topic, subscriber: subscriber, number: lastNumber), then: next)
         } catch { next(error) }
     }
 
@@ -104,9 +117,9 @@ final class Subscriptions {
         FeedReader.open(source, for: topic, of: client) { [self] result in
             var subscription = subscription
             switch result {
-            case .success(let reader): subscription.readers.append(reader)
+            case .success(let feed): subscription.feeds.append(feed)
             case .failure(let error):
-                let hasOthers = sources.count > 1 || !subscription.readers.isEmpty || topic.hearsSwitches
+                let hasOthers = sources.count > 1 || !subscription.feeds.isEmpty || topic.hearsSwitches
                 guard error.code == .permissionDenied, hasOthers else {
                     return next(ErrorReply(error, mayHaveWritten: false))
                 }
@@ -119,7 +132,7 @@ final class Subscriptions {
         subscriptions[subscription.topic.name] = subscription
         client.subscriptionBytes += subscription.topic.heldBytes
         if subscription.topic.name.isPattern { patternCount += 1 }
-        readerCount += max(1, subscription.readers.count)
+        feedCount += max(1, subscription.feeds.count)
         guard let subscriber = subscription.subscriber else { return }
         client.port.host.subscribers.add(subscriber)
         isUnreported = true
@@ -131,7 +144,7 @@ final class Subscriptions {
             for (name, count) in batch {
                 confirm("subscribe", name.text, isPattern: name.isPattern, count: count)
                 guard let subscription = subscriptions[name] else { continue }
-                for reader in subscription.readers { reader.start() }
+                for feed in subscription.feeds { feed.start() }
                 guard subscription.topic.hearsSwitches else { continue }
                 if sentinelTopics.isEmpty {
                     masters = client.port.discovery.masters.map { $0.map { [$0] } ?? [] }
@@ -152,14 +165,14 @@ final class Subscriptions {
     /// Executes UNSUBSCRIBE or PUNSUBSCRIBE. After its confirmations, PUBLISH no longer counts these subscriptions.
     func unsubscribe(_ arguments: Arguments, fromPatterns: Bool) {
         var names = Self.names(in: arguments, arePatterns: fromPatterns)
-        if names.isEmpty { names = subscriptions.keys.filter { $0.isPattern == fromPatterns } }
+        if names.isEmpty { names = oldestFirst.map(\.topic.name).filter { $0.isPattern == fromPatterns } }
         if names.isEmpty { confirm("unsubscribe", nil, isPattern: fromPatterns, count: subscriptions.count) }
         remove(names[...]) { [self] removed in
             for (name, count) in removed { confirm("unsubscribe", name.text, isPattern: fromPatterns, count: count) }
         }
     }
 
-    func removeAll(then next: @escaping () -> Void) { remove(Array(subscriptions.keys)[...]) { _ in next() } }
+    func removeAll(then next: @escaping () -> Void) { remove(oldestFirst.map(\.topic.name)[...]) { _ in next() } }
 
     /// Removes one batch in each turn, so that other connections get theirs. Then it waits for the other nodes.
     private func remove(_ names: ArraySlice<Topic.Name>, then next: @escaping ([Confirmation]) -> Void) {
@@ -176,8 +189,8 @@ final class Subscriptions {
         guard let subscription = subscriptions.removeValue(forKey: name) else { return }
         client.subscriptionBytes -= subscription.topic.heldBytes
         if name.isPattern { patternCount -= 1 }
-        readerCount -= max(1, subscription.readers.count)
-        for reader in subscription.readers { reader.cancel() }
+        feedCount -= max(1, subscription.feeds.count)
+        for feed in subscription.feeds { feed.finish() }
         sentinelTopics[name] = nil
         if sentinelTopics.isEmpty { fenceRegistration = nil }
         guard let subscriber = subscription.subscriber else { return }
@@ -200,7 +213,7 @@ final class Subscriptions {
             for name in client.port.discovery.masterNames(of: database) {
                 let message = Array("\(name) \(old.host) \(old.port) \(new.host) \(new.port)".utf8)
                 for topic in sentinelTopics.values {
-                    topic.push(message, on: MessageScope.switchMaster, to: client.reply)
+                    topic.write(Topic.Message(channel: MessageScope.switchMaster, text: message), to: client.reply)
                 }
             }
         }

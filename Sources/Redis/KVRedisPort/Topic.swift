@@ -19,11 +19,16 @@ struct Topic {
         let prefix: [UInt8]
     }
 
+    struct Message {
+        let channel: [UInt8]
+        let text: [UInt8]
+    }
+
     /// A node limits the length of a watched prefix. A feed with a shorter prefix only reports more.
     private static let maxPrefixBytes = 512
 
     let name: Name
-    private let selectedDatabase: Int
+    let selectedDatabase: Int
     private let pattern: Glob?
     /// What all of the topic's channels begin with.
     private let start: [UInt8]
@@ -60,7 +65,7 @@ struct Topic {
         let databases = 0..<RedisPartition.databaseCount
         var sources = hearsMessages ? messageSources : []
         if start.starts(with: "__key".utf8) {
-            // The choice of CONFIG SET may still grow, so `push` applies it.
+            // The choice of CONFIG SET may still grow, so `messages` applies it.
             sources += databases.compactMap { source(of: .all, in: $0) }
         } else if name.isPattern {
             sources += databases.compactMap { source(of: client.requestedEvents(in: $0) ?? .none, in: $0) }
@@ -132,37 +137,40 @@ struct Topic {
 
     // MARK: Messages
 
-    /// Writes the messages that a feed's changes mean for this topic.
-    func push(_ changes: [WatchResponse.Change], of feed: Feed, to client: Client) {
-        let reply = client.reply
+    /// The messages that a feed's changes mean for this topic. They are the same for all clients with one grant.
+    func messages(in changes: [WatchResponse.Change], of feed: Feed, for client: Client) -> [Message] {
+        var messages: [Message] = []
+        func add(_ text: [UInt8], on channel: [UInt8]) {
+            if matches(channel) { messages.append(Message(channel: channel, text: text)) }
+        }
         guard feed.kind.hasKeyEvents, let database = feed.database else {
             let listener = Listener(readPrefixes: client.grant.readPrefixes, database: selectedDatabase)
             for change in changes {
                 let channel = feed.subject(of: change.key)
                 let scope = MessageScope(ofMessage: change.key)
                 guard !MessageScope.isReserved(channel), scope.includes(listener, on: channel) else { continue }
-                push(change.value, on: channel, to: reply)
+                add(change.value, on: channel)
             }
-            return
+            return messages
         }
         let classes = namesEvent ? .all : client.requestedEvents(in: database) ?? defaultClasses
         let keyspace = classes.keyspace(database)
         let keyevent = classes.keyevent(database)
         for change in changes where KeyEvent(name: change.value).map(classes.contains) == true {
             let key = feed.subject(of: change.key)
-            if let keyspace { push(change.value, on: keyspace + key, to: reply) }
-            if let keyevent { push(key, on: keyevent + change.value, to: reply) }
+            if let keyspace { add(change.value, on: keyspace + key) }
+            if let keyevent { add(key, on: keyevent + change.value) }
         }
+        return messages
     }
 
-    /// Writes a message if the topic covers its channel.
-    func push(_ message: [UInt8], on channel: [UInt8], to reply: ReplyWriter) {
-        guard matches(channel) else { return }
+    /// Writes a message on one of the topic's channels.
+    func write(_ message: Message, to reply: ReplyWriter) {
         reply.push(name.isPattern ? 4 : 3)
         reply.bulk(name.isPattern ? "pmessage" : "message")
         if name.isPattern { reply.bulk(name.text) }
-        reply.bulk(channel)
-        reply.bulk(message)
+        reply.bulk(message.channel)
+        reply.bulk(message.text)
     }
 
     private func matches(_ channel: [UInt8]) -> Bool {

@@ -22,12 +22,21 @@ package struct SessionContext {
     package let authenticator: (any Authenticator)?
     /// The session ends each of its calls here.
     package let meter: CallMeter
+    /// It is the same for all sessions of the event loop.
+    package let loop: SessionLoop
 
-    package init(connection: UInt64, address: String, authenticator: (any Authenticator)?, meter: CallMeter) {
+    package init(
+        connection: UInt64,
+        address: String,
+        authenticator: (any Authenticator)?,
+        meter: CallMeter,
+        loop: SessionLoop = SessionLoop()
+    ) {
         self.connection = connection
         self.address = address
         self.authenticator = authenticator
         self.meter = meter
+        self.loop = loop
     }
 }
 
@@ -68,6 +77,10 @@ package protocol PortSession: AnyObject {
     func takeCancelled() -> [UInt32]
     /// Consumes complete RESPONSE frames from the handler. Their calls may have been cancelled meanwhile.
     func deliver(_ frames: UnsafeRawBufferPointer)
+    /// Called for each `SessionLoop.wake`, before the session may write.
+    /// - Returns: a short request that other sessions depend on. The handler gets it at once, even if this client has
+    ///   unread responses. It is valid until it is answered.
+    func takeSharedRequest() -> RequestFrame?
 
     /// Appends bytes for the client, until `output` holds `limit` bytes or more. A session writes nothing before the
     /// client's first bytes.
@@ -108,5 +121,6 @@ package protocol PortSession: AnyObject {
 extension PortSession {
     package func wantsInput(hasUnsentOutput: Bool) -> Bool { !hasUnsentOutput }
     package func finishAfterEndOfInput() -> Bool { false }
+    package func takeSharedRequest() -> RequestFrame? { nil }
     package var needsTimer: Bool { false }
 }

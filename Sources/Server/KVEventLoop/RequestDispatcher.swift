@@ -363,6 +363,42 @@ struct RequestDispatcher: ~Copyable {
         }
     }
 
+    // MARK: Errands
+
+    /// Runs the errands of sessions for at most the length of a turn. Returns the time at which it has stopped.
+    @inline(never)
+    mutating func runErrands(of sessions: SessionLoop, handler: some RequestHandler) -> StopwatchTime {
+        var now = SteadyClock.stopwatch
+        let end = now.later(byNanoseconds: Scheduler.turnNanoseconds)
+        while now < end, let errand = sessions.takeErrand() {
+            let start = now
+            switch errand {
+            case .run(let work):
+                work()
+                now = SteadyClock.stopwatch
+            case .wake(let number):
+                if let connection = sockets.table[number] { wake(connection, handler: handler) }
+                now = SteadyClock.stopwatch
+                charge(now.nanoseconds(since: start), to: number, handler)
+            }
+        }
+        return now
+    }
+
+    private mutating func wake(_ connection: Connection.Pointer, handler: some RequestHandler) {
+        guard let session = connection.pointee.session else { return }
+        if let request = session.takeSharedRequest() {
+            let lateCount = handler.lateCount
+            let now = sockets.clock.now
+            requests.initializeElement(at: 0, to: request)
+            let batch = UnsafeBufferPointer(rebasing: requests[..<1])
+            _ = handler.handle(batch, now: now, outputLimit: outputLimitBytes, output: sockets.output)
+            connection.pointee.protocolState.owedCount += handler.lateCount - lateCount
+        }
+        for id in session.takeCancelled() { handler.cancel(id, of: connection.pointee.protocolState.number) }
+        sockets.finish(connection, session)
+    }
+
     // MARK: Long requests
 
     @inline(never)

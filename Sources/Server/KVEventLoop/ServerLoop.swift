@@ -10,9 +10,9 @@ internal import Synchronization
 /// components.
 ///
 /// An iteration of the loop is called a *pass*. It waits for epoll events, handles those of heartbeats and replication
-/// at once, and queues the others. Then callers take turns for about 2 ms (`Scheduler`). Finally it flushes the
-/// requests for other nodes (`LoopDialer`) and the responses that have become ready, runs the timers that are due,
-/// and frees the connections that were closed.
+/// at once, and queues the others. Then it runs the errands of sessions (`SessionLoop`), and callers take turns, for
+/// about 2 ms together (`Scheduler`). Finally it flushes the requests for other nodes (`LoopDialer`) and the responses
+/// that have become ready, runs the timers that are due, and frees the connections that were closed.
 struct ServerLoop: ~Copyable {
     /// While several connections are busy, a pass polls again up to this many times before it ends, so that their
     /// writes share one message to each replica.
@@ -27,6 +27,7 @@ struct ServerLoop: ~Copyable {
     private let gauges: ServerGauges
     private var dispatcher: RequestDispatcher
     private let reaper: ConnectionReaper
+    private let sessions = SessionLoop()
     /// Only the first loop accepts connections.
     private var acceptor: Acceptor?
     /// The listeners at which connections wait. They are accepted after the round, because they may displace others.
@@ -93,12 +94,16 @@ struct ServerLoop: ~Copyable {
             let eventCount = dispatcher.sockets.events.count
             let hasServedNodes = handleEvents(handler)
             var now = clock.polledAt
-            if hasTurns {
+            if hasTurns || sessions.hasErrands {
                 if handler.holdsClientsBack() {
                     // The poll does not wait while turns are due.
                     usleep(500)
                 } else {
-                    now = dispatcher.runRound(until: roundEnd, followsOtherWork: hasServedNodes, handler: handler)
+                    let hasWorked = hasServedNodes || sessions.hasErrands
+                    if sessions.hasErrands { now = dispatcher.runErrands(of: sessions, handler: handler) }
+                    if hasTurns {
+                        now = dispatcher.runRound(until: roundEnd, followsOtherWork: hasWorked, handler: handler)
+                    }
                 }
             }
             while let index = readyListeners.popLast() { acceptor?.accept(at: index, &dispatcher.sockets) }
@@ -199,7 +204,7 @@ struct ServerLoop: ~Copyable {
     }
 
     private func waitMilliseconds(_ nextMaintenance: LoopTime) -> Int {
-        if hasTurns || mailbox.wantsPass { return 0 }
+        if hasTurns || mailbox.wantsPass || sessions.hasErrands { return 0 }
         let next = min(nextMaintenance, dispatcher.sockets.nextDeadlineCheck, dialer.nextPass, timerDueAt)
         return Int(min(next.milliseconds(since: clock.passStart), Self.longestWaitMilliseconds))
     }
@@ -225,7 +230,8 @@ struct ServerLoop: ~Copyable {
                 connection: number,
                 address: peer?.description ?? "",
                 authenticator: handler.authenticator,
-                meter: handler.meter
+                meter: handler.meter,
+                loop: sessions
             )
             let session = port.makeSession(context, configuration: configuration)
             session.setServing(isServing)

@@ -71,6 +71,7 @@ package final class SimulatedLoop: @unchecked Sendable {
     private let batchSize: Int
     private let mailbox = Mailbox()
     private let output = OutputBuffer()
+    private let sessions = SessionLoop()
     /// Decides how requests are split and batched.
     var random: SeededRandom
     private var natives: [UInt64: NativeConnection] = [:]
@@ -239,7 +240,8 @@ package final class SimulatedLoop: @unchecked Sendable {
             connection: number,
             address: Self.clientAddress,
             authenticator: handler.authenticator,
-            meter: handler.meter
+            meter: handler.meter,
+            loop: sessions
         )
         let session = port.makeSession(context, configuration: Self.configuration)
         if isDraining { session.beginDraining() }
@@ -287,17 +289,41 @@ package final class SimulatedLoop: @unchecked Sendable {
         let now = environment.now
         withUnsafeTemporaryAllocation(of: RequestFrame.self, capacity: 1) { requests in
             guard connection.session.peekRequests(into: requests, now: now, turn: .endless) == 1 else { return }
-            output.clear()
-            connection.peer.nodeTakes(requests[0].requestID) {
-                if requests[0].method.isShort {
-                    _ = handler.handle(UnsafeBufferPointer(requests), now: now, outputLimit: .max, output: output)
-                } else {
-                    let rest = handler.begin(requests[0], now: now, output: output)
-                    while rest?.step(now: now, output: output) == false {}
-                }
-            }
+            handle(UnsafeBufferPointer(requests), of: connection, now: now)
             connection.session.removeRequests(1)
-            connection.lateFrames += output.bytes
+        }
+    }
+
+    /// - Parameter requests: exactly one request.
+    private func handle(
+        _ requests: UnsafeBufferPointer<RequestFrame>,
+        of connection: PortConnection,
+        now: MonotonicTime
+    ) {
+        output.clear()
+        connection.peer.nodeTakes(requests[0].requestID) {
+            if requests[0].method.isShort {
+                _ = handler.handle(requests, now: now, outputLimit: .max, output: output)
+            } else {
+                let rest = handler.begin(requests[0], now: now, output: output)
+                while rest?.step(now: now, output: output) == false {}
+            }
+        }
+        connection.lateFrames += output.bytes
+    }
+
+    private func runErrands() {
+        while let errand = sessions.takeErrand() {
+            switch errand {
+            case .run(let work): work()
+            case .wake(let number):
+                guard let connection = ports[number] else { continue }
+                if let request = connection.session.takeSharedRequest() {
+                    [request].withUnsafeBufferPointer { handle($0, of: connection, now: environment.now) }
+                }
+                for id in connection.session.takeCancelled() { handler.cancel(id, of: number) }
+                serve(number)
+            }
         }
     }
 
@@ -335,8 +361,9 @@ package final class SimulatedLoop: @unchecked Sendable {
 
     private func endPass(_ time: MonotonicTime) {
         guard time == nextPass else { return }
-        nextPass = .max
         handler.beginPass(now: environment.now)
+        runErrands()
+        nextPass = .max
         let wait = handler.endPass(now: environment.now)
         // Time must go on, also for a handler that always has work. Each tick brings a pass.
         if wait < 60 { planPass(in: UInt64(max(1, wait))) }

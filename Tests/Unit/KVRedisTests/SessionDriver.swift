@@ -17,7 +17,16 @@ final class SessionDriver {
         let text: String
     }
 
-    private final class Host: RedisHost {
+    private struct UncountedSubscribers: SubscriberRegistry {
+        func add(_ subscriber: Subscriber) {}
+        func remove(_ subscriber: Subscriber) {}
+        func removeSoon(_ subscribers: [Subscriber]) {}
+        func eventLetters(of caller: String, in database: Int) -> String? { nil }
+        func setEventLetters(_ letters: String, of caller: String, in database: Int) {}
+    }
+
+    /// Database 1 is in shard 2, and all else in shard 1.
+    final class Host: RedisHost {
         let shardedDatabases = ShardedDatabases()
         let known = Mutex(RedisMasters(count: 1))
         let stopwatch = Mutex(StopwatchTime.zero)
@@ -28,10 +37,10 @@ final class SessionDriver {
         var expensiveCalls: [SlowCall] { [] }
         var protectedDatabases: [Int] { [] }
         var statistics: RedisStatistics { fatalError("no test sends INFO") }
-        var subscribers: any SubscriberRegistry { fatalError("no test subscribes") }
+        var subscribers: any SubscriberRegistry { UncountedSubscribers() }
         var audit: AuditLog { fatalError("no test flushes") }
 
-        func shard(of key: [UInt8]) -> Int { 1 }
+        func shard(of key: [UInt8]) -> Int { key.starts(with: "{db1}".utf8) ? 2 : 1 }
         func isUnassigned(_ shard: Int) -> Bool { false }
         func topology(of key: [UInt8]) -> RedisTopology { fatalError("no test asks for a primary") }
         func noteExceeded(_ limit: ExceededLimit.Kind) {}
@@ -99,10 +108,14 @@ final class SessionDriver {
     }
 
     private func deliver(_ payload: [UInt8], code: UInt16, to run: Run) {
+        Self.deliver(payload, code: code, to: run.id, of: session)
+    }
+
+    static func deliver(_ payload: [UInt8], code: UInt16, to requestID: UInt32, of session: any PortSession) {
         let header = FrameHeader(
             type: .response,
             code: code,
-            requestID: run.id,
+            requestID: requestID,
             auxiliary: 0,
             payloadLength: payload.count
         )

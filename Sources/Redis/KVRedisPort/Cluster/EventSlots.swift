@@ -7,7 +7,7 @@ internal import KVWire
 /// Suppose that n1 stops, and n2 takes its slots. The two learn of that at different times, and read the same event at
 /// different times. So n2 reports the slots at once, and n1 goes on until it knows that n2 does, and has read the
 /// events from before. An event may then come twice. Only a master that fails takes its unsent events with it.
-struct EventSlots {
+struct EventSlots: Equatable {
     /// A node cuts no answer off before it has this many bytes of keys, counting `overheadBytes` for each. So a shorter
     /// answer shows that the feed has caught up.
     private static let backlogBytes = 16 << 10
