@@ -13,6 +13,7 @@ the primary, except for the SET *via a follower*, which that follower forwards.
 - A *quota* is a transaction of INCR and PEXPIRE.
 - A *lock* is a SET with NX, and then a script that releases the lock.
 - A *bucket* is a script that implements a token bucket.
+- A row with *subscribers* or *watchers* includes the delivery to all of them, and their next requests.
 
 CI fails if a count is more than 5% above its baseline. `--save` lowers the baseline, and raises it only for
 [a correctness fix](../../CONTRIBUTING.md#instructions-per-request).
@@ -36,6 +37,7 @@ from harness import ROOT, HarnessError, eventually
 from harness.callers import Answer, GRPCCaller, NativeCaller, RedisCaller
 from harness.floods import command, field
 from harness.results import RESULTS
+from listeners import Listeners, Subscribers, Watchers
 from programs import MeasureError, note
 from report import Report
 
@@ -145,6 +147,8 @@ class Request(NamedTuple):
     roles: Sequence[str] = ("primary",)
     """The nodes that are counted."""
     callers: int = CALLERS
+    listeners: type[Listeners] | None = None
+    """Who hears of each request. Only one caller may send it."""
 
 
 SET = f"SET session:{{key}} {VALUE} PX {HALF_HOUR}"
@@ -162,6 +166,11 @@ PARTS = {
     "native Set": Request([Caller.native_set]),
     "gRPC Get": Request([partial(Caller.grpc, method="Get")]),
     "gRPC Set": Request([partial(Caller.grpc, method="Set")]),
+    # These come last, because a node goes on matching all writes against what its listeners have left.
+    f"PUBLISH to {Subscribers.COUNT} subscribers": Request(
+        [redis(f"PUBLISH {Subscribers.CHANNEL} {VALUE}")], callers=1, listeners=Subscribers
+    ),
+    f"native Set with {Watchers.COUNT} watchers": Request([Caller.native_set], callers=1, listeners=Watchers),
 }
 
 
@@ -179,6 +188,7 @@ class Bench:
         own_keys = (key for key in keys if primaries[shard_of(session(key), options.shards) - 1] == primary)
         self._keys = list(itertools.islice(own_keys, CALLERS * options.batches))
         self._callers = [Caller(cluster, self._nodes, number + 1, options.shards) for number in range(CALLERS)]
+        self._listeners = {kind: kind(cluster, self._nodes) for kind in (Subscribers, Watchers)}
         with RedisCaller(cluster, primary) as loader:
             for script in RELEASE, BUCKET:
                 require_success(loader.ask("SCRIPT", "LOAD", script))
@@ -193,11 +203,15 @@ class Bench:
             self._cluster.run_until_idle(self._nodes)
             for read_reply in itertools.chain(*replies):
                 require_success(read_reply())
+            if request.listeners:
+                self._listeners[request.listeners].hear()
         return len(keys)
 
     def count(self, request: Request) -> dict[str, int]:
         """The least of several runs, by role. They follow a run that warms up the caches."""
         nodes = {role: self._cluster.counted[self._nodes[role == "follower"]] for role in request.roles}
+        if request.listeners:
+            self._listeners[request.listeners].begin()
         runs = []
         for _ in range(1 + RUNS):
             requests = self._send(request)

@@ -78,6 +78,7 @@ def test_a_stalled_subscriber_holds_nobody_up_and_catches_up(cluster: Cluster, s
 def test_subscribers_come_and_go_through_a_failover(own: Cluster, stack: contextlib.ExitStack) -> None:
     primary, other, _ = primary_first(own)
     client = stack.enter_context(connect(own, other))
+    writer = stack.enter_context(Wire(own, other))
     wires: list[tuple[int, Wire]] = []
     for number in range(60):
         if number % 3 == 0:
@@ -86,6 +87,7 @@ def test_subscribers_come_and_go_through_a_failover(own: Cluster, stack: context
             wires.pop(0)[1].__exit__()
         if number == 31:
             own.send(signal.SIGSTOP, primary)
+            eventually("another node takes writes", lambda: writer.ask("SET a 1") == ["+OK"])
         client.publish("news", number)
     for first, wire in wires:
         assert [int(text(wire.read())) for _ in range(first, 60)] == list(range(first, 60))

@@ -30,6 +30,7 @@ _METHODS = {
     "Transact": 0x0D,
     "Lock": 0x0E,
     "Scan": 0x0F,
+    "Watch": 0x10,
 }
 
 
