@@ -202,11 +202,19 @@ final class RedisSession: PortSession {
 
     func takeCancelled() -> [UInt32] { client.calls.takeCancelled() }
 
+    func takeSharedRequest() -> RequestFrame? {
+        client.isWaking = false
+        let poll = client.calls.takePoll(client.meter)
+        if client.calls.hasPolls { client.wake() }
+        return poll
+    }
+
     func deliver(_ frames: Bytes) {
         client.meter.noteProgress()
         var rest = frames
-        while !client.isClosing, case .frame(let header, let payload) = FrameParser.next(rest, maxPayloadBytes: .max) {
+        while case .frame(let header, let payload) = FrameParser.next(rest, maxPayloadBytes: .max) {
             rest = rest.part(FrameHeader.byteCount + payload.count..<rest.count)
+            if client.isClosing, !client.calls.isPoll(header.requestID) { continue }
             if header.requestID == Pipeline.requestID {
                 pipeline.complete(header, payload)
             } else if SlotGroups.requestIDs.contains(header.requestID) {
@@ -234,6 +242,11 @@ final class RedisSession: PortSession {
         client.meter.report(to: client)
         // A client that has read all replies may send its next command at once, and that one must not be refused.
         if client.queue.refusesNewCommands, canHoldReplies { return false }
+        let hasMessages = !isPlain && !client.unreadFeeds.isEmpty
+        if hasMessages {
+            client.writeUnreadFeeds(limit: limit)
+            hasMoved = true
+        }
         if receivedBytes > 0 { output.append(client.replies.bytes) }
         client.replies.clear()
         if !isBusy {
@@ -242,6 +255,7 @@ final class RedisSession: PortSession {
         }
         return canBeginCommand || pipeline.isReady || client.calls.hasReady || client.calls.hasStep
             || client.slotRuns?.hasReady == true
+            || hasMessages && !client.unreadFeeds.isEmpty
     }
 
     /// Whether all commands have been answered, and the connection stays open for more.
@@ -279,6 +293,7 @@ final class RedisSession: PortSession {
     func endStalledCalls(now: MonotonicTime) -> MonotonicTime {
         showActivity()
         client.calls.retryDelayed()
+        if client.calls.hasPolls { client.wake() }
         client.queue.advance(to: client.meter.now)
         fencedAt == nil ? dispatcher.subscriptions.announceNewPrimaries() : advanceFence(now: now)
         let period = max(1, configuration.frameTimeoutMilliseconds)
