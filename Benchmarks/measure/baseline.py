@@ -19,7 +19,7 @@ def exceeded(baseline: Counts, counts: Counts) -> list[str]:
     return [row for row, count in counts.items() if 100 * count > (100 + TOLERANCE_PERCENT) * baseline.get(row, 0)]
 
 
-def renewed(baseline: Counts, counts: Counts, _changelog: str = "", rises: Rises = RISES) -> dict[str, int]:
+def renewed(baseline: Counts, counts: Counts, rises: Rises = RISES) -> dict[str, int]:
     """The next baseline. A count falls or stays, unless `rises` gives a reason."""
     risen = [row for row in exceeded(baseline, counts) if row in baseline]
     if refused := [row for row in risen if not rises.get((row, baseline[row]))]:

@@ -13,6 +13,8 @@ the primary, except for the SET *via a follower*, which that follower forwards.
 - A *quota* is a transaction of INCR and PEXPIRE.
 - A *lock* is a SET with NX, and then a script that releases the lock.
 - A *bucket* is a script that implements a token bucket.
+- A *refused lock* is a SETNX of a key that exists.
+- A *renewal* is a GETEX of 4 KiB. Database 0 has a slack, which applies only in the row *with slack*.
 - A *sharded MGET* reads 16 keys of different hash slots in a sharded database.
 - A *SCAN with TYPE* lists the 64 sessions of database 0 in one call, on one connection.
 - A row with *subscribers* or *watchers* includes the delivery to all of them, and their next requests.
@@ -35,7 +37,7 @@ from typing import NamedTuple
 from baseline import TOLERANCE_PERCENT, exceeded, renewed
 from callgrind import CountedCluster
 from cluster import SHARDS
-from harness import ROOT, HarnessError, eventually
+from harness import Cluster, HarnessError, eventually
 from harness.callers import Answer, GRPCCaller, NativeCaller, RedisCaller
 from harness.floods import command, field
 from harness.results import RESULTS
@@ -172,6 +174,8 @@ class Request(NamedTuple):
 
 
 SET = f"SET session:{{key}} {VALUE} PX {HALF_HOUR}"
+SET_LARGE = f"SET large:{{key}} {'v' * 4096} PX {HALF_HOUR}"
+EXACT_RENEWAL = "GETEX large:{key} PX 240000"
 PARTS = {
     "GET": Request([redis("GET session:{key}")]),
     "SET": Request([redis(SET)]),
@@ -182,6 +186,10 @@ PARTS = {
         [redis(f"SET locking:{{key}} {OWNER} NX PX 60000"), redis(f"{evalsha(RELEASE)} locking:{{key}} {OWNER}")]
     ),
     "bucket": Request([redis(f"{evalsha(BUCKET)} buckets:{{key}} {{now}}")]),
+    "refused lock": Request([redis(f"SETNX session:{{key}} {OWNER}")]),
+    "renewal": Request([redis(EXACT_RENEWAL)], ["primary", "follower"]),
+    "renewal via a follower": Request([redis(EXACT_RENEWAL, at=1)]),
+    "renewal with slack": Request([redis(f"GETEX large:{{key}} PX {HALF_HOUR}")]),
     "sharded MGET": Request([Caller.sharded_mget]),
     "SCAN with TYPE": Request([scan_sessions], callers=1),
     "native Get": Request([Caller.native_get]),
@@ -215,7 +223,7 @@ class Bench:
             for script in RELEASE, BUCKET:
                 require_success(loader.ask("SCRIPT", "LOAD", script))
         eventually("a spare script worker runs", lambda: cluster.nodes[primary].metric("script_workers") == 2)
-        self._send(Request([redis(SET), Caller.native_set]))
+        self._send(Request([redis(SET), redis(SET_LARGE), Caller.native_set]))
 
     def _send(self, request: Request) -> int:
         """Returns the number of requests."""
@@ -244,8 +252,13 @@ class Bench:
         return counts
 
 
+def prepare_databases(cluster: Cluster) -> None:
+    cluster.run("redis", "slack", 0, "1m")
+    store_sharded_keys(cluster)
+
+
 def count_all(options: Namespace, parts: Mapping[str, Request]) -> dict[str, int]:
-    with CountedCluster(options.shards, store_sharded_keys) as cluster:
+    with CountedCluster(options.shards, prepare_databases) as cluster:
         bench = Bench(cluster, options)
         return {f"{name}, {role}": count for name, part in parts.items() for role, count in bench.count(part).items()}
 
@@ -271,7 +284,7 @@ def measure(report: Report, options: Namespace, parts: Mapping[str, Request]) ->
     baseline = json.loads(BASELINE.read_text()) if BASELINE.exists() else {}
     counts = count_undisturbed(options, parts, baseline)
     if options.save:
-        baseline = renewed(baseline, counts, (ROOT / "CHANGELOG.md").read_text())
+        baseline = renewed(baseline, counts)
         (options.save / BASELINE.name).write_text(json.dumps(baseline, indent=2) + "\n")
     for row, count in counts.items():
         report.row({"request, node": row, "instructions": f"{count:,}", "baseline": f"{baseline.get(row, 0):,}"})
