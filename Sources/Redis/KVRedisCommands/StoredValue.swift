@@ -11,7 +11,9 @@ package enum ValueType: UInt8, CaseIterable, Sendable {
     private static var magic: UInt32 { RedisString.mark }
 
     /// The type for which TYPE replies with this name.
-    package static func named(_ name: String) -> ValueType? { allCases.first { "\($0)" == name } }
+    package static func named(_ name: String) -> ValueType? { byName[name] }
+
+    private static let byName = Dictionary(uniqueKeysWithValues: allCases.map { ("\($0)", $0) })
 
     /// Splits a stored value into its type and its content. A value without a valid header is a string.
     package static func split(_ value: Bytes) -> (type: ValueType, content: Bytes) {
