@@ -3,7 +3,7 @@ internal import KVHistory
 internal import KVShardMap
 
 /// Callers of one Redis database with slack, whose commands mostly change nothing: they are refused a lock or a
-/// counter, or renew a session whose TTL remains (S6). The session is long enough for its replies to refer to it (S5).
+/// counter, or renew a session whose TTL remains (S6). Results refer to their long values (S5).
 final class RedisRefusalCallers {
     static let database = 10
     static let slackMilliseconds = 700
@@ -25,16 +25,16 @@ final class RedisRefusalCallers {
 
     init(_ clients: RedisClients) { self.clients = clients }
 
-    var rounds: [(String, Steps.Round)] { (1...3).map { _ in ("redisRefusals", makeCaller()) } }
+    var rounds: [(String, Steps.Round)] { (1...4).map { _ in ("redisRefusals", makeCaller()) } }
 
     private func makeCaller() -> Steps.Round {
         let pool = clients.makePool(database: Self.database)
         return { [self] done in
             clients.count(.redis)
             switch clients.random.number(1...10) {
-            case 1...2: increment(on: pool(), done)
-            case 3...5: overwriteCounter(on: pool(), done)
-            case 6...7: lock(on: pool(), done)
+            case 1...3: increment(on: pool(), done)
+            case 4...6: overwriteCounter(on: pool(), done)
+            case 7...8: lock(on: pool(), done)
             default: renew(on: pool(), done)
             }
         }
@@ -65,7 +65,9 @@ final class RedisRefusalCallers {
     // MARK: A counter
 
     private func increment(on connection: RedisConnection, _ done: @escaping () -> Void) {
-        run(["INCR count", "KEYVERSION count"], on: connection, done) { [self, before = greatestCount] replies in
+        let commands = ["INCR count", "KEYVERSION count", "SET lasting \(Self.session) NX GET"]
+        run(commands, on: connection, done) { [self, before = greatestCount] replies in
+            if ![.null, .text(Self.session)].contains(replies[2]) { clients.fail("a long value is \(replies[2])") }
             guard case .integer(let sum) = replies[0] else { return clients.fail("INCR gives \(replies[0])") }
             note(count: sum, isAtLeast: before + 1)
             newestView = max(newestView, Self.view(ofVersion: replies[1]))
