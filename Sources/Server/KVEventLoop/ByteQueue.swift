@@ -68,9 +68,7 @@ package struct ByteQueue: ~Copyable {
             start = 0
         }
         guard byteCount > capacity else { return }
-        LargeBuffers.noteGrowth(to: byteCount)
-        guard let larger = realloc(base, byteCount) else { fatalError("out of memory for \(byteCount) bytes") }
-        base = larger
+        base = LargeBuffers.grow(base, from: capacity, to: byteCount)
         capacity = byteCount
     }
 

@@ -11,8 +11,8 @@ internal import KVCore
 /// Each thread has a heap of its own, so only the loop's thread may use this.
 struct HeapRoom: ~Copyable {
     /// Buffers are frequent while so many of them grow large within a period.
-    static var frequentCount: Int { 16 }
-    static var periodMilliseconds: UInt64 { 1000 }
+    private static var frequentCount: Int { 16 }
+    private static var periodMilliseconds: UInt64 { 1000 }
     /// The heap keeps this much without a room.
     private static var leastBytes: Int { 4 << 20 }
     /// Giving the pages back blocks the loop for some milliseconds at this size.

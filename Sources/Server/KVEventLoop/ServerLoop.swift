@@ -19,6 +19,8 @@ struct ServerLoop: ~Copyable {
     private static let extraPollsMax = 3
     /// An idle loop wakes this often.
     private static let longestWaitMilliseconds: UInt64 = 1000
+    /// A busy loop reviews its `HeapRoom` this often.
+    private static let heapRoomMilliseconds: UInt64 = 10
 
     let mailbox: LoopMailbox
     /// This loop's connections to other nodes.
@@ -33,6 +35,8 @@ struct ServerLoop: ~Copyable {
     private var readyListeners: [Int] = []
     private var drain = LoopDrain()
     private var heapRoom = HeapRoom()
+    /// The loop does not wake for this.
+    private var heapRoomDueAt = LoopTime.zero
     /// Whether this is the first loop, and has yet to start the server's timer.
     private var awaitsTimer: Bool
     private var timerDueAt = LoopTime.max
@@ -123,11 +127,11 @@ struct ServerLoop: ~Copyable {
                 nextMaintenance =
                     clock.passStart + UInt64(max(eventCount > 0 || hasTurns ? 1 : 0, handler.maintain(now: clock.now)))
                 pause = endPass(handler)
-                followLargeBuffers()
                 if exchange(&accessRevision, with: handler.accessRevision) != accessRevision {
                     reaper.findRevoked(in: &dispatcher.sockets, handler)
                 }
             }
+            if clock.passStart >= heapRoomDueAt { followLargeBuffers() }
             if clock.passStart >= dispatcher.sockets.nextDeadlineCheck { checkDeadlines(handler) }
             #if DEBUG
                 invariants.check(dispatcher.sockets)
@@ -201,6 +205,7 @@ struct ServerLoop: ~Copyable {
     }
 
     private mutating func followLargeBuffers() {
+        heapRoomDueAt = clock.passStart + Self.heapRoomMilliseconds
         let unusedBytes = gauges.unusedBytes.load(ordering: .relaxed) / configuration.threadCount
         heapRoom.follow(growthCount: LargeBuffers.growthCount, unusedBytes: unusedBytes, now: clock.passStart)
     }

@@ -94,10 +94,7 @@ public final class OutputBuffer {
     @usableFromInline
     func grow(to needed: Int) {
         let newCapacity = max(needed, min(2 * capacity, capacity + (16 << 20)))
-        LargeBuffers.noteGrowth(to: newCapacity)
-        // For large blocks, realloc remaps the pages instead of copying them.
-        guard let newBase = realloc(base, newCapacity) else { fatalError("out of memory for \(newCapacity) bytes") }
-        state.pointee.base = newBase
+        state.pointee.base = LargeBuffers.grow(base, from: capacity, to: newCapacity)
         state.pointee.capacity = newCapacity
     }
 }

@@ -1,4 +1,5 @@
 import Glibc
+import KVWire
 
 /// A FIFO queue of bytes in one contiguous buffer. A position is an offset into the sequence of all bytes ever added,
 /// so it stays valid when the buffer is compacted or reallocated.
@@ -60,9 +61,9 @@ package struct ByteFIFO: ~Copyable {
         offset = 0
         // Grow unless the free space is at least half the content. That bounds the moves per byte to two on average.
         guard count + count / 2 + added > capacity else { return }
-        capacity = max(1024, 2 * count + added)
-        guard let larger = realloc(memory, capacity) else { fatalError("out of memory for \(capacity) bytes") }
-        memory = larger
+        let newCapacity = max(1024, 2 * count + added)
+        memory = LargeBuffers.grow(memory, from: capacity, to: newCapacity)
+        capacity = newCapacity
     }
 }
 
