@@ -9,6 +9,7 @@ from harness import Cluster
 from harness.callers import NativeCaller
 from redis.backoff import NoBackoff
 from redis.retry import Retry
+
 from shardkv import kv_pb2
 
 

@@ -1,8 +1,10 @@
 internal import KVCore
 internal import KVHistory
+internal import KVNode
 internal import KVRedisCommands
 import KVRedisKeys
 internal import KVRedisPort
+internal import KVServerProtocol
 internal import KVShardMap
 internal import KVWire
 
@@ -29,6 +31,8 @@ final class RedisConnection: PortPeer {
 
     /// Gets the channel and the text of each message, if the client is a subscriber.
     var onMessage: ((_ channel: String, _ message: String) -> Void)?
+    /// The shard of all commands, and a check of the replies that the node gives from its own records without an entry.
+    var ownReads: (shard: Int, check: (_ replies: String, _ hadLease: Bool) -> Void)?
     private(set) var isOpen: Bool
     let number: UInt64
     let isForCluster: Bool
@@ -51,7 +55,7 @@ final class RedisConnection: PortPeer {
     /// How many packets the server has read.
     private var readCount = 0
     /// When the node took each request of the port, and the entry that it appended for it.
-    private var requests: [UInt32: (takenAt: UInt64, entry: Checkers.AppendedCall?)] = [:]
+    private var requests: [UInt32: (takenAt: UInt64, entry: Checkers.AppendedCall?, hadLease: Bool)] = [:]
 
     private var cluster: SimulatedCluster { clients.cluster }
 
@@ -318,8 +322,9 @@ final class RedisConnection: PortPeer {
 
     func nodeTakes(_ requestID: UInt32, handle: () -> Void) {
         cluster.checkers?.lastAppended = nil
+        let hadLease = ownReads.flatMap { cluster.living(process)?.node.hasLease($0.shard) } ?? true
         handle()
-        requests[requestID] = (cluster.now, cluster.checkers?.lastAppended)
+        requests[requestID] = (cluster.now, cluster.checkers?.lastAppended, hadLease)
     }
 
     /// Shows the checkers the writes that this node has executed itself. They see the others on their way.
@@ -333,6 +338,8 @@ final class RedisConnection: PortPeer {
         } else if let entry = request.entry {
             checkers[entry.shard].noteAnswer(to: entry.call, by: process)
             cluster.onMoment?(.answer, outbound.packet.link.to)
+        } else if header.flags & LocalRun.repliesFlag != 0 {
+            ownReads?.check(String(decoding: payload, as: UTF8.self), request.hadLease)
         }
     }
 }

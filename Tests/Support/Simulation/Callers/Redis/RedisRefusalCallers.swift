@@ -21,6 +21,7 @@ final class RedisRefusalCallers {
     private var promise: Span?
 
     private var cluster: SimulatedCluster { clients.cluster }
+    private var shard: Int { cluster.shard(of: Array("{db\(Self.database)}".utf8)) }
     private var life: Int { Int(clients.scenario.leaseMilliseconds) * 3 }
 
     init(_ clients: RedisClients) { self.clients = clients }
@@ -31,11 +32,13 @@ final class RedisRefusalCallers {
         let pool = clients.makePool(database: Self.database)
         return { [self] done in
             clients.count(.redis)
+            let connection = pool()
+            connection.ownReads = (shard, { [unowned self] in checkOwnRead($0, hadLease: $1) })
             switch clients.random.number(1...10) {
-            case 1...3: increment(on: pool(), done)
-            case 4...6: overwriteCounter(on: pool(), done)
-            case 7...8: lock(on: pool(), done)
-            default: renew(on: pool(), done)
+            case 1...3: increment(on: connection, done)
+            case 4...6: overwriteCounter(on: connection, done)
+            case 7...8: lock(on: connection, done)
+            default: renew(on: connection, done)
             }
         }
     }
@@ -53,6 +56,18 @@ final class RedisRefusalCallers {
             if last.isInDoubt || last.isRefusal { return }
             guard last.elements.count == commands.count else { return clients.fail("\(commands) give \(last)") }
             check(last.elements)
+        }
+    }
+
+    /// A reply without an entry is a read, of the records whose versions it shows. A stale or undone one would reach a
+    /// caller only if faults came at the right moments, so this checks it when the node sends it.
+    private func checkOwnRead(_ replies: String, hadLease: Bool) {
+        guard let checkers = cluster.checkers else { return }
+        if !hadLease { checkers.verdict.report(.staleLease, "a node answers without an entry, and without a lease") }
+        for version in replies.split(separator: "\r\n").compactMap({ UInt64($0) }) {
+            for key in ["count", "session"] {
+                checkers[shard].noteRead(of: Array("{db\(Self.database)}:\(key)".utf8), at: Version(rawValue: version))
+            }
         }
     }
 
@@ -75,7 +90,8 @@ final class RedisRefusalCallers {
     }
 
     private func overwriteCounter(on connection: RedisConnection, _ done: @escaping () -> Void) {
-        run(["SET count 0 NX GET"], on: connection, done) { [self, before = greatestCount] replies in
+        run(["SET count 0 NX GET", "KEYVERSION count"], on: connection, done) {
+            [self, before = greatestCount] replies in
             note(count: replies[0].text.flatMap { Int($0) } ?? 0, isAtLeast: before)
         }
     }
