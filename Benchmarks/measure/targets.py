@@ -41,6 +41,10 @@ MEASURED = {
         ),
         Target("Median latency with TTL slack, relative to exact TTLs", "calls a second.*without", MEDIAN, 0.3),
     ],
+    "features": [
+        Target("CPU of a refused lock, relative to durable Valkey", "^refused SET", RATIO, 1.6),
+        Target("CPU of a session's renewal with slack, relative to durable Valkey", "^GETEX with slack", RATIO, 0.5),
+    ],
     "redis-saturated": [
         Target("Redis port CPU under full load, relative to Valkey: GET", "^GET", RATIO, 1.3, is_headline=True),
         Target("Redis port CPU of the busiest server, relative to durable Valkey: SET", "^SET", RATIO, 0.9),

@@ -12,7 +12,7 @@ RESULTS = ROOT / "docs/results"
 PAGES = {
     "comparison": (
         "ShardKV compared with Valkey and etcd",
-        ["workloads", "redis-saturated", "redis-scripts", "redis-collections"],
+        ["workloads", "features", "redis-saturated", "redis-scripts", "redis-collections"],
     ),
     "failures": ("Failures", ["applications", "pauses", "strain", "recoveries"]),
     "capacity": (
