@@ -27,9 +27,13 @@ struct CollectionRestore {
         do {
             try await fill(temporary)
             let replies = try await transfer.waitingForMemory {
-                let expiry = remainingMilliseconds().map { RedisKey.command("PEXPIRE", temporary, "\(max($0, 1))") }
-                let rename = RedisKey.command("RENAME", temporary) + [key.name]
-                return try await send([expiry ?? RedisKey.command("PERSIST", temporary), rename], ifKeyHas: version)
+                // A database's slack does not apply to a key without a TTL.
+                var commands = [RedisKey.command("PERSIST", temporary)]
+                if let milliseconds = remainingMilliseconds() {
+                    commands.append(RedisKey.command("PEXPIRE", temporary, "\(max(milliseconds, 1))"))
+                }
+                commands.append(RedisKey.command("RENAME", temporary) + [key.name])
+                return try await send(commands, ifKeyHas: version)
             }
             if !replies.isEmpty { return true }
             _ = try await send([RedisKey.command("DEL", temporary)])

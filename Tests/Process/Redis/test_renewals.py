@@ -6,6 +6,7 @@ import json
 import secrets
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 import redis
@@ -55,6 +56,18 @@ def test_a_database_with_slack_skips_renewals(own: Cluster) -> None:
     assert slack.expire("session", 60) and slack.ttl("session") <= 60
     assert own.run("redis", "slack", 1, "none").split()[-1] == "none"
     assert json.loads(own.run("redis", "slack", "--json")) == {"databases": []}
+
+
+def test_a_restore_adds_no_slack(own: Cluster, tmp_path: Path) -> None:
+    client = connect(own)
+    client.hset("large", mapping=dict.fromkeys(range(5000), "value"))
+    client.expire("large", 1000)
+    own.run("redis", "slack", 0, "1h")
+    own.run("backup", tmp_path / "backup")
+    client.delete("large")
+    own.run("restore", tmp_path / "backup", "--yes")
+    assert client.hlen("large") == 5000
+    assert 0 < client.ttl("large") <= 1000
 
 
 @pytest.mark.parametrize(
