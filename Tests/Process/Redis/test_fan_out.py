@@ -9,8 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 from harness import Cluster, eventually
-from servers import connect
-from test_discovery import primary_first
+from servers import connect, primary_first
 from wire import Wire
 
 

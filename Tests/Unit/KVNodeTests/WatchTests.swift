@@ -2,6 +2,7 @@ import KVCore
 import KVHistory
 import KVMembership
 import KVMetadata
+import KVRedisKeys
 import KVServerProtocol
 import KVShardMap
 import KVWire
@@ -164,6 +165,17 @@ extension Server {
         _ = replicas.n2.world.takeSent()
         #expect(try watch.next().count == 1)
         #expect(replicas.n2.world.takeSent().contains { $0.method == .watch })
+    }
+
+    /// The Redis port abandons the cursor of each subscription that it merges with another one.
+    @Test func theWatcherOfASubscriptionRestsOnlyBriefly() throws {
+        let server = Server()
+        let feed = Feed(.messages, database: 0, isSharded: false, name: Array("news".utf8))
+        for request in [feed.request, WatchRequest(key: [107], isPrefix: true)] { _ = try server.call(request) }
+        #expect(server.handler.waiting.room.restingWatchers.count == 2)
+        server.now += 100
+        server.run()
+        #expect(server.handler.waiting.room.restingWatchers.count == 1)
     }
 
     /// A resting watcher is not interrupted by a change of the access list, and filters by its first caller's rights.

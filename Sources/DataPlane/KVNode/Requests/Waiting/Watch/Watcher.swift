@@ -58,6 +58,8 @@ final class Watcher: Waiter {
     private enum Source: Equatable { case here, node(String), nowhere, unassigned }
 
     private static let longestRest: UInt64 = 5000
+    /// The Redis port polls again at once, unless it has merged the subscription with another one.
+    private static let longestSubscriptionRest: UInt64 = 100
 
     /// The maximum number of local shards whose existing values are scanned at once, so that each request advances all
     /// scans.
@@ -337,7 +339,8 @@ final class Watcher: Waiter {
         guard !issued.isEmpty else { return end() }
         room.unpark(self)
         if let other = room.restingWatchers.updateValue(self, forKey: name) { room.remove(other) }
-        room.schedule(self, at: now + Self.longestRest)
+        let isSubscription = feed != nil && feed?.kind != .pushes && !isRelayed
+        room.schedule(self, at: now + (isSubscription ? Self.longestSubscriptionRest : Self.longestRest))
     }
 
     private func end() {
