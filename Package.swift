@@ -155,7 +155,7 @@ let package = Package(
         .unitTests("KVHistoryTests", ["KVHistory"]),
         .unitTests("KVWireTests", ["ConformanceVectors", "KVServerProtocol"]),
         .unitTests("KVShardMapTests", ["ConformanceVectors", "KVPlanner"]),
-        .unitTests("KVTLSTests", ["KVTLS"]),
+        .unitTests("KVTLSTests", ["KVEventLoop"]),
         .unitTests("KVMetadataTests", ["PlannerModel"]),
         .unitTests("KVMembershipTests", ["KVMembership"]),
         .unitTests("KVRedisTests", ["KVRedisPort"]),

@@ -1,4 +1,5 @@
 internal import KVRedisCommands
+internal import KVServerProtocol
 internal import KVWire
 
 /// The keys that a command wants of one page of a Scan.

@@ -15,7 +15,7 @@ struct Listener: Sendable {
 
     /// Creates the TLS state of a new connection, with the current certificates.
     func makeTLS() -> TLSLayer? {
-        credentials.map { TLSLayer($0.context, acceptsPlain: acceptsPlain, port: port, clients: $0.clients) }
+        credentials.map { TLSLayer($0.context, acceptsPlain: acceptsPlain, port: port, clients: .ofProcess) }
     }
 
     /// Resolves the host, binds exactly that address and listens. Where a name has several addresses, an IPv4 one is

@@ -137,8 +137,8 @@ final class SecurityReloader: Sendable {
     /// Other nodes are left out: each reports its own certificate, and keeps its connections after a renewal.
     private func checkClients(_ neighbours: Neighbours, _ state: inout State) -> [Problem] {
         let now = Int(SteadyClock.wall.milliseconds / 1000)
-        let expiring = security.credentials?.clients.inUse(nowSeconds: now, expiringBefore: now + Self.warningSeconds)
-        let ofClients = (expiring ?? []).filter { neighbours.nodes.isDisjoint(with: $0.names) }
+        let expiring = ClientCertificates.ofProcess.inUse(nowSeconds: now, expiringBefore: now + Self.warningSeconds)
+        let ofClients = expiring.filter { neighbours.nodes.isDisjoint(with: $0.names) }
         state.expiringClients = ofClients.prefix(Self.maxClients).map(\.certificate)
         return state.expiringClients.map {
             .clientCertificateExpires(at: node, subject: $0.subject, secondsLeft: $0.expiresAtSeconds - now)

@@ -20,8 +20,6 @@ package final class TLSCredentials: Sendable {
         var refusal: TLSError?
     }
 
-    /// The certificates that a server's clients use.
-    package let clients = ClientCertificates()
     private let files: TLSFiles
     private let role: TLSContext.Role
     private let node: String?

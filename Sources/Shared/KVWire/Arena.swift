@@ -50,7 +50,7 @@ package struct Arena {
     /// stack.
     /// - Parameter extraBytes: the most that it allocates beyond the size of the payload.
     @inlinable @inline(__always)
-    static func withAllocator<Result>(
+    package static func withAllocator<Result>(
         payloadBytes: Int,
         extraBytes: Int,
         _ body: (UnsafeMutablePointer<ProtobufCAllocator>) -> Result

@@ -1,5 +1,6 @@
 import COpenSSL
 import Foundation
+import KVEventLoop
 @testable import KVTLS
 import TestCluster
 import Testing

@@ -1,7 +1,6 @@
 import KVCore
 import KVMembership
 import KVMetadata
-import KVRedisCommands
 import KVRedisKeys
 import KVReplica
 import KVServerProtocol
@@ -33,7 +32,7 @@ struct ScanService {
                 "invalid page token: use the token from the previous page, with the same prefix"
             )
         }
-        guard request.redisType.isEmpty || ValueType.named(request.redisType) != nil else {
+        guard request.redisType.isEmpty || RedisTypeFilter(name: request.redisType) != nil else {
             throw RPCError(.invalidArgument, "invalid redis_type: use string, hash, set, list or zset")
         }
         if let named = namedLayout(of: request), try !LayoutService(loop).admit(named, frame) { return nil }

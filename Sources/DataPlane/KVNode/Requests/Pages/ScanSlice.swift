@@ -1,6 +1,5 @@
 import KVCore
 import KVMembership
-import KVRedisCommands
 import KVRedisKeys
 import KVReplica
 import KVServerProtocol
@@ -18,7 +17,7 @@ struct ScanSlice {
         /// Whether the caller may read all keys of a sharded Redis database whose names have `namePrefix`.
         fileprivate let mayReadNames: Bool
         /// Nil if values of any Redis type are wanted.
-        fileprivate let type: ValueType?
+        fileprivate let type: RedisTypeFilter?
         fileprivate let maxValueBytes: Int
         let withDeleted: Bool
 
@@ -30,8 +29,8 @@ struct ScanSlice {
                 RecordSpace.aclPrefix(of: $0) + request.namePrefix
             }
             mayReadNames = names?.withUnsafeBytes(caller.mayRead(record:)) ?? false
-            type = request.redisType.isEmpty ? nil : ValueType.named(request.redisType)
-            let askedValueBytes = type == nil ? Int.max : ValueType.headerBytes
+            type = RedisTypeFilter(name: request.redisType)
+            let askedValueBytes = type == nil ? Int.max : RedisTypeFilter.headerBytes
             maxValueBytes = request.keysOnly ? 0 : askedValueBytes
             withDeleted = request.withDeleted
         }
@@ -66,7 +65,7 @@ struct ScanSlice {
             if record.kind == .live { expired.append(Array(record.key)) }
             return false
         }
-        if let type = selection.type, ValueType.split(record.value).type != type { return false }
+        if selection.type?.includes(record.value) == false { return false }
         let value = UnsafeRawBufferPointer(rebasing: record.value.prefix(selection.maxValueBytes))
         let item = BorrowedScanItem(
             key: record.key,

@@ -1,10 +1,11 @@
 import CKeyValueProto
 import CProtobufC
 package import KVCore
+package import KVWire
 
 /// A `ScanResponse.Item` that points at its key and value, so that a page needs no arrays for its items.
 package struct BorrowedScanItem {
-    private var message = ScanResponse.Item.blank
+    private var message = Kv__ScanResponse__Item()
 
     package init(
         key: UnsafeRawBufferPointer,
@@ -14,6 +15,7 @@ package struct BorrowedScanItem {
         valueBytes: Int,
         isDeleted: Bool
     ) {
+        kv__scan_response__item__init(&message)
         message.key = ProtobufCBinaryData(viewing: key)
         message.value = ProtobufCBinaryData(viewing: value)
         message.ttl_ms_remaining = ttlMillisecondsRemaining
@@ -29,7 +31,8 @@ package struct BorrowedScanItem {
         let encodedBytes = withUnsafeMutablePointer(to: &message) { item in
             var item = Optional(item)
             return withUnsafeMutablePointer(to: &item) { items in
-                var response = ScanResponse.blank
+                var response = Kv__ScanResponse()
+                kv__scan_response__init(&response)
                 response.n_items = 1
                 response.items = items
                 return kv__scan_response__pack(&response, bytes.assumingMemoryBound(to: UInt8.self))
@@ -58,7 +61,7 @@ extension ScanResponse {
             message.pointee.n_items = 0
             return ScanResponse(message.pointee)
         }
-        guard let response else { throw Self.malformed }
+        guard let response else { throw RPCError(.invalidArgument, "the payload is not a ScanResponse") }
         self = response
     }
 }

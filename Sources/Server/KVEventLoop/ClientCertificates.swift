@@ -1,4 +1,4 @@
-internal import COpenSSL
+package import KVTLS
 internal import Synchronization
 
 /// The certificates that clients use at a server, so that the server can warn before one of them expires.
@@ -6,27 +6,12 @@ internal import Synchronization
 /// A certificate is in use while a connection has it, and for an hour afterwards, because many programs connect only
 /// briefly. That hour ends early once its renewal has been presented.
 package final class ClientCertificates: Sendable {
-    /// A certificate that a client has presented.
-    package struct Presented: Sendable, Hashable {
-        package let certificate: Certificate
-        /// The DNS names among its subject alternative names.
-        package let names: [String]
-
-        init?(_ pointer: OpaquePointer) {
-            names = CertificateNames.dnsNames(of: pointer)
-            guard let certificate = Certificate(pointer, source: "client \(names.first ?? "without a name")") else {
-                return nil
-            }
-            self.certificate = certificate
-        }
-    }
-
     /// Keeps a certificate in use until it is released.
     package final class Use {
         private let owner: ClientCertificates
-        private let presented: Presented
+        private let presented: ClientCertificate
 
-        fileprivate init(of presented: Presented, in owner: ClientCertificates) {
+        fileprivate init(of presented: ClientCertificate, in owner: ClientCertificates) {
             self.owner = owner
             self.presented = presented
         }
@@ -43,9 +28,12 @@ package final class ClientCertificates: Sendable {
     }
 
     private struct State {
-        var entries: [Presented: Entry] = [:]
+        var entries: [ClientCertificate: Entry] = [:]
         var handshakes = 0
     }
+
+    /// A process runs one server.
+    package static let ofProcess = ClientCertificates()
 
     private static let memorySeconds = 3600
     private static let maxEntries = 16_384
@@ -55,7 +43,7 @@ package final class ClientCertificates: Sendable {
     package init() {}
 
     /// Notes a handshake. The connection keeps the result for as long as it is open.
-    package func note(_ presented: Presented) -> Use? {
+    package func note(_ presented: ClientCertificate) -> Use? {
         let isNoted = state.withLock { state in
             guard state.entries[presented] != nil || state.entries.count < Self.maxEntries else { return false }
             state.handshakes += 1
@@ -68,7 +56,7 @@ package final class ClientCertificates: Sendable {
 
     /// Returns the certificates in use that expire before `limitSeconds`, the earliest first, and forgets those that
     /// are no longer in use. Call it periodically. Times are in seconds since 1970.
-    package func inUse(nowSeconds: Int, expiringBefore limitSeconds: Int) -> [Presented] {
+    package func inUse(nowSeconds: Int, expiringBefore limitSeconds: Int) -> [ClientCertificate] {
         let entries = state.withLock { state in
             // By subject: the certificate that expires last.
             let newest = Dictionary(
@@ -89,21 +77,5 @@ package final class ClientCertificates: Sendable {
             ($0.certificate.expiresAtSeconds, $0.certificate.subject)
                 < ($1.certificate.expiresAtSeconds, $1.certificate.subject)
         }
-    }
-}
-
-extension TLSSession {
-    /// The client's certificate, if the handshake has accepted it, or has refused it only because it has expired.
-    package var clientCertificate: ClientCertificates.Presented? {
-        if isEstablished { return SSL_get0_peer_certificate(session).flatMap(ClientCertificates.Presented.init) }
-        guard SSL_get_verify_result(session) == X509_V_ERR_CERT_HAS_EXPIRED,
-            let chain = SSL_get0_verified_chain(session)
-        else { return nil }
-        let certificates = (0..<OPENSSL_sk_num(chain)).compactMap { OpaquePointer(OPENSSL_sk_value(chain, $0)) }
-        // The verification begins at the CA. If it ended at an expired issuer, the first certificate may be forged.
-        guard certificates.dropFirst().allSatisfy({ X509_cmp_current_time(X509_get0_notAfter($0)) > 0 }) else {
-            return nil
-        }
-        return certificates.first.flatMap(ClientCertificates.Presented.init)
     }
 }
