@@ -43,8 +43,9 @@ check_python_types() {
     env -C clients/python "$1/mypy" || status=1
     files=$(files_for mypy '*.py' ':!Tests' ':!*/tests/*' ':!*/test_*.py' ':!clients/python/src')
     while IFS= read -r folder; do
+        # A benchmark's step imports the modules of the folder above it.
         files_for mypy ":(glob)$folder/*.py" | grep -xFf <(echo "$files") |
-            in_python_client "$1/mypy" --follow-imports silent --allow-untyped-calls || status=1
+            MYPYPATH=../../${folder%/figures} in_python_client "$1/mypy" --follow-imports silent --allow-untyped-calls || status=1
     done < <(printf %s "$files" | with_files dirname | sort -u)
     return $status
 }

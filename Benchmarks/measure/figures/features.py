@@ -180,6 +180,7 @@ def measure(report: Report, options: Namespace, parts: dict[str, Feature]) -> No
         ours.run("redis", "shard", SHARDED)
         if load_core():
             os.sched_setaffinity(0, load_core())
+        assert ours.credentials
         stores = {
             "ShardKV": Store(ours.processes, partial(ports_of, ours), ours.credentials.token, []),
             "Valkey": Store(theirs.processes, lambda _: [theirs.routed.port], None, [("WAIT", 2, 0)]),
