@@ -8,6 +8,7 @@ final class RedisRefusalCallers {
     static let database = 10
     static let slackMilliseconds = 700
     private static let session = (1...80).map { "\($0 * 37)" }.joined(separator: ",")
+    private static let setLastingValue = "SET lasting \(session) NX GET"
 
     private let clients: RedisClients
     /// The greatest value of the counter, and the newest view, that any reply has shown.
@@ -26,14 +27,18 @@ final class RedisRefusalCallers {
 
     init(_ clients: RedisClients) { self.clients = clients }
 
-    var rounds: [(String, Steps.Round)] { (1...4).map { _ in ("redisRefusals", makeCaller()) } }
+    var rounds: [(String, Steps.Round)] {
+        (1...6).map { ("redisRefusals", makeCaller(isAlwaysRefused: $0 > 4)) }
+    }
 
-    private func makeCaller() -> Steps.Round {
+    /// - Parameter isAlwaysRefused: such a caller waits for no commit, so it still calls a primary that is cut off.
+    private func makeCaller(isAlwaysRefused: Bool) -> Steps.Round {
         let pool = clients.makePool(database: Self.database)
         return { [self] done in
             clients.count(.redis)
             let connection = pool()
             connection.ownReads = (shard, { [unowned self] in checkOwnRead($0, hadLease: $1) })
+            if isAlwaysRefused { return overwriteLastingValue(on: connection, done) }
             switch clients.random.number(1...10) {
             case 1...3: increment(on: connection, done)
             case 4...6: overwriteCounter(on: connection, done)
@@ -77,12 +82,22 @@ final class RedisRefusalCallers {
         Version(rawValue: reply.text.flatMap { UInt64($0) } ?? 0).view
     }
 
+    // MARK: A value that never changes
+
+    private func overwriteLastingValue(on connection: RedisConnection, _ done: @escaping () -> Void) {
+        run([Self.setLastingValue], on: connection, done) { [self] in check(lastingValue: $0[0]) }
+    }
+
+    private func check(lastingValue reply: RedisReply) {
+        if ![.null, .text(Self.session)].contains(reply) { clients.fail("a long value is \(reply)") }
+    }
+
     // MARK: A counter
 
     private func increment(on connection: RedisConnection, _ done: @escaping () -> Void) {
-        let commands = ["INCR count", "KEYVERSION count", "SET lasting \(Self.session) NX GET"]
+        let commands = ["INCR count", "KEYVERSION count", Self.setLastingValue]
         run(commands, on: connection, done) { [self, before = greatestCount] replies in
-            if ![.null, .text(Self.session)].contains(replies[2]) { clients.fail("a long value is \(replies[2])") }
+            check(lastingValue: replies[2])
             guard case .integer(let sum) = replies[0] else { return clients.fail("INCR gives \(replies[0])") }
             note(count: sum, isAtLeast: before + 1)
             newestView = max(newestView, Self.view(ofVersion: replies[1]))
