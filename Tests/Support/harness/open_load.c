@@ -9,6 +9,7 @@
 //       pool: each Redis connection has one call, and a timeout closes it. A call that finds none free is lost.
 #define _GNU_SOURCE
 #include <arpa/inet.h>
+#include <err.h>
 #include <netinet/tcp.h>
 #include <nghttp2/nghttp2.h>
 #include <openssl/err.h>
@@ -25,7 +26,8 @@
 enum { NATIVE, GRPC, SHARED, POOL };
 enum { CLOSED, HANDSHAKE, LOGIN, OPEN };
 enum { GOOD, REFUSED, TIMEOUT, BROKEN };
-enum { RING = 1 << 21, BUFFER = 1 << 16, MOST_PORTS = 16 };
+// The ring must hold all attempts of one timeout.
+enum { RING = 1 << 24, BUFFER = 1 << 16, MOST_PORTS = 16 };
 enum { TIMEOUT_MS = 1000, BACKOFF_MS = 50, RETRIES = 2, WRITE_PERCENT = 50, KEYS = 10000, VALUE_BYTES = 200 };
 enum { REQUEST = 2, RESPONSE = 3, ROUTED = 2, AUTHENTICATE = 8 };
 
@@ -48,7 +50,7 @@ typedef struct {
 } Attempt;
 
 static int kind, link_count, poller, ports[MOST_PORTS], port_count, in_flight, idle_count;
-static long now, rate, offered, late, outcomes[BROKEN + 1];
+static long now, wall_offset, rate, offered, late, outcomes[BROKEN + 1];
 static char *token, value[VALUE_BYTES + 1];
 static SSL_CTX *context;
 static Link *links, **idle;
@@ -72,14 +74,20 @@ static long milliseconds(clockid_t clock) {
 
 // Requests
 
+// With sprintf, this program would need more time for a request than a server needs to refuse it.
+static char *put_digits(char *to, unsigned long number, int base, int count) {
+    for (int index = count - 1; index >= 0; index--, number /= base) to[index] = "0123456789abcdef"[number % base];
+    return to + count;
+}
+
 // Writes a GetRequest, or a SetRequest with a request id, and returns its size.
 static int protobuf(char *to, int writes) {
-    int size = sprintf(to, "\x0a\x0fsession:%07d", rand() % KEYS);
-    if (!writes) return size;
-    size += sprintf(to + size, "\x12%c%c", 128 | (VALUE_BYTES & 127), VALUE_BYTES >> 7);
-    memcpy(to + size, value, VALUE_BYTES);
-    size += VALUE_BYTES;
-    return size + sprintf(to + size, "\x62\x20%012lx7000%08x%08x", milliseconds(CLOCK_REALTIME), rand(), rand());
+    char *end = put_digits(mempcpy(to, "\x0a\x0fsession:", 10), rand() % KEYS, 10, 7);
+    if (!writes) return end - to;
+    end = mempcpy(end, (char[]){0x12, 128 | (VALUE_BYTES & 127), VALUE_BYTES >> 7}, 3);
+    end = mempcpy(end, value, VALUE_BYTES);
+    end = put_digits(mempcpy(end, "\x62\x20", 2), now + wall_offset, 16, 12);
+    return put_digits(mempcpy(end, "7000", 4), (unsigned long)rand() << 32 | rand(), 16, 16) - to;
 }
 
 static void add_frame(Link *link, int method, unsigned id, int time_left, int size) {
@@ -101,6 +109,7 @@ static void add_command(Link *link) {
 // Calls that share connections
 
 static void begin_attempt(int tries) {
+    if (next - oldest >= RING) errx(1, "more than %d attempts are under way", RING);
     Link *link = &links[rand() % link_count];
     attempts[next % RING] = (Attempt){now, link, 0, tries, 1, rand() % 100 < WRITE_PERCENT, -1};
     push(&link->unsent, next++);
@@ -376,6 +385,7 @@ int main(int count, char **arguments) {
     poller = epoll_create1(0);
     epoll_ctl(poller, EPOLL_CTL_ADD, 0, &(struct epoll_event){EPOLLIN});
     long before = milliseconds(CLOCK_MONOTONIC), report_at = before + 1000, owed = 0;
+    wall_offset = milliseconds(CLOCK_REALTIME) - before;
     for (;; before = now) {
         static struct epoll_event events[4096];
         poll(0, 0, 2);  // Unlike usleep, this follows slow_time.c.
