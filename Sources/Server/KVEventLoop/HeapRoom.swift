@@ -17,12 +17,21 @@ struct HeapRoom: ~Copyable {
     private static var leastBytes: Int { 4 << 20 }
     /// Giving the pages back blocks the loop for some milliseconds at this size.
     private static var maxBytes: Int { 128 << 20 }
+    private static var trimMilliseconds: UInt64 { 100 }
 
     /// The size of the room, or 0 while there is none.
     private(set) var bytes = 0
     private var lastBlock: UnsafeMutableRawPointer?
+    /// The largest room so far. Small blocks that were allocated in it can keep that space in the heap, where large
+    /// buffers then leave their pages.
+    private var largestBytes = 0
+    private var trimDueAt = LoopTime.zero
     private var period = (end: LoopTime.zero, growthCount: 0)
     private var wasFrequent = false
+    private let trim: () -> Void
+
+    /// - Parameter trim: gives the heap's free pages back to the system.
+    init(trim: @escaping () -> Void = { linux_trim_heap() }) { self.trim = trim }
 
     deinit { free(lastBlock) }
 
@@ -40,11 +49,15 @@ struct HeapRoom: ~Copyable {
         let isWanted = isFrequent || wasFrequent
         if bytes > 0, !isWanted || bytes > unusedBytes / 2 {
             free(lastBlock.take())
-            linux_trim_heap()
+            trim()
             bytes = 0
         } else if bytes == 0, isWanted, unusedBytes / 4 >= Self.leastBytes {
             bytes = min(Self.maxBytes, unusedBytes / 4)
+            largestBytes = max(largestBytes, bytes)
             lastBlock = linux_make_heap_room(bytes)
+        } else if isWanted, largestBytes > unusedBytes / 2, now >= trimDueAt {
+            trim()
+            trimDueAt = now + Self.trimMilliseconds
         }
     }
 }
