@@ -80,8 +80,9 @@ MEASURED = {
     "overload": [
         Target("Native and gRPC goodput at twice the capacity, %", f"{SHEDDING}.* 2 times", "goodput, %", 70, True),
         Target(
-            "Native and gRPC goodput at four times the capacity, %", f"{SHEDDING}.* 4 times", "goodput, %", 50, True
+            "Native and gRPC goodput at four times the capacity, %", f"{SHEDDING}.* 4 times", "goodput, %", 60, True
         ),
+        Target("Native and gRPC goodput at six times the capacity, %", f"{SHEDDING}.* 6 times", "goodput, %", 50, True),
         Target("Native and gRPC recovery time after overload, s", SHEDDING, "recovery, s", 8),
         Target("Errors in a million piped commands on slowed nodes", r"^\d", "errors", 0),
         Target("Errors that the metrics miscount", "", "miscounted", 0),

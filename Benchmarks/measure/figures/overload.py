@@ -13,8 +13,9 @@ half of the capacity, and the cluster has *recovered* when 90% of the calls succ
 
 The native and gRPC ports are measured in *slow motion*, which emulates a core for each thread: threads get a fifth of a
 core, and the clocks of nodes and callers run five times slower. Rates and times are by those clocks, the registry is a
-directory, and 3,000 callers determine the capacity. The Redis port is measured on *slowed* nodes, whose threads get a
-share of a core in real time. In both cases, a pause replaces fsync.
+directory, and the callers have a core of their own. 3,000 callers determine the capacity anew before each burst,
+because a machine's speed drifts. The Redis port is measured on *slowed* nodes, whose threads get a share of a core in
+real time. In both cases, a pause replaces fsync.
 
 Calls share 30 connections. A Redis pool has up to 200 with one call each, and drops the calls that find none free. A
 shared Redis connection has 500 callers for the capacity. Its batches grow with the backlog, so its goodput can exceed
@@ -26,6 +27,7 @@ A gRPC caller resets a stream at its timeout, so *answered late* misses most of 
 from __future__ import annotations
 
 import math
+import os
 import time
 from argparse import Namespace
 from collections.abc import Callable
@@ -37,7 +39,7 @@ from harness.callers import CALLERS, RedisCaller
 from harness.floods import command
 from harness.metrics import MetricGrowth
 from harness.overload import OpenLoad, SlowMotion, mean, pipe
-from processes import prefer
+from processes import load_core, prefer
 from programs import MeasureError
 from report import Report
 
@@ -53,7 +55,7 @@ SLOW_MOTION_FACTOR = 5
 
 class SlowMotionCluster(ReferenceCluster):
     def __init__(self, shards: int) -> None:
-        super().__init__(shards, grpc=True, etcd_members=0, options={"threads": 1})
+        super().__init__(shards, is_pinned=True, grpc=True, etcd_members=0, options={"threads": 1})
 
     def prepare(self) -> None:
         self.motion = SlowMotion(self)
@@ -69,10 +71,10 @@ def recovery_seconds(load: OpenLoad, rate: float) -> str:
     return f"over {LONGEST_RECOVERY_SECONDS}"
 
 
-def bursts(port: str, load: OpenLoad, capacity: float, report: Report, options: Namespace) -> None:
-    if not capacity:
-        raise MeasureError(f"no call has succeeded ({port}); use an idle machine, or raise --percent")
-    for factor in (2, 4):
+def bursts(port: str, load: OpenLoad, find_capacity: Callable[[], float], report: Report, options: Namespace) -> None:
+    for factor in (2, 4, 6):
+        if not (capacity := find_capacity()):
+            raise MeasureError(f"no call has succeeded ({port}); use an idle machine, or raise --percent")
         burst = load.offer(factor * capacity, options.seconds)[options.seconds // 2 :]
         row = {"port": port, "capacity": f"{capacity:,.0f}", "offered": f"{factor} times"}
         counts = {"goodput": "good", "refused": "refused", "timed out": "timeouts", "answered late": "late"}
@@ -85,7 +87,8 @@ def goodput_in_slow_motion(port: str, report: Report, options: Namespace) -> Non
         cluster.motion.begin(SLOW_MOTION_FACTOR)
         with OpenLoad(cluster, port.lower(), 30, cluster.motion.environment) as load:
             prefer(load.id)
-            bursts(port, load, mean(load.offer(-3000, 3)[1:], "good"), report, options)
+            os.sched_setaffinity(load.id, load_core() or os.sched_getaffinity(0))
+            bursts(port, load, lambda: mean(load.offer(-3000, 3)[1:], "good"), report, options)
 
 
 def redis_goodput(kind: str, cluster: SlowCluster, report: Report, options: Namespace) -> None:
@@ -97,7 +100,7 @@ def redis_goodput(kind: str, cluster: SlowCluster, report: Report, options: Name
             load.offer(-count, 1)
         cluster.cores.hold_to(options.percent / 100)
         capacity = load.capacity(POOL_SIZE if is_pool else 500, min(4, options.seconds))
-        bursts(f"Redis, {kind}", load, capacity, report, options)
+        bursts(f"Redis, {kind}", load, lambda: capacity, report, options)
 
 
 def deep_pipeline(cluster: SlowCluster, report: Report, options: Namespace) -> None:
