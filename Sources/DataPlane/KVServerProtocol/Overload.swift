@@ -19,6 +19,7 @@ package enum Overload {
         retryAfterMilliseconds: retryAfterMilliseconds
     )
 
+    private static let headerCode = error.headerCode
     private static let payload: [UInt8] = {
         [UInt8](unsafeUninitializedCapacity: error.maxEncodedBytes) { bytes, count in
             count = error.encode(to: UnsafeMutableRawPointer(bytes.baseAddress!))
@@ -27,7 +28,7 @@ package enum Overload {
 
     /// Whether a response is such a refusal.
     package static func isRefusal(_ header: FrameHeader, _ bytes: UnsafeRawBufferPointer) -> Bool {
-        header.code == error.headerCode && bytes.count == payload.count
+        header.code == headerCode && bytes.count == payload.count
             && memcmp(bytes.baseAddress!, payload, bytes.count) == 0
     }
 
@@ -37,7 +38,7 @@ package enum Overload {
             let bytes = output.reserve(FrameHeader.byteCount + payload.count)
             FrameHeader(
                 type: .response,
-                code: error.headerCode,
+                code: headerCode,
                 requestID: requestID,
                 // Report the highest load.
                 auxiliary: UInt32(UInt16.max) | UInt32(retryAfterMilliseconds) << 16,

@@ -333,15 +333,17 @@ package struct ServerConnection: ~Copyable {
 
     private func shed(_ request: RequestFrame, _ handler: some RequestHandler, _ output: OutputBuffer) {
         Overload.refuse(request.requestID, to: output)
-        Self.end(request.call, with: .resourceExhausted, handler.meter)
+        // Reading the clock would be a fifth of a refusal's cost.
+        let now = shedding.overloadedAt == .zero ? nil : shedding.overloadedAt
+        Self.end(request.call, with: .resourceExhausted, handler.meter, now: now)
     }
 
     /// Counts a call that the handler never gets.
     @inline(never)
-    private static func end(_ call: ClientCall, with code: StatusCode, _ meter: CallMeter) {
+    private static func end(_ call: ClientCall, with code: StatusCode, _ meter: CallMeter, now: StopwatchTime? = nil) {
         var call = call
         call.outcome = CallOutcome(code)
-        meter.end(call, now: meter.now)
+        meter.end(call, now: now ?? meter.now)
     }
 
     /// Returns the connection's payload limit. Other nodes get the maximum, because they may learn of a raised limit

@@ -51,6 +51,7 @@ struct ConnectionReaper {
         }
         sockets.setDeadline(of: connection, to: deadline)
         if !connection.pointee.isWatched { sockets.checkUnread(of: connection) }
+        sockets.scheduler.reviewThrottling(of: connection, now: sockets.clock.passStart)
         // The responses to other connections may have opened the window of a caller whose connection was held back.
         if connection.pointee.interest == Epoll.none, !connection.pointee.hasEnded { sockets.rearm(connection) }
         guard let session = connection.pointee.session else { return }

@@ -47,8 +47,10 @@ final class HTTP2Connection: PortSession {
     /// How many calls the last read has brought, and how many were refused since, as overload or too late.
     var lastRead = (count: 0, refused: 0)
     var staleCalls = StaleCallFilter()
-    private let throttle: StreamThrottle
-    private var standing = StreamThrottle.Standing()
+    /// Fewer refusals in one read are no flood.
+    private static let leastFloodRefusals = 32
+    private let throttle: FloodThrottle<MonotonicTime>
+    private var standing = FloodThrottle<MonotonicTime>.Standing()
     private var nextStallCheck = MonotonicTime.zero
     /// The ids of streams that were closed while the node was executing their requests.
     private var cancelled: [UInt32] = []
@@ -84,7 +86,7 @@ final class HTTP2Connection: PortSession {
     var knownCall: Call?
     var isAnonymous: Bool { !isEstablished || needsTLS || authenticator != nil && knownCall == nil }
 
-    init(_ context: SessionContext, limits: Limits, throttle: StreamThrottle = StreamThrottle()) {
+    init(_ context: SessionContext, limits: Limits, throttle: FloodThrottle<MonotonicTime> = FloodThrottle()) {
         self.throttle = throttle
         number = context.connection
         meter = context.meter
@@ -132,10 +134,8 @@ final class HTTP2Connection: PortSession {
     }
 
     private func throttleIfFlooded(now: MonotonicTime) {
-        guard throttle.throttles(number, &standing, refused: lastRead.refused, of: lastRead.count, now: now) else {
-            return
-        }
-        limitCalls(to: 0)
+        guard lastRead.refused >= Self.leastFloodRefusals, 2 * lastRead.refused >= lastRead.count else { return }
+        if throttle.throttles(number, &standing, now: now) { limitCalls(to: 0) }
     }
 
     private func limitCalls(to count: Int) {

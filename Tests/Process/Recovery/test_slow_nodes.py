@@ -39,7 +39,7 @@ def test_a_flood_wastes_little_work_and_leaves_no_backlog(port: str) -> None:
         motion.begin(factor=5)
         with OpenLoad(cluster, port, 30, motion.environment) as load:
             capacity = load.offer(-3000, 2)[1]["good"]
-            flood = load.offer(4 * capacity, 6)[2:]
+            flood = load.offer(6 * capacity, 6)[2:]
             after = load.offer(capacity / 2, 4)[2:]
     assert mean(flood, "refused") > 0
     assert mean(flood, "good") > 0.4 * capacity

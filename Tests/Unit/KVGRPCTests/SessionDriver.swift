@@ -12,9 +12,9 @@ final class SessionDriver {
     private let meter = CallMeter { SessionDriver.now }
     private var nextStream: UInt32 = 1
 
-    init() {
-        let context = SessionContext(connection: 1, address: "test", authenticator: nil, meter: meter)
-        session = GRPCPort().makeSession(context, configuration: ServerConfiguration(host: "127.0.0.1", port: 0))
+    init(port: GRPCPort = GRPCPort(), connection: UInt64 = 1) {
+        let context = SessionContext(connection: connection, address: "test", authenticator: nil, meter: meter)
+        session = port.makeSession(context, configuration: ServerConfiguration(host: "127.0.0.1", port: 0))
         let settings = HTTP2Probe.Frame(type: HTTP2Probe.FrameType.settings)
         receive(Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8) + settings.bytes)
     }
@@ -48,7 +48,7 @@ final class SessionDriver {
     /// The payloads of the returned requests are no longer valid.
     func takeRequests() -> [RequestFrame] {
         let requests = [RequestFrame](unsafeUninitializedCapacity: 8) { buffer, count in
-            count = session.peekRequests(into: buffer, now: .zero + 1, turn: .endless)
+            count = session.peekRequests(into: buffer, now: .zero + 1000, turn: .endless)
         }
         session.removeRequests(requests.count)
         return requests
@@ -56,6 +56,6 @@ final class SessionDriver {
 
     private func receive(_ bytes: [UInt8], age: UInt64 = 0) {
         let time = StopwatchTime(nanoseconds: Self.now.nanoseconds(since: .zero) - age * 1_000_000)
-        bytes.withUnsafeBytes { session.receive($0, Arrival(time: time), now: .zero + 1) }
+        bytes.withUnsafeBytes { session.receive($0, Arrival(time: time), now: .zero + 1000) }
     }
 }

@@ -62,6 +62,21 @@ struct SheddingTests {
         #expect(driver.takeRequests().count == 1)
     }
 
+    @Test(arguments: [49, 50]) func aSecondConnectionIsThrottledIfHalfOfItsCallsAreShed(shedCount: Int) {
+        let port = GRPCPort()
+        let drivers = [SessionDriver(port: port, connection: 1), SessionDriver(port: port, connection: 2)]
+        for driver in drivers {
+            for _ in 0..<100 { driver.receiveGet() }
+            let output = OutputBuffer()
+            for request in (0..<13).flatMap({ _ in driver.takeRequests() }).prefix(shedCount) {
+                Overload.refuse(request.requestID, to: output)
+            }
+            withExtendedLifetime(output) { driver.session.deliver(output.bytes) }
+            driver.receiveGet()
+        }
+        #expect(drivers.map(\.session.needsTimer) == [false, shedCount == 50])
+    }
+
     @Test func staleCallFilterEndsASecondAfterTheTimeouts() {
         var filter = StaleCallFilter()
         filter.update(excessCalls: 1, now: .zero) { 0 }

@@ -24,6 +24,10 @@ struct SchedulingState {
     private(set) var inFlightRequests = InFlightRequests()
     /// The number of the round in which the connection had its last turn.
     fileprivate var round: UInt64 = 0
+    fileprivate var flood = FloodThrottle<LoopTime>.Standing()
+    /// When the connection was throttled, until it has caught up. Meanwhile requests have waited in the client's send
+    /// buffer, where the node cannot date them. So all count as that old, and none is executed late (S11).
+    fileprivate var throttledAt: LoopTime?
 
     init(number: UInt64) { share = FairQueueState(number: number) }
 
@@ -32,8 +36,9 @@ struct SchedulingState {
     /// Whose turns the connection takes. Nil = those of the connections that have not authenticated.
     var callerID: CallerID? { caller?.state.pointee.id }
 
-    /// Whether the connection must wait for its responses before it gets another turn. One request never holds it up.
-    var isHeldBack: Bool { inFlightRequests.count > 1 && caller?.isWindowFull == true }
+    /// Whether the connection is throttled, or must wait for its responses before it gets another turn. One request
+    /// never holds it up.
+    var isHeldBack: Bool { flood.isThrottled || inFlightRequests.count > 1 && caller?.isWindowFull == true }
 
     /// Changes the connection's in-flight requests, and with them its caller's.
     @inline(__always)
@@ -61,6 +66,7 @@ private struct CallerQueue: FairQueueElement, Equatable {
         let id: CallerID?
         var share: FairQueueState
         var shedder: LoadShedder
+        let throttle = FloodThrottle<LoopTime>()
         let windowBytes: Int
         var waiters = FairQueue<Waiter>()
         /// After a turn that took longer than a round, the caller lets other work pass for as long again.
@@ -222,6 +228,37 @@ struct Scheduler: ~Copyable {
         if queue.state.pointee.waiters.isEmpty, queue.share.isQueued { waiting.remove(queue) }
     }
 
+    // MARK: Floods
+
+    /// Lets a throttled connection go on, if its time has come.
+    func reviewThrottling(of connection: Connection.Pointer, now: LoopTime) {
+        guard connection.pointee.schedule.flood.isThrottled, let caller = connection.pointee.schedule.caller else {
+            return
+        }
+        _ = caller.state.pointee.throttle.releases(&connection.pointee.schedule.flood, now: now)
+    }
+
+    /// Another node is never throttled, because it forwards the requests of many clients.
+    @inline(never)
+    private func throttleIfFlooding(_ connection: Connection.Pointer, now: LoopTime) {
+        guard let state = caller?.state, state.pointee.shedder.isFlooding, !connection.pointee.isOfNode else { return }
+        let number = connection.pointee.protocolState.number
+        guard state.pointee.throttle.throttles(number, &connection.pointee.schedule.flood, now: now) else { return }
+        connection.pointee.schedule.throttledAt = connection.pointee.schedule.throttledAt ?? now
+    }
+
+    /// Returns for how long the requests of a connection that was throttled may have waited. A socket can run empty
+    /// before the client's buffer does, so the connection must also have had some time to catch up.
+    @inline(never)
+    private func waitSinceThrottling(of connection: Connection.Pointer, now: LoopTime) -> UInt64 {
+        let isCaughtUp =
+            !connection.pointee.schedule.flood.isThrottled && !connection.pointee.hasBacklog
+            && !connection.pointee.hasWaitingFrames
+            && now >= connection.pointee.schedule.flood.releasedAt + FloodThrottle<LoopTime>.calmMilliseconds
+        if isCaughtUp { connection.pointee.schedule.throttledAt = nil }
+        return now.milliseconds(since: connection.pointee.schedule.throttledAt ?? now)
+    }
+
     // MARK: Turns
 
     /// - Parameter polledAt: when the loop last looked for new work.
@@ -280,12 +317,16 @@ struct Scheduler: ~Copyable {
         wantsAnotherTurn = false
         connection.pointee.schedule.round = round
         let time = LoopTime(now)
-        let waited = time.milliseconds(since: connection.pointee.waitingSince)
+        var waited = time.milliseconds(since: connection.pointee.waitingSince)
+        if connection.pointee.schedule.throttledAt != nil {
+            waited = max(waited, waitSinceThrottling(of: connection, now: time))
+        }
         var shedding = caller.state.pointee.shedder.shedding(
             waited: waited,
             queued: time.milliseconds(since: connection.pointee.schedule.queuedAt),
             isForwarded: connection.pointee.isOfNode,
-            isUnderWay: exchange(&connection.pointee.schedule.isUnderWay, with: true) || connection.pointee.hasBacklog,
+            isUnderWay: exchange(&connection.pointee.schedule.isUnderWay, with: true),
+            hasBacklog: connection.pointee.hasBacklog,
             lastViewChange: LoopTime(lastViewChange()),
             now: time
         )
@@ -300,7 +341,10 @@ struct Scheduler: ~Copyable {
         let used = min(now.nanoseconds(since: currentStart), Self.maxChargeNanoseconds)
         if hasRefused { tally.refusingNanoseconds += used }
         guard let connection = current.take() else { return }
-        if connection.pointee.hasBacklog { tally.leavesBacklog = true }
+        if connection.pointee.hasBacklog {
+            tally.leavesBacklog = true
+            if hasRefused { throttleIfFlooding(connection, now: LoopTime(now)) }
+        }
         // A handshake that only claims to be a node's gets no extra weight.
         if connection.pointee.isOfNode, connection.pointee.schedule.callerID == .nodes {
             tally.freeNanoseconds += used - used / Self.nodesWeight

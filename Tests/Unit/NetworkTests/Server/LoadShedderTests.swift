@@ -39,6 +39,16 @@ import Testing
         }
     }
 
+    /// A small receive buffer empties quickly, while the client's send buffer holds requests for many times as long.
+    @Test(arguments: [false, true]) func aShortWaitIsLateIfItsBacklogStands(hasBacklog: Bool) {
+        var shedder = LoadShedder(maxWaitMilliseconds: 100)
+        let sheddings = (0...100).map {
+            shedder.shedding(waited: 30, queued: 1, hasBacklog: hasBacklog, now: Self.start + UInt64($0))
+        }
+        #expect(sheddings[99] == Shedding(timeouts: 30))
+        #expect(sheddings[100] == (hasBacklog ? Shedding(timeouts: 120, timeoutsOfSimple: 300) : sheddings[99]))
+    }
+
     @Test func inAQueueThatStandsAQuarterOfTheirTimeoutIsEnough() {
         var shedder = overloaded()
         let now = Self.start + 101

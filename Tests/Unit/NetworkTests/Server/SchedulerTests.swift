@@ -98,6 +98,55 @@ import Testing
         #expect(run(turns: 1, timeout: 2000).map(\.isShedding) == [false], "a large value resets the wait")
     }
 
+    /// Gives turns to connections with an old backlog, until they are held back.
+    private func flood(_ connections: [Connection.Pointer], refusingEvery period: Int = 1) {
+        for connection in connections {
+            connection.pointee.hasUnread = true
+            connection.pointee.unread.noteEvent(since: now)
+        }
+        for turn in 0..<1000 {
+            _ = scheduler.beginRound(now: now, polledAt: now)
+            _ = scheduler.beginTurn(now: now, followsOtherWork: false)
+            let served = scheduler.beginConnection(now: now)?.0
+            now = now.later(byNanoseconds: 1_000_000)
+            scheduler.endConnection(now: now, hasRefused: turn.isMultiple(of: period))
+            scheduler.endTurn(now: now)
+            if let served, !served.pointee.isPaused { scheduler.request(turnFor: served, now: LoopTime(now)) }
+        }
+    }
+
+    @Test(arguments: [(1, 4), (6, 0)]) func connectionsAreThrottledOnlyIfRefusalsTakeOverAFifth(period: Int, count: Int)
+    {
+        let connections = add(5, of: 10, microseconds: 1000)
+        flood(connections, refusingEvery: period)
+        #expect(connections.count { $0.pointee.isPaused } == count)
+    }
+
+    @Test func anotherNodeIsNeverThrottled() {
+        let connections = add(5, of: 10, microseconds: 1000)
+        for connection in connections {
+            connection.pointee.admission.authenticate()
+            connection.pointee.admission.noteAccount(revision: nil, isOfNode: true)
+        }
+        flood(connections)
+        #expect(!connections.contains { $0.pointee.isPaused })
+    }
+
+    /// Its socket is empty, but the client's send buffer may still hold requests that are as old as the throttling.
+    @Test func aReleasedConnectionIsNotTrustedAtOnce() throws {
+        let connections = add(2, of: 10, microseconds: 1000)
+        flood(connections)
+        let throttled = try #require(connections.first { $0.pointee.isPaused })
+        for other in connections where other != throttled { scheduler.remove(other) }
+        now = now.later(byNanoseconds: 10_000_000_000)
+        scheduler.reviewThrottling(of: throttled, now: LoopTime(now))
+        #expect(!throttled.pointee.isPaused)
+        throttled.pointee.hasUnread = false
+        scheduler.request(turnFor: throttled, now: LoopTime(now))
+        let refusals = run(turns: 500, timeout: 9000).map(\.isShedding)
+        #expect(refusals == (0..<500).map { $0 < 400 })
+    }
+
     @Test(arguments: [false, true]) func onlyAuthenticatedNodesGetALargerShare(isAuthenticated: Bool) {
         add(20, of: 10, microseconds: 1000)
         let copy = add(1, of: nil, microseconds: 1000)[0]

@@ -1,25 +1,20 @@
 import KVCore
 import Testing
 
-@testable import KVGRPC
+@testable import KVEventLoop
 
-@Suite struct StreamThrottleTests {
-    private let throttle = StreamThrottle()
+@Suite struct FloodThrottleTests {
+    private let throttle = FloodThrottle<MonotonicTime>()
     private let start = MonotonicTime(milliseconds: 1_000_000)
 
-    private func flood(_ connection: UInt64, refused: Int = 90, at time: UInt64) -> StreamThrottle.Standing {
-        var standing = StreamThrottle.Standing()
-        _ = throttle.throttles(connection, &standing, refused: refused, of: 100, now: start + time)
+    private func flood(_ connection: UInt64, at time: UInt64) -> FloodThrottle<MonotonicTime>.Standing {
+        var standing = FloodThrottle<MonotonicTime>.Standing()
+        _ = throttle.throttles(connection, &standing, now: start + time)
         return standing
     }
 
     @Test func theOnlyBusyConnectionIsNeverThrottled() {
         for step: UInt64 in 0..<20 { #expect(!flood(1, at: 100 * step).isThrottled) }
-    }
-
-    @Test func aConnectionThatIsMostlyServedIsNotThrottled() {
-        _ = flood(1, at: 0)
-        #expect(!flood(2, refused: 49, at: 100).isThrottled)
     }
 
     @Test(arguments: [false, true]) func aConnectionReturnsWithTheCalmOrInItsTurn(overloadLasts: Bool) throws {
