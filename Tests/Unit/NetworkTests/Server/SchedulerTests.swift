@@ -140,7 +140,7 @@ import Testing
         for other in connections where other != throttled { scheduler.remove(other) }
         now = now.later(byNanoseconds: 10_000_000_000)
         scheduler.reviewThrottling(of: throttled, now: LoopTime(now))
-        #expect(!throttled.pointee.isPaused)
+        #expect(!connections.contains { $0.pointee.isPaused })
         throttled.pointee.hasUnread = false
         scheduler.request(turnFor: throttled, now: LoopTime(now))
         let refusals = run(turns: 500, timeout: 9000).map(\.isShedding)
