@@ -1,10 +1,9 @@
-internal import KVCore
 package import KVEventLoop
 
 /// Standard gRPC over HTTP/2. Its requests are routed: any node answers them for the whole cluster.
 package struct GRPCPort: Port {
     package let isHTTP2 = true
-    private let throttle = FloodThrottle<MonotonicTime>()
+    private let throttle = FloodThrottle()
 
     package init() {}
 

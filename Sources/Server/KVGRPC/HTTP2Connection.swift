@@ -49,8 +49,8 @@ final class HTTP2Connection: PortSession {
     var staleCalls = StaleCallFilter()
     /// Fewer refusals in one read are no flood.
     private static let leastFloodRefusals = 32
-    private let throttle: FloodThrottle<MonotonicTime>
-    private var standing = FloodThrottle<MonotonicTime>.Standing()
+    private let throttle: FloodThrottle
+    private var standing = FloodThrottle.Standing()
     private var nextStallCheck = MonotonicTime.zero
     /// The ids of streams that were closed while the node was executing their requests.
     private var cancelled: [UInt32] = []
@@ -86,7 +86,7 @@ final class HTTP2Connection: PortSession {
     var knownCall: Call?
     var isAnonymous: Bool { !isEstablished || needsTLS || authenticator != nil && knownCall == nil }
 
-    init(_ context: SessionContext, limits: Limits, throttle: FloodThrottle<MonotonicTime> = FloodThrottle()) {
+    init(_ context: SessionContext, limits: Limits, throttle: FloodThrottle = FloodThrottle()) {
         self.throttle = throttle
         number = context.connection
         meter = context.meter

@@ -24,7 +24,7 @@ struct SchedulingState {
     private(set) var inFlightRequests = InFlightRequests()
     /// The number of the round in which the connection had its last turn.
     fileprivate var round: UInt64 = 0
-    fileprivate var flood = FloodThrottle<LoopTime>.Standing()
+    fileprivate var flood = FloodThrottle.Standing()
     /// When the connection was throttled, until it has caught up. Meanwhile requests have waited in the client's send
     /// buffer, where the node cannot date them. So all count as that old, and none is executed late (S11).
     fileprivate var throttledAt: LoopTime?
@@ -66,7 +66,7 @@ private struct CallerQueue: FairQueueElement, Equatable {
         let id: CallerID?
         var share: FairQueueState
         var shedder: LoadShedder
-        let throttle = FloodThrottle<LoopTime>()
+        let throttle = FloodThrottle()
         let windowBytes: Int
         var waiters = FairQueue<Waiter>()
         /// After a turn that took longer than a round, the caller lets other work pass for as long again.
@@ -252,9 +252,8 @@ struct Scheduler: ~Copyable {
     @inline(never)
     private func waitSinceThrottling(of connection: Connection.Pointer, now: LoopTime) -> UInt64 {
         let isCaughtUp =
-            !connection.pointee.schedule.flood.isThrottled && !connection.pointee.hasBacklog
+            !connection.pointee.schedule.flood.mayBeBehind(now: now) && !connection.pointee.hasBacklog
             && !connection.pointee.hasWaitingFrames
-            && now >= connection.pointee.schedule.flood.releasedAt + FloodThrottle<LoopTime>.calmMilliseconds
         if isCaughtUp { connection.pointee.schedule.throttledAt = nil }
         return now.milliseconds(since: connection.pointee.schedule.throttledAt ?? now)
     }

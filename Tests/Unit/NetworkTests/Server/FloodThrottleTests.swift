@@ -4,11 +4,11 @@ import Testing
 @testable import KVEventLoop
 
 @Suite struct FloodThrottleTests {
-    private let throttle = FloodThrottle<MonotonicTime>()
+    private let throttle = FloodThrottle()
     private let start = MonotonicTime(milliseconds: 1_000_000)
 
-    private func flood(_ connection: UInt64, at time: UInt64) -> FloodThrottle<MonotonicTime>.Standing {
-        var standing = FloodThrottle<MonotonicTime>.Standing()
+    private func flood(_ connection: UInt64, at time: UInt64) -> FloodThrottle.Standing {
+        var standing = FloodThrottle.Standing()
         _ = throttle.throttles(connection, &standing, now: start + time)
         return standing
     }
