@@ -103,7 +103,9 @@ def test_a_disk_that_returns_after_a_rollback_gives_its_writes_back() -> None:
         cluster.start("n1", "n3")
         eventually("the shard waits for n2", lambda: cluster.problems("shards_await_absent"))
         cluster.run("recover", "--without", "n2", "--yes")
-        eventually("the shard resumes", lambda: sorted(members_at(cluster, "n3")) == ["n1", "n3"], 90)
+        # Either node may learn the view first, and one that still counts a single member refuses writes.
+        both = ["n1", "n3"]
+        eventually("the shard resumes", lambda: all(sorted(members_at(cluster, name)) == both for name in both), 90)
         write_all(cluster, "n1", [b"untouched"], b"newer")
         cluster.start("n2")
         (loss,) = eventually("status reports the loss", lambda: cluster.problems("records_lost"), 60)
