@@ -17,6 +17,9 @@ struct LogSegment: Sendable {
         self.header = header
         self.file = file
         self.room = room
+        // A failed flush in an earlier process may have lost the file's size, which no later flush would store unless a
+        // write depends on it. After a power cut, the file would then count as truncated.
+        try file.write([UInt8(0)], at: room - 1)
         try file.write(header.bytes, at: 0)
         if let notes { try write([notes]) } else { try file.flush() }
     }

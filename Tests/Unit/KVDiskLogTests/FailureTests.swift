@@ -153,6 +153,30 @@ import Testing
         }
     }
 
+    /// A failed flush can lose the size of a new file, which a failed removal then leaves to the next process.
+    @Test(arguments: 0..<5) func aFailedStartLeavesNoFileThatAPowerCutShortens(goodFlushes: Int) throws {
+        for seed in 0..<10 as Range<UInt64> {
+            let disk = SimulatedDisk(seed: seed)
+            Self.fail(disk, afterFlushes: goodFlushes)
+            #expect(throws: DiskError.self) { try Loaded(disk).logReplay.start(now: 0) }
+            disk.setFaults { $0.failures = 0 }
+            for time in 1...4 as ClosedRange<UInt64> {
+                let log = try Loaded(disk).logReplay.start(now: 0)
+                log.makeAppender().append(Row("k", "\(time)", at: time))
+                try #require(log.flush(now: 1))
+                let loaded = try Loaded(disk.flushedCopy())
+                try #require(loaded.faults.isEmpty && loaded.rows["k"]?.value == "\(time)", "seed \(seed)")
+            }
+        }
+    }
+
+    /// Lets so many flushes succeed. From the next one on, every change of the disk fails.
+    private static func fail(_ disk: SimulatedDisk, afterFlushes count: Int) {
+        disk.beforeNextFlush {
+            if count == 0 { disk.setFaults { $0.failures = 1 } } else { fail(disk, afterFlushes: count - 1) }
+        }
+    }
+
     /// Overwrites one key until the log has taken all room.
     private func fillDisk() {
         let used = disk.usedBytes
