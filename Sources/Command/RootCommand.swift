@@ -62,10 +62,10 @@ struct RootCommand: AsyncParsableCommand {
 
     /// The package's release number.
     enum Version {
-        static let current = "0.5.0"
+        static let current = "0.6.0"
         static let debugMark = "+debug"
 
-        /// The version that --version and a server's status report, such as `0.5.0+04cf513f`. It has the revision,
+        /// The version that --version and a server's status report, such as `0.6.0+04cf513f`. It has the revision,
         /// and marks a build without optimization.
         static var ofThisBuild: String {
             #if DEBUG

@@ -2,7 +2,7 @@
 name: shardkv
 
 x-node: &node
-  image: shardkv:0.5.0
+  image: shardkv:0.6.0
   environment:
     SHARDKV_SERVER_REGISTRY: etcd://etcd:2379
     SHARDKV_SERVER_INSECURE: "true"
@@ -36,7 +36,7 @@ services:
     networks: [registry]
     restart: unless-stopped
   init:
-    image: shardkv:0.5.0
+    image: shardkv:0.6.0
     command: [init, "--registry=etcd://etcd:2379", --nodes=3]
     restart: on-failure
     networks: [registry]

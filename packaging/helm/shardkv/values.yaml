@@ -1,7 +1,7 @@
 # values.schema.json has the type and the limits of each value.
 
 # Push the image of scripts/package.sh to a registry of your own, and name it here.
-image: shardkv:0.5.0
+image: shardkv:0.6.0
 # The pull secrets of all pods, such as [{name: my-registry}].
 imagePullSecrets: []
 
