@@ -43,6 +43,7 @@ extension SimulatedCluster {
         }
         log("the registry has generation \(generation)")
         for entry in entries { noteRebuilt(entry) }
+        noteAbandonedDisks(in: entries)
         (registry.table, registry.wreck) = (RegistryTable(), nil)
         registry.table.apply(RegistrySnapshot(entries: [], revision: RegistryGeneration.base(of: generation)))
         _ = replace(entries.map { RegistryChange(key: $0.key, expected: 0, value: $0.value) })
@@ -57,6 +58,16 @@ extension SimulatedCluster {
         checkers?[shard].noteRebuild(view)
         let lost = view.members.filter { !$0.hasDisk }
         if !lost.isEmpty { checkers?[shard].giveUp(lost.map(\.node)) }
+    }
+
+    /// Tells the checkers of the nodes that the operator has named, and that the rebuild registers without their disks.
+    private func noteAbandonedDisks(in entries: [RegistryEntry]) {
+        for name in nodesNamedInRebuilds {
+            guard let entry = entries.first(where: { $0.key == "node/\(name)" }),
+                let registration = try? NodeRegistration(json: entry.value), registration.disk == nil
+            else { continue }
+            for checker in checkers?.shards ?? [] { checker.noteAbandonedDisk(of: name) }
+        }
     }
 
     /// Ends a process that a rebuild has left out. In a random history its operator lets it join anew.

@@ -121,6 +121,8 @@ package final class SimulatedCluster: @unchecked Sendable {
     private(set) var volumes: [UInt64: SimulatedDisk] = [:]
     /// The processes that have ended with all their records on their disks.
     var closedLogs: Set<UInt64> = []
+    /// The nodes that the operator has named with `registry rebuild --without`, whether or not the command succeeded.
+    var nodesNamedInRebuilds: Set<String> = []
     var asideFolders: [String: SimulatedQuarantineFolder] = [:]
     /// The machines whose disks end no flush.
     package var hungDisks: Set<String> = []

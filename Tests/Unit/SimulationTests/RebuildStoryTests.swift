@@ -98,6 +98,23 @@ import Testing
         #expect(story.cluster.get("key", on: "n1") == "old" && story.cluster.view(of: 1)?.loss == nil)
     }
 
+    /// Waiting for n2 would gain nothing, because its disk can never return.
+    @Test func aShardDoesNotWaitForAMemberWhoseDiskWasAbandoned() throws {
+        let story = try story()
+        let cluster = story.cluster
+        cluster.exit("n3")
+        story.waitForMembers(["n1", "n2"])
+        #expect(cluster.set("key", "new", on: "n1") == "done")
+        cluster.loseRegistry()
+        for name in ["n1", "n2"] { cluster.crash(name) }
+        for name in ["n1", "n3"] { cluster.start(name) }
+        cluster.run(milliseconds: 2000)
+        #expect(rebuild(story, at: "n1", without: ["n2"]) == "done", story.log)
+        story.waitForMembers(["n1", "n3"])
+        #expect(cluster.run(atMost: 20_000) { cluster.get("key", on: "n3") == "new" }, story.log)
+        #expect(cluster.losses.isEmpty)
+    }
+
     /// n3 still runs, and takes itself for a member. Only the others' disks know that it was dropped.
     @Test func aViewThatOnlyDisksRememberCounts() throws {
         let story = try story()

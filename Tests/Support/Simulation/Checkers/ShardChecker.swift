@@ -61,6 +61,8 @@ final class ShardChecker {
     private var newestView: ShardView?
     /// The members of the last view that has accepted writes, and those that have become members since.
     private var lastMembers: [ShardView.Replica] = []
+    /// The processes of members whose disks an operator has abandoned in a rebuild of the registry.
+    private var abandonedMembers: Set<UInt64> = []
     /// The newest replication log that a primary has opened.
     private var openStream: UInt64 = 0
     /// When the youngest process started that has ever been a member. Earlier values may have come from its disk.
@@ -142,10 +144,10 @@ final class ShardChecker {
 
     private func checkSilentMembers(of view: ShardView) {
         let heard = heardMembers
-        let silent = view.members.map(\.node).filter { !heard.contains($0) }
+        let silent = view.members.filter { !abandonedMembers.contains($0.process) && !heard.contains($0.node) }
         guard !silent.isEmpty, view.lastWritable > 0 else { return }
         verdict.count(.noSilentLoss)
-        if heard.count < 2 { fail(.unaskedLoss, "resumes without \(silent), on the word of \(heard)") }
+        if heard.count < 2 { fail(.unaskedLoss, "resumes without \(silent.map(\.node)), on the word of \(heard)") }
     }
 
     /// Whether the shard must resume by itself although this node stays silent: two of its last members have intact
@@ -186,6 +188,12 @@ final class ShardChecker {
         }
         holders.noteRebuild(view, after: old, in: cluster)
         forgetViews(after: view.number)
+    }
+
+    /// The cluster never accepts this node's disk again (R19), so its members have nothing left to say. They count as
+    /// restarted with an empty disk, and every write must still survive.
+    func noteAbandonedDisk(of node: String) {
+        abandonedMembers.formUnion(lastMembers.filter { $0.node == node }.map(\.process))
     }
 
     /// A clock that was far ahead may have numbered views of which no process and no disk is left. A rebuild cannot

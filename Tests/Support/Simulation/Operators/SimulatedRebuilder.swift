@@ -70,6 +70,7 @@ final class SimulatedRebuilder {
         // A volume that is only not mounted will come back.
         let lost = nodesWithoutDisk.filter { cluster.unmounted[$0] == nil && !cluster.isDown($0) }
         let without = lost.union(giveUpNodes()).sorted()
+        cluster.nodesNamedInRebuilds.formUnion(without)
         let (node, previews) = (schedule.random.chance(0.5) ? process.name : nil, schedule.random.chance(0.3))
         attempt = console.run("registry rebuild --without \(without)", node: node) { [self] _, nodes in
             do throws(AdminFailure) {
