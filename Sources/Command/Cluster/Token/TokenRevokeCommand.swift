@@ -77,7 +77,8 @@ struct TokenRevokeCommand: AsyncParsableCommand {
 
     private func losses(given usage: TokenUsage?) -> [String] {
         if let usage, usage.isInUse {
-            return ["lock out the clients of the older token of \(name), which is in use (\(usage.text))"]
+            let state = usage.connections > 0 ? "is in use" : "was used in the last minute"
+            return ["lock out the clients of the older token of \(name), which \(state) (\(usage.text))"]
         }
         if let usage, usage.isComplete || usage.isRevoked { return [] }
         return [
