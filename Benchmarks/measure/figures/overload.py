@@ -14,8 +14,10 @@ half of the capacity, and the cluster has *recovered* when 90% of the calls succ
 The native and gRPC ports are measured in *slow motion*, which emulates a core for each thread: threads get a fifth of a
 core, and the clocks of nodes and callers run five times slower. Rates and times are by those clocks, the registry is a
 directory, and the callers have a core of their own. 3,000 callers determine the capacity anew before each burst,
-because a machine's speed drifts. The Redis port is measured on *slowed* nodes, whose threads get a share of a core in
-real time. In both cases, a pause replaces fsync.
+because a machine's speed drifts. Each Set has a request id, and on a fast machine these fill their memory for some
+seconds in every ten. Writes are then refused while the nodes are half idle, so only seconds without a refusal count
+for the capacity. The Redis port is measured on *slowed* nodes, whose threads get a share of a core in real time. In
+both cases, a pause replaces fsync.
 
 Calls share 30 connections. A Redis pool has up to 200 with one call each, and drops the calls that find none free. A
 shared Redis connection has 500 callers for the capacity. Its batches grow with the backlog, so its goodput can exceed
@@ -50,7 +52,7 @@ OPTIONS = {
     "shards": SHARDS,
 }
 POOL_SIZE, CALM_SECONDS, LONGEST_RECOVERY_SECONDS = 200, 3, 15
-SLOW_MOTION_FACTOR = 5
+SLOW_MOTION_FACTOR, CAPACITY_CALLERS = 5, 3000
 
 
 class SlowMotionCluster(ReferenceCluster):
@@ -82,13 +84,23 @@ def bursts(port: str, load: OpenLoad, find_capacity: Callable[[], float], report
         report.row({**row, "recovery, s": recovery_seconds(load, capacity / 2)})
 
 
+def capacity_without_refusals(load: OpenLoad) -> float:
+    load.offer(-CAPACITY_CALLERS, 1)
+    counted = []
+    for _ in range(LONGEST_RECOVERY_SECONDS):
+        counted += [second for second in load.offer(-CAPACITY_CALLERS, 1) if not second["refused"]]
+        if len(counted) == 2:
+            return mean(counted, "good")
+    raise MeasureError("the nodes keep refusing callers that wait for their responses")
+
+
 def goodput_in_slow_motion(port: str, report: Report, options: Namespace) -> None:
     with SlowMotionCluster(options.shards) as cluster:
         cluster.motion.begin(SLOW_MOTION_FACTOR)
         with OpenLoad(cluster, port.lower(), 30, cluster.motion.environment) as load:
             prefer(load.id)
             os.sched_setaffinity(load.id, load_core() or os.sched_getaffinity(0))
-            bursts(port, load, lambda: mean(load.offer(-3000, 3)[1:], "good"), report, options)
+            bursts(port, load, partial(capacity_without_refusals, load), report, options)
 
 
 def redis_goodput(kind: str, cluster: SlowCluster, report: Report, options: Namespace) -> None:
