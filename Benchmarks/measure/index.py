@@ -16,7 +16,7 @@ PAGE = """# Results
 | --- | --- |
 | [Comparison](comparison.md) | Latency, CPU and memory, beside Valkey and etcd |
 | [Failures](failures.md) | Pauses, failed calls and lost writes in faults, disasters and upgrades |
-| [Capacity](capacity.md) | Memory, restarts, disk writes, overload, repair, instructions, migration and backups |
+| [Capacity](capacity.md) | Memory, restarts, disk writes, overload, repair, instructions and backups |
 | [Correctness](correctness.md) | Simulation, chaos, fuzzing, sanitizers and Redis compatibility |
 | [Stress experiments](experiments.md) | Short TTLs, mixed loads, a move of all shards and a hung replica |
 
