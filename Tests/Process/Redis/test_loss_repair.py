@@ -96,6 +96,30 @@ def test_only_lost_changes_return_after_an_acknowledgment_and_a_gap(own: Cluster
     assert named(output, "newer") == {b"rewritten", b"changed and ended"}
 
 
+def test_a_time_restores_what_an_unnoticed_rollback_has_lost(site: Cluster, tmp_path: Path) -> None:
+    """The registry has recorded nothing since the snapshot, and no other disk has the later writes."""
+    client, data = connect(site), site.nodes["n1"].data
+    client.mset(dict.fromkeys(["ended", "changed", "rewritten"], "old"))
+    follower = Follower(site, tmp_path, "--every", "1000d")
+    site.send(signal.SIGSTOP, "n1")
+    call("cp", "-r", "--sparse=always", data, site.folder / "snapshot")
+    site.send(signal.SIGCONT, "n1")
+    client.mset(dict.fromkeys(["payment", "changed", "rewritten"], "lost"))
+    client.delete("ended")
+    before_rollback = follower.take_round()
+    follower.process.kill()
+    site.kill()
+    shutil.rmtree(data)
+    (site.folder / "snapshot").rename(data)
+    site.start()
+    site.wait_ready()
+    client = connect(site)
+    client.set("rewritten", "later")
+    site.run("backup", tmp_path, "--keep", 8)
+    assert named(repair(site, tmp_path, "--at", before_rollback), "newer") == {b"rewritten"}
+    assert client.mget("ended", "payment", "changed", "rewritten") == [None, b"lost", b"lost", b"later"]
+
+
 def test_a_hole_stops_the_repair_until_the_operator_accepts_it(site: Cluster, tmp_path: Path) -> None:
     take_snapshot(site)
     follower = Follower(site, tmp_path / "series", "--every", "1000d")
