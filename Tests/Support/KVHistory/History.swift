@@ -41,7 +41,8 @@ package struct History: Sendable {
         return keys.sorted { $0.key.lexicographicallyPrecedes($1.key) }.compactMap { key, operations in
             let shard = shard(of: key)
             let losses = losses.filter { $0.shard == shard }.sorted { $0.span.begin < $1.span.begin }
-            let operations = losses.reduce(operations) { $1.allowingRepeats($0) }
+            let lasting = operations.filter { operation in !losses.contains { $0.mayHaveAnswered(operation) } }
+            let operations = losses.reduce(lasting) { $1.allowingRepeats($0) }
             let rolledBack = losses.sorted { $0.span.end > $1.span.end }
                 .reduce(operations) { $1.addingRollback(of: key, to: $0) }
             var checker = KeyChecker(

@@ -7,12 +7,16 @@ package struct Loss: Sendable, Hashable {
         case older
         /// By the end of the span these keys have these values, or none. No write of another key is undone.
         case exactly([[UInt8]: [UInt8]?], isInconsistent: Bool)
+        /// The recovery has reported a loss, but another has replaced it before its first entry. Only reads within its
+        /// own time can have seen its copy, and it has undone no write.
+        case superseded
         /// No write is undone.
         case all
 
         /// Whether the shard may have a part of a transaction.
         var mayBeInconsistent: Bool {
-            if case .exactly(_, let isInconsistent) = self { isInconsistent } else { self == .older }
+            if case .exactly(_, let isInconsistent) = self { return isInconsistent }
+            return self == .older || self == .superseded
         }
 
         /// Whether the key may have lost a write.
@@ -105,6 +109,12 @@ package struct Loss: Sendable, Hashable {
         }
         write.action = .write(renamed, .none)
         return result + [write]
+    }
+
+    /// Whether the member of a superseded recovery may have answered this operation.
+    func mayHaveAnswered(_ operation: Operation) -> Bool {
+        remains == .superseded && !operation.isWrite && !operation.span.precedes(moment)
+            && !moment.precedes(operation.span)
     }
 
     /// Whether an operation may have read the value to which the recovery has set its key back.

@@ -540,6 +540,15 @@ package final class SimulatedCluster: @unchecked Sendable {
         return index
     }
 
+    /// A recovery has replaced one that had reported a loss. That one counts only if it never opened its log.
+    func noteSupersededRecovery(of shard: Int) {
+        guard let index = losses.indices.filter({ losses[$0].shard == shard }).dropLast().last,
+            losses[index].viewWrittenAt == nil
+        else { return }
+        losses[index].viewWrittenAt = losses[index].span.end
+        (losses[index].span.end, losses[index].remains) = (instant(), .superseded)
+    }
+
     func requireInvisible(loss index: Int) { if losses[index].remains != .all { invisibleLosses.insert(index) } }
 
     /// The members of a shard whose processes still run.

@@ -110,6 +110,15 @@ import Testing
         #expect(violations([first, read(nil, 6...6), read("a", 7...8)], after: [loss]).count == 1)
     }
 
+    @Test func aSupersededRecoveryExplainsOnlyTheReadsOfItsOwnTime() {
+        let first = write("a", 0...1)
+        var loss = Loss(shard: 1, span: Span(2000, 9000), remains: .superseded)
+        loss.viewWrittenAt = 5000
+        #expect(violations([first, read(nil, 6...7), read("a", 10...11)], after: [loss]).isEmpty)
+        #expect(violations([first, read(nil, 3...4)], after: [loss]).count == 1)
+        #expect(violations([first, read(nil, 10...11)], after: [loss]).count == 1)
+    }
+
     @Test func aLossFromMemoryAloneTakesNoValue() {
         let loss = Loss(shard: 1, span: Span(5000, 8000), remains: .all)
         #expect(violations([write("a", 0...1), read(nil, 10...11)], after: [loss]).count == 1)

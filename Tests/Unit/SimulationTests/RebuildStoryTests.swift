@@ -112,7 +112,7 @@ import Testing
         #expect(rebuild(story, at: "n1", without: ["n2"]) == "done", story.log)
         story.waitForMembers(["n1", "n3"])
         #expect(cluster.run(atMost: 20_000) { cluster.get("key", on: "n3") == "new" }, story.log)
-        #expect(cluster.losses.isEmpty)
+        #expect(cluster.view(of: 1)?.loss == nil)
     }
 
     /// n3 still runs, and takes itself for a member. Only the others' disks know that it was dropped.

@@ -97,6 +97,7 @@ final class ShardChecker {
 
     func note(_ view: ShardView, by author: UInt64?) {
         if let old = newestView, view.logStart != old.logStart {
+            if pending.reported > .nothing, !pending.forbidsLoss { cluster.noteSupersededRecovery(of: shard) }
             pending.reported = max(pending.reported, view.reportedLoss)
             pending.copies = holders.copies(in: cluster)
             pending.forbidsLoss = ledger.isDurable && !isGivenUp
