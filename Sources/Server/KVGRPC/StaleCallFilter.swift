@@ -5,8 +5,7 @@ internal import KVCore
 /// Such a client sends its oldest calls first, each with only a few milliseconds left, and they time out while the node
 /// executes them. Refusing them is much cheaper, so the client reaches the calls that can still succeed.
 struct StaleCallFilter {
-    /// At six times the capacity, a margin of 100 ms leaves a third less goodput, and one of 30 ms even less.
-    private static var staleMilliseconds: UInt32 { 250 }
+    private static var staleMilliseconds: UInt32 { 100 }
     /// The filter is active for one period after this many calls have timed out within a period.
     private static var minTimeouts: Int { 32 }
     private static var periodMilliseconds: UInt64 { 1000 }

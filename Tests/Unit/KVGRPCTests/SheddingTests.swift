@@ -44,9 +44,9 @@ struct SheddingTests {
             driver.receiveGet()
             #expect(driver.takeRequests().count == 1)
         }
-        driver.receiveGet(timeout: "249m")
-        driver.receiveGet(timeout: "250m")
-        let expected: [UInt32] = timeouts == 32 && openCalls == 600 ? [250] : [249, 250]
+        driver.receiveGet(timeout: "99m")
+        driver.receiveGet(timeout: "100m")
+        let expected: [UInt32] = timeouts == 32 && openCalls == 600 ? [100] : [99, 100]
         #expect(driver.takeRequests().map(\.call.timeoutMilliseconds) == expected)
     }
 
@@ -81,7 +81,7 @@ struct SheddingTests {
         var filter = StaleCallFilter()
         filter.update(excessCalls: 1, now: .zero) { 0 }
         for _ in 0..<32 { filter.noteTimeout() }
-        for (time, expected) in [(1, 250), (1000, 250), (1001, 0)] as [(UInt64, UInt32)] {
+        for (time, expected) in [(1, 100), (1000, 100), (1001, 0)] as [(UInt64, UInt32)] {
             filter.update(excessCalls: 1, now: .zero + time) { 0 }
             #expect(filter.minTimeoutMilliseconds == expected)
         }
