@@ -47,6 +47,7 @@ package struct WatchCursor: Equatable {
     /// What a cursor says about its watch.
     package struct Header: Equatable {
         /// Identifies the watch, so that a node can find its cached watcher and the changes that it has read ahead.
+        /// The bits of `stampMask` instead tell the watchers of one watch apart.
         package var id: UInt64
         /// Whether another node sent the request, to watch some of the shards on a client's behalf. Such a request is
         /// never relayed again.
@@ -59,6 +60,14 @@ package struct WatchCursor: Equatable {
             self.isRelayed = isRelayed
             self.check = check
         }
+
+        package static var stampMask: UInt64 { 0xFF_FFFF }
+
+        /// Keeps any cached watcher from continuing from the cursors that follow.
+        ///
+        /// A pass may report a record that is newer than its position. If a response is lost, the retry can thus reach
+        /// the same positions with newer records than those that the first watcher has read ahead.
+        package mutating func stamp(with random: UInt64) { id ^= random & Self.stampMask }
     }
 
     package struct Shard: Equatable, Sendable {

@@ -190,6 +190,24 @@ extension Server {
         #expect(!watcher.expects(request, of: narrower))
     }
 
+    /// The answer of n1 is lost. What it reads ahead may be older than what a pass at n2 has reported.
+    @Test func aRestingWatcherDoesNotGoOnFromTheCursorOfAnotherNode() throws {
+        let replicas = Replicas()
+        replicas.store([107], [49])
+        replicas.settleCommits()
+        var request = WatchRequest(key: [107], isPrefix: true)
+        request.cursor = try replicas.n1.call(request).cursor
+        replicas.store([107], [50])
+        replicas.settleCommits()
+        let (lost, received) = (try replicas.n1.call(request).cursor, try replicas.n2.call(request).cursor)
+        #expect(WatchCursor(lost)?.shards == WatchCursor(received)?.shards)
+        let watcher = try #require(replicas.n1.handler.waiting.room.restingWatchers.values.first)
+        for cursor in [lost, received] {
+            request.cursor = cursor
+            #expect(watcher.expects(request, of: replicas.n1.node.context.callers.unrestricted) == (cursor == lost))
+        }
+    }
+
     /// Release 0.5.0 reads and writes these bytes.
     @Test func aCursorKeepsItsEncoding() {
         func word(_ byte: UInt8) -> [UInt8] { [byte, 0, 0, 0, 0, 0, 0, 0] }
@@ -252,6 +270,25 @@ extension Server {
         server.maintain(milliseconds: 120_000)
         #expect(try server.call(watch.request).beginAgain)
         #expect(server.node.budget.waiters.load(ordering: .relaxed) < 1000)
+    }
+
+    /// A pass may already have reported the value between the two deletes.
+    @Test func onlyTheLastDeleteIsReportedOnceItsTombstoneIsRemoved() throws {
+        let server = Server(shardCount: 1)
+        server.set("k", "1")
+        let watch = Watch("k", at: server)
+        var late = watch.request
+        late.cursor = try #require(watch.pending.response).cursor
+        server.delete("k")
+        let between = try server.call(SetRequest(key: [107], value: [50], withVersion: true)).version
+        server.delete("k")
+        // The other watcher keeps the journal.
+        for _ in 1...12 {
+            _ = try watch.drain()
+            server.maintain(milliseconds: 10_000)
+        }
+        let changes = try server.call(late).changes
+        #expect(changes.map(\.deleted) == [true] && changes.allSatisfy { $0.version > between })
     }
 
     @Test(arguments: [false, true]) func aCursorFromBeforeALossBeginsAgain(isPrefix: Bool) throws {

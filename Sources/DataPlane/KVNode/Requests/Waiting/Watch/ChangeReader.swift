@@ -163,7 +163,9 @@ struct ChangeReader {
         var through = found.next.since
         var lookups = 0
         var keysOfEntry: Set<[UInt8]> = []
-        for entry in journal.entries(after: through) where entry.version <= replica.last {
+        let entries = journal.entries(after: through)
+        lazy var newestVersions = Dictionary(entries.lazy.map { ($0.key, $0.version) }, uniquingKeysWith: max)
+        for entry in entries where entry.version <= replica.last {
             if entry.version > through {
                 found.hasMore = lookups >= slices.journalLookups || found.bytes >= slices.changeBytes
                 if found.hasMore { break }
@@ -177,7 +179,8 @@ struct ChangeReader {
                 if record.version == entry.version { found.add(WatchResponse.Change(record, now: now)) }
                 return record.version
             }
-            if version == nil, entry.isTombstone {
+            // Likewise if its tombstone has been removed. A pass may already have reported one of the later writes.
+            if version == nil, entry.isTombstone, newestVersions[entry.key] == entry.version {
                 found.add(WatchResponse.Change(key: entry.key, version: entry.version, deleted: true))
             }
             if version != entry.version { found.hasOmitted = true }

@@ -144,5 +144,5 @@ struct WatchService {
 extension WatchCursor.Header {
     /// The key under which a node keeps the cursor's watcher. It differs for each caller, and for a relayed cursor,
     /// because a node may serve the same watch both directly and for another node.
-    func name(for caller: Caller) -> UInt64 { (isRelayed ? ~id : id) ^ caller.id.rawValue }
+    func name(for caller: Caller) -> UInt64 { ((isRelayed ? ~id : id) | Self.stampMask) ^ caller.id.rawValue }
 }

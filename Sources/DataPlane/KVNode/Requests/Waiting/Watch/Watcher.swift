@@ -114,7 +114,9 @@ final class Watcher: Waiter {
         self.namePrefix = namePrefix
         self.watchTarget = watchTarget
         parts = cursor.shards.map { Part(shard: $0.number) }
-        agenda = WatchAgenda(partCount: parts.count, first: Int(room.random.next() % UInt64(parts.count)))
+        let random: UInt64 = room.random.next()
+        if !cursor.header.isRelayed { self.cursor.header.stamp(with: random) }
+        agenda = WatchAgenda(partCount: parts.count, first: Int(random % UInt64(parts.count)))
         super.init(in: room)
         takesTurns = feed?.kind == .pushes
         let keyBytes = watchTarget.key.count + namePrefix.count
@@ -376,6 +378,7 @@ final class Watcher: Waiter {
             // response would not say which shard each change belongs to.
             if source != .node(node) {
                 for other in parts(askedBy: request) { reset(other) }
+                abandonRelayedWatcher()
                 needsRound = true
             }
         }
@@ -525,6 +528,9 @@ final class Watcher: Waiter {
         parts.indices.filter { if case .asked(request, _) = parts[$0].state { true } else { false } }
     }
 
+    /// Called when another node's response is lost or dropped. That node's watcher must not serve later requests.
+    private func abandonRelayedWatcher() { cursor.header.stamp(with: room.random.next()) }
+
     private func askOtherNodes(onlyUnbegun: Bool, now: MonotonicTime) {
         guard !isRelayed, node.budget.admitsChanges else { return }
         var groups: [String: [Int]] = [:]
@@ -587,9 +593,9 @@ final class Watcher: Waiter {
         else {
             for index in indices { fail(index, now: now) }
             retryAt = now + node.times.heartbeat / 2
-            return
+            return abandonRelayedWatcher()
         }
-        guard response.changes.isEmpty || node.budget.admitsChanges else { return }
+        guard response.changes.isEmpty || node.budget.admitsChanges else { return abandonRelayedWatcher() }
         let positions = zip(indices, next.shards).map { (part: $0, position: $1.position) }
         let bytes = response.changes.reduce(0) { $0 + $1.bytes }
         add(Batch(changes: GatedChanges(relayed: response), positions: positions, bytes: bytes))
