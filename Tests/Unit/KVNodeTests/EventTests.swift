@@ -64,6 +64,15 @@ import Testing
         #expect(scene.logs["n1"]?.counts == [.failover: 3, .restart: 3])
     }
 
+    /// The observers have just started themselves, so they have seen no silence.
+    @Test func aRestartThatComesBeforeItsFailoverIsNoFailedLink() {
+        var scene = Scene()
+        scene.pass(100) { ($0.process, $0.held, $0.heldEarlier) = (2, [], $0.held) }
+        scene.pass(200) { ($0.heldEarlier, $0.lacking) = ([], $0.heldEarlier) }
+        scene.pass(1000)
+        #expect(scene.lines().contains { $0.hasPrefix("n2: was restarted; 256 shards failed over") })
+    }
+
     @Test func aNodeExplainsItsOwnSilence() {
         var scene = Scene()
         scene.failOver { $0.isSilent = true }

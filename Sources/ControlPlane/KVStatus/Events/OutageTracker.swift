@@ -6,7 +6,7 @@ package import KVMembership
 package struct OutageTracker: Sendable {
     /// If there are signs of several causes, the first of these counts.
     enum Cause: String, CaseIterable {
-        case shutdown, disk, exit, silence, slowness, links
+        case shutdown, disk, exit, silence, slowness, restart, links
 
         var text: String {
             switch self {
@@ -15,6 +15,7 @@ package struct OutageTracker: Sendable {
             case .exit: "crashed or was killed"
             case .silence: "stopped responding"
             case .slowness: "was much slower than the others"
+            case .restart: "was restarted"
             case .links: "kept running, but one of its links failed"
             }
         }
@@ -26,6 +27,7 @@ package struct OutageTracker: Sendable {
             case .exit: peer.hasExited
             case .silence: peer.isSilent
             case .slowness: peer.isSlow
+            case .restart: !peer.heldEarlier.isEmpty
             case .links: true
             }
         }
@@ -111,6 +113,7 @@ package struct OutageTracker: Sendable {
         if outage.noted == nil {
             outage.signs.formUnion(Cause.allCases.filter { $0.shows(in: peer) })
             if peer.process != before.process { outage.signs.insert(.exit) }
+            if Cause.restart.shows(in: before) { outage.signs.insert(.restart) }
             // The end of a process that this one has not heard lately may have been a shutdown.
             if !peer.hasAnswered || !peer.isPartner { outage.signs.remove(.exit) }
             // A shutdown may be over before a heartbeat has told of it.
