@@ -85,13 +85,12 @@ extension HTTP2Connection {
         fail(call, RPCError(.unavailable, advice, reason: .draining))
     }
 
-    /// Converts a call into a native request. Returns nil if the call is still compressed, is stale or expired,
-    /// or has no native method.
+    /// Converts a call into a native request. Returns nil if the call is still compressed, has expired, or has no
+    /// native method.
     private func request(of call: Call, now: StopwatchTime) -> RequestFrame? {
         var life = call.life
-        let isLate = hasExpired(call, now: now) || life.timeoutMilliseconds < staleCalls.minTimeoutMilliseconds
-        guard let method = call.endpoint?.method, call.ending == nil, !isLate, !call.isNextMessageCompressed,
-            let message = call.onlyMessage
+        guard let method = call.endpoint?.method, call.ending == nil, !hasExpired(call, now: now),
+            !call.isNextMessageCompressed, let message = call.onlyMessage
         else { return nil }
         // Send a WatchStream's requests without a timeout. With one, their waits would get ever shorter as the stream's
         // deadline approaches.
@@ -116,13 +115,16 @@ extension HTTP2Connection {
         }
         guard endpoint.method != nil else { return answerHealth(message, call) }
         lastRead.refused += 1
-        if hasExpired(call, now: meter.now) {
-            staleCalls.noteTimeout()
-            fail(call, .lateCall, response: .late)
-        } else {
-            Overload.count.add(1, ordering: .relaxed)
-            fail(call, Overload.error, response: .overloaded)
-        }
+        staleCalls.noteTimeout()
+        fail(call, .lateCall, response: .late)
+    }
+
+    /// Refuses a call that `staleCalls` does not admit. That costs least before its message is buffered.
+    func refuseIfStale(_ call: Call) {
+        guard call.life.timeoutMilliseconds < staleCalls.minTimeoutMilliseconds else { return }
+        lastRead.refused += 1
+        Overload.count.add(1, ordering: .relaxed)
+        fail(call, Overload.error, response: .overloaded)
     }
 
     /// Answers the reflection requests that have arrived completely.

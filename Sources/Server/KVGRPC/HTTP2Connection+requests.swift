@@ -96,12 +96,13 @@ extension HTTP2Connection {
             return fail(call, RPCError(.invalidArgument, message))
         }
         if !call.hasOwnDeadline, method.mayWait { call.life.timeoutMilliseconds += GRPCTimeout.waitMilliseconds }
-        guard let authenticator else { return }
+        guard let authenticator else { return refuseIfStale(call) }
         // Refuse an unauthenticated request now. The handler would do so too, but only after its body was buffered.
         presentToken(of: call)
         if authenticator.isKnown(number) {
             knownCall = call
             authenticator.count(calls: 1, on: number)
+            refuseIfStale(call)
         } else {
             fail(call, authenticator.refuse(method, on: number))
         }

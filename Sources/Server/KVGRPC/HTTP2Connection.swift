@@ -112,6 +112,8 @@ final class HTTP2Connection: PortSession {
 
     func receive(_ bytes: UnsafeRawBufferPointer, _ arrival: Arrival, now: MonotonicTime) {
         arrivedAt = arrival.time
+        let previous = exchange(&lastRead, with: (0, 0))
+        staleCalls.beginRead(now: now)
         let start = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self)
         // Close the connection only for a header block of over 1.5 times the limit. A smaller excess resets only its
         // call.
@@ -119,12 +121,12 @@ final class HTTP2Connection: PortSession {
             nghttp2_session_mem_recv(session, start, bytes.count) == bytes.count
         {
             // In an overload only the first calls of a read get a turn. The newest have the most time left.
-            if lastRead.refused > 0 {
+            if previous.refused > 0 {
                 ready.reverse()
-                throttleIfFlooded(now: now)
+                throttleIfFlooded(by: previous, now: now)
             }
-            lastRead = (ready.count, 0)
-            staleCalls.update(excessCalls: calls.count - limits.maxCalls / 2, now: now) {
+            lastRead.count = ready.count + lastRead.refused
+            staleCalls.endRead(excessCalls: calls.count - limits.maxCalls / 2, now: now) {
                 calls.values.count { $0.endpoint?.method?.mayWait ?? true }
             }
             return
@@ -133,8 +135,8 @@ final class HTTP2Connection: PortSession {
         ready = []
     }
 
-    private func throttleIfFlooded(now: MonotonicTime) {
-        guard lastRead.refused >= Self.leastFloodRefusals, 2 * lastRead.refused >= lastRead.count else { return }
+    private func throttleIfFlooded(by read: (count: Int, refused: Int), now: MonotonicTime) {
+        guard read.refused >= Self.leastFloodRefusals, 2 * read.refused >= read.count else { return }
         if throttle.throttles(number, &standing, now: now) { limitCalls(to: 0) }
     }
 

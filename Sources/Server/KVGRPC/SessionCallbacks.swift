@@ -12,6 +12,9 @@ struct SessionCallbacks: @unchecked Sendable {
         nghttp2_option_new(&options)
         // nghttp2 retains closed streams only for priorities, which this server does not use.
         nghttp2_option_set_no_closed_streams(options, 1)
+        // A client resets each call that times out. By default, 1,000 resets end its connection, and the new one would
+        // escape the throttle. A call that is reset costs no more than one that is refused, which has no limit either.
+        nghttp2_option_set_stream_reset_rate_limit(options, 1_000_000, 1_000_000)
         self.options = options
 
         var callbacks: OpaquePointer?

@@ -79,12 +79,24 @@ struct SheddingTests {
 
     @Test func staleCallFilterEndsASecondAfterTheTimeouts() {
         var filter = StaleCallFilter()
-        filter.update(excessCalls: 1, now: .zero) { 0 }
+        filter.beginRead(now: .zero)
         for _ in 0..<32 { filter.noteTimeout() }
-        for (time, expected) in [(1, 100), (1000, 100), (1001, 0)] as [(UInt64, UInt32)] {
-            filter.update(excessCalls: 1, now: .zero + time) { 0 }
+        let reads: [(UInt64, UInt32)] = [(1, 0), (2, 100), (101, 100), (950, 0), (1000, 100), (1001, 0)]
+        for (time, expected) in reads {
+            filter.beginRead(now: .zero + time)
             #expect(filter.minTimeoutMilliseconds == expected)
+            filter.endRead(excessCalls: 1, now: .zero + time) { 0 }
         }
+    }
+
+    /// A client resets each call that times out.
+    @Test func manyResetsDoNotEndAConnection() throws {
+        for _ in 0..<3000 {
+            driver.receiveGet()
+            driver.receiveCancellation(of: try #require(driver.takeRequests().first).requestID)
+            _ = driver.session.write(to: OutputBuffer(), limit: 1 << 20)
+        }
+        #expect(!driver.session.isOver)
     }
 
     @Test func aShedCallIsToldWhenToComeBack() throws {

@@ -43,14 +43,16 @@ package final class FloodThrottle: Sendable {
 
     /// Records a flood of refused requests, and returns whether their connection is throttled for that.
     package func throttles(_ connection: UInt64, _ standing: inout Standing, now: some Instant) -> Bool {
+        // Its last refusals must not get the only connection that is left throttled too.
+        if standing.isThrottled { return false }
         let now = now.milliseconds
         return state.withLock { state in
             let isOverloaded = now < state.lastFlood.at + Self.calmMilliseconds
             guard isOverloaded || now >= standing.releasedAt + Self.calmMilliseconds else { return false }
             let other = exchange(&state.lastFlood, with: (connection, now)).connection
-            guard isOverloaded, other != connection, !standing.isThrottled,
-                now >= state.changedAt + Self.stepMilliseconds
-            else { return false }
+            guard isOverloaded, other != connection, now >= state.changedAt + Self.stepMilliseconds else {
+                return false
+            }
             state.changedAt = now
             standing.throttledUntil = now + .random(in: Self.throttledMilliseconds)
             return true

@@ -17,6 +17,15 @@ import Testing
         for step: UInt64 in 0..<20 { #expect(!flood(1, at: 100 * step).isThrottled) }
     }
 
+    @Test func theLastRefusalsOfAThrottledConnectionThrottleNoOther() throws {
+        _ = flood(1, at: 0)
+        var standing = flood(2, at: 100)
+        try #require(standing.isThrottled)
+        #expect(!flood(1, at: 101).isThrottled)
+        _ = throttle.throttles(2, &standing, now: start + 200)
+        #expect(!flood(1, at: 300).isThrottled)
+    }
+
     @Test(arguments: [false, true]) func aConnectionReturnsWithTheCalmOrInItsTurn(overloadLasts: Bool) throws {
         _ = flood(1, at: 0)
         var standing = flood(2, at: 100)
