@@ -196,10 +196,11 @@ extension Server {
         replicas.store([107], [49])
         replicas.settleCommits()
         var request = WatchRequest(key: [107], isPrefix: true)
-        request.cursor = try replicas.n1.call(request).cursor
+        func cursor(from server: Server) throws -> [UInt8] { try #require(server.submit(request).response).cursor }
+        request.cursor = try cursor(from: replicas.n1)
         replicas.store([107], [50])
         replicas.settleCommits()
-        let (lost, received) = (try replicas.n1.call(request).cursor, try replicas.n2.call(request).cursor)
+        let (lost, received) = (try cursor(from: replicas.n1), try cursor(from: replicas.n2))
         #expect(WatchCursor(lost)?.shards == WatchCursor(received)?.shards)
         let watcher = try #require(replicas.n1.handler.waiting.room.restingWatchers.values.first)
         for cursor in [lost, received] {
@@ -280,15 +281,15 @@ extension Server {
         var late = watch.request
         late.cursor = try #require(watch.pending.response).cursor
         server.delete("k")
-        let between = try server.call(SetRequest(key: [107], value: [50], withVersion: true)).version
+        let between = try #require(server.submit(SetRequest(key: [107], value: [50], withVersion: true)).response)
         server.delete("k")
         // The other watcher keeps the journal.
         for _ in 1...12 {
             _ = try watch.drain()
             server.maintain(milliseconds: 10_000)
         }
-        let changes = try server.call(late).changes
-        #expect(changes.map(\.deleted) == [true] && changes.allSatisfy { $0.version > between })
+        let changes = try #require(server.submit(late).response).changes
+        #expect(changes.map(\.deleted) == [true] && changes.allSatisfy { $0.version > between.version })
     }
 
     @Test(arguments: [false, true]) func aCursorFromBeforeALossBeginsAgain(isPrefix: Bool) throws {
