@@ -40,8 +40,9 @@ struct RecoverCommand: AsyncParsableCommand {
     @Option(help: "The shard to recover. (default: all shards that wait for the node)")
     var shard: Int?
 
-    @Option(help: "The node whose data is lost.")
-    var without: String?
+    /// An array only to notice a repetition, which `registry rebuild` allows.
+    @Option(name: .customLong("without"), help: ArgumentHelp("The node whose data is lost.", valueName: "node"))
+    var lostNodes: [String] = []
 
     @Flag(help: "Declare the missing or damaged records of running nodes permanently lost.")
     var withoutDisks = false
@@ -60,9 +61,11 @@ struct RecoverCommand: AsyncParsableCommand {
     @OptionGroup var credentials: RecoveryCredentials
     @OptionGroup var options: ClientOptions
 
+    private var without: String? { lostNodes.first }
     private var choiceCount: Int { [without != nil, withoutDisks, acknowledge].count { $0 } }
 
     func validate() throws {
+        guard lostNodes.count <= 1 else { throw ValidationError("--without takes one node: run the command for each") }
         guard without?.isEmpty != true, choiceCount == 1 || choiceCount == 0 && !confirmation.isGiven && !json else {
             throw ValidationError(
                 "specify what was lost, with either --without NODE or --without-disks; or use --acknowledge alone"

@@ -77,6 +77,14 @@ package struct ServerSecurity: Sendable {
         return listeners
     }
 
+    /// Refuses options that put the listeners with and without TLS at one address.
+    func requireSeparateListeners(at address: NodeAddress) throws(StartFailure) {
+        guard credentials != nil, let plain = plainAddress(at: address), plain.port != 0, plain == tlsListen ?? address
+        else { return }
+        let advice = tlsListen == nil ? "omit --listen, which is for plaintext" : "use --listen none, or another port"
+        throw StartFailure("\(plain) cannot have one listener with TLS and one without: \(advice)")
+    }
+
     /// Returns a listener that uses TLS if the server has a certificate.
     func bestListener(at address: NodeAddress) -> ListenerConfiguration {
         var listener = ListenerConfiguration(host: address.host, port: UInt16(address.port), credentials: credentials)

@@ -78,6 +78,7 @@ struct Startup {
         let revocations = enforceRevocations(in: node, admission, remembered, environment)
         await revocations.ask()
         let scripts = configureRedis(of: node)
+        try configuration.security.requireSeparateListeners(at: addresses.listen)
         let server = makeServer(at: addresses.listen, node, environment.dialer)
         server.setServing(false)
         let redisPorts = try listen(server)

@@ -204,6 +204,16 @@ extension ProcessTests {
             }
         }
 
+        @Test(.slow) func listenersWithAndWithoutTLSNeedTwoAddresses() async throws {
+            let cluster = try await Cluster.unstarted(.mapFile([[1]]), .noTLS)
+            let certificates = try TestCertificates(["n1@127.0.0.1"])
+            let tls = ["--tls-certificate", certificates.certificate("n1"), "--tls-key", certificates.key("n1")]
+            for (option, advice) in [("--listen", "omit --listen"), ("--tls-listen", "use --listen none")] {
+                try cluster.start("n1", options: [option, "127.0.0.1:\(cluster.port("n1"))"] + tls)
+                #expect(try await cluster.server("n1").finish().errors.contains(advice))
+            }
+        }
+
         @Test(.slow) func tokensThatAreMadeAtOnceAreAllListed() async throws {
             let file = FileManager.default.temporaryDirectory.appendingPathComponent("shardkv-\(UUID())")
             defer { try? FileManager.default.removeItem(at: file) }

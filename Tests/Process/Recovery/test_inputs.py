@@ -39,6 +39,7 @@ def cluster() -> Iterator[Cluster]:
         ("init --nodes 3 --registry 127.0.0.1", "etcd://HOST:PORT"),
         ("setup certificates s3://bucket/kv n1", "another machine"),
         ("server --max-memory 8", "add a unit"),
+        ("recover --without n1 --without n2 --url shardkv://127.0.0.1:1", "takes one node"),
         ("backup '~/kv' --url shardkv://127.0.0.1:1", "no shell has interpreted the ~"),
         ("setup create '$HOME/kv' 127.0.0.1 127.0.0.2 127.0.0.3", "no shell has interpreted the $"),
         ("setup create kv 127.0.0.1 127.0.0.2 127.0.0.3 --shards 4097", "1…4096"),

@@ -9,8 +9,8 @@ struct ServerSecurityOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
             """
-            Listen at this address instead of the node's address in the shard map. Use none to listen only at \
-            --tls-listen.
+            Accept plaintext at this address instead of the node's address in the shard map. Use none to listen \
+            only at --tls-listen.
             """,
             valueName: "host:port"
         )
