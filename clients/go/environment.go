@@ -123,7 +123,8 @@ func (c Config) loadTLS() (config *tls.Config, err error) {
 		}
 		pair, err := readKeyPair(certificate, key)
 		if err != nil {
-			return nil, invalid("SHARDKV_TLS_CERTIFICATE and SHARDKV_TLS_KEY must name a matching PEM pair: %v", err)
+			return nil, invalid("SHARDKV_TLS_CERTIFICATE and SHARDKV_TLS_KEY must name a matching PEM pair, "+
+				"with LF or CRLF: %v", err)
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}
@@ -144,7 +145,7 @@ func readAuthorities(path string) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
 	for index, body := range bodies {
 		if !pool.AppendCertsFromPEM(append([]byte(header), body...)) {
-			return nil, fmt.Errorf("%s: certificate %d is damaged", path, index+1)
+			return nil, fmt.Errorf("%s: certificate %d is damaged, or its lines do not end in LF or CRLF", path, index+1)
 		}
 	}
 	return pool, nil

@@ -100,6 +100,7 @@ func TestFilesAreReadOrRefusedWithTheCause(t *testing.T) {
 		{"SHARDKV_TOKEN_FILE", someToken + strings.Repeat(" ", maxTokenFileBytes), "larger than 4 KiB"},
 		{"SHARDKV_TOKEN_FILE", `"` + someToken + `"`, "only a token"},
 		{"SHARDKV_TLS_CA", authority + authority[:100], "certificate 2 is damaged"},
+		{"SHARDKV_TLS_CA", strings.ReplaceAll(authority, "\n", "\r"), "LF or CRLF"},
 		{"SHARDKV_TLS_KEY", "", "needs SHARDKV_TLS_CERTIFICATE"},
 		{"SHARDKV_SHARDMAP", strings.Replace(shardMap, "rack", "hash_tags", 1), `spelled "hashTags"`},
 		{"SHARDKV_SHARDMAP", strings.Replace(shardMap, "port", "Port", 1), `spelled "port"`},

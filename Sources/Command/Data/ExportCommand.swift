@@ -1,6 +1,7 @@
 import ArgumentParser
 import KVBackup
 import KVRedisImport
+import KVTLS
 
 struct ExportCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
@@ -86,7 +87,7 @@ struct ExportCommand: AsyncParsableCommand {
         guard var address = SourceAddress(url: to) else {
             throw ValidationError("--to must be redis://[USER:@]HOST[:PORT], or rediss://…")
         }
-        address.tls?.authority = targetCa
+        address.tls?.authorities = targetCa
         address.tls?.certificate = targetCertificate
         address.tls?.key = targetKey
         address.takePasswordsFromEnvironment()

@@ -5,6 +5,7 @@ import KVBackup
 import KVOperations
 import KVRedisImport
 import KVStatus
+import KVTLS
 import KVWire
 
 struct RedisImportCommand: AsyncParsableCommand {
@@ -195,7 +196,7 @@ struct RedisImportCommand: AsyncParsableCommand {
         if address?.tls == nil, sourceCa ?? sourceCertificate ?? sourceKey != nil {
             throw ValidationError("--source-ca, --source-certificate and --source-key need a source with rediss://")
         }
-        address?.tls?.authority = sourceCa
+        address?.tls?.authorities = sourceCa
         address?.tls?.certificate = sourceCertificate
         address?.tls?.key = sourceKey
         address?.takePasswordsFromEnvironment()

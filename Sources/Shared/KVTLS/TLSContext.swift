@@ -1,28 +1,5 @@
 internal import COpenSSL
 
-#if canImport(Glibc)
-    internal import Glibc
-#else
-    internal import Darwin
-#endif
-
-/// The paths of the PEM files that configure TLS for a client or a server.
-package struct TLSFiles: Sendable, Hashable {
-    /// The local certificate, followed by any intermediate certificates. Only a client may leave it nil.
-    package var certificate: String?
-    /// The certificate's private key, or nil if it is in the certificate's file.
-    package var key: String?
-    /// The CAs that may sign the peer's certificate. If it is nil, a server requests no client certificate, and a
-    /// client uses the system's trust store.
-    package var authorities: String?
-
-    package init(certificate: String? = nil, key: String? = nil, authorities: String? = nil) {
-        self.certificate = certificate
-        self.key = key
-        self.authorities = authorities
-    }
-}
-
 /// The TLS configuration that connections share: certificates and verification rules. It allows only TLS 1.2 or later,
 /// with forward secrecy and authenticated encryption.
 package final class TLSContext: Sendable {
@@ -41,7 +18,6 @@ package final class TLSContext: Sendable {
     private static let ciphersuites = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
     /// The size limit of a client's certificate chain.
     static let maxChainBytes = 16 << 10
-    private static let maxFileBytes = 1 << 20
 
     package let role: Role
     /// This side's certificate, its chain, and the CAs.
@@ -73,35 +49,14 @@ package final class TLSContext: Sendable {
         openssl_set_mode(context, Int(SSL_MODE_RELEASE_BUFFERS))
         // Make a read return after each TLS record without data, so that floods of such records can be detected.
         openssl_clear_mode(context, Int(SSL_MODE_AUTO_RETRY))
-        // Keep OpenSSL from prompting at the terminal for a key's password.
-        SSL_CTX_set_default_passwd_cb(context) { _, _, _, _ in 0 }
         try load(files)
     }
 
     deinit { SSL_CTX_free(pointer) }
 
     private func load(_ files: TLSFiles) throws(TLSError) {
-        for case let path? in [files.certificate, files.key, files.authorities] { try Self.requireBounded(path) }
-        if let certificate = files.certificate {
-            try check(SSL_CTX_use_certificate_chain_file(pointer, certificate), "the certificate \(certificate)")
-            let key = files.key ?? certificate
-            let result = SSL_CTX_use_PrivateKey_file(pointer, key, SSL_FILETYPE_PEM)
-            if result != 1 && files.key == nil {
-                ERR_clear_error()
-                throw TLSError("\(certificate) has no usable private key: also specify the key file")
-            }
-            try check(result, "the private key \(key)")
-            try check(SSL_CTX_check_private_key(pointer), "the private key \(key) for \(certificate)")
-        } else if role != .client {
-            throw TLSError("a server needs a certificate")
-        } else if let key = files.key {
-            throw TLSError("the private key \(key) needs its certificate")
-        }
-        if let authorities = files.authorities {
-            try check(SSL_CTX_load_verify_file(pointer, authorities), "the CA file \(authorities)")
-            // Trust an intermediate CA without its root. Requiring the root would admit all other CAs below that root.
-            X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(pointer), UInt(X509_V_FLAG_PARTIAL_CHAIN))
-        }
+        if role != .client, files.certificate == nil { throw TLSError("a server needs a certificate") }
+        try files.load(into: pointer)
         switch role {
         case .client:
             if files.authorities == nil { SSL_CTX_set_default_verify_paths(pointer) }
@@ -115,23 +70,6 @@ package final class TLSContext: Sendable {
             let must = needsCertificate ? SSL_VERIFY_FAIL_IF_NO_PEER_CERT : 0
             SSL_CTX_set_verify(pointer, SSL_VERIFY_PEER | must, nil)
         }
-    }
-
-    private func check(_ result: Int32, _ what: String) throws(TLSError) {
-        if result == 1 { return }
-        let reason = TLSError.takeReason()
-        let isAboutContent = ![0, X509_R_KEY_VALUES_MISMATCH, X509_R_KEY_TYPE_MISMATCH].contains(reason.number)
-        throw TLSError(
-            "\(what) cannot be used: \(reason.text)\(isAboutContent ? " (expected PEM, in UTF-8 with LF or CRLF)" : "")"
-        )
-    }
-
-    /// OpenSSL would search a file of any length for a certificate.
-    private static func requireBounded(_ path: String) throws(TLSError) {
-        var file = stat()
-        guard stat(path, &file) == 0 else { return }
-        if file.st_mode & S_IFMT != S_IFREG { throw TLSError("\(path) is not a regular file") }
-        if file.st_size > maxFileBytes { throw TLSError("\(path) is larger than \(maxFileBytes >> 20) MiB") }
     }
 
     /// Whether this side's certificate is for a DNS name or an IP address.

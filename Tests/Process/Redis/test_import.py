@@ -497,6 +497,10 @@ def test_a_source_with_a_password_and_tls(target: Cluster, tmp_path: Path, monke
         old.execute_command("ACL", "SETUSER", "mover", "on", '>p@ss "word', *needed)
         url = f"rediss://mover:p%40ss%20%22word@127.0.0.1:{secure}"
         assert "certificate was rejected" in Import(target, url, *trust[:4]).failure()
+        old_mac = tmp_path / "cr.key"
+        old_mac.write_bytes(Path(files[1]).read_bytes().replace(b"\n", b"\r"))
+        for key, cause in ((old_mac, "with LF or CRLF"), ("/dev/zero", "not a regular file")):
+            assert cause in Import(target, url, *trust[:3], key, *trust[4:]).failure()
         assert "WRONGPASS" in Import(target, url.replace("word", ""), *trust).failure()
         assert "WRONGPASS" not in dry_run(url, *trust, exit_code=0)
         # The manual keeps the passwords out of the process list.

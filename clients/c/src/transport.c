@@ -61,7 +61,8 @@ static const char *take_tls_error(void) {
 
 /* OpenSSL's reasons, such as "unsupported", do not say what the file should have. */
 static bool fail_to_load(transport *self, const char *path, const char *expected) {
-    snprintf(self->error, sizeof(self->error), "%s: expected %s: %s", path, expected, take_tls_error());
+    snprintf(self->error, sizeof(self->error), "%s: expected %s, with LF or CRLF: %s", path, expected,
+             take_tls_error());
     return false;
 }
 

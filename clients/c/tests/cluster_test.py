@@ -73,6 +73,9 @@ class ClusterTests(unittest.TestCase):
         self.assert_fails("does not know the token", TOKEN="shardkv_" + 64 * "0")
         self.assert_fails("UNAUTHENTICATED", TOKEN="")
         self.assert_fails("missing.pem: No such file", TLS_CA="missing.pem")
+        old_mac = self.cluster.folder / "cr.pem"
+        old_mac.write_bytes((self.files / "ca.pem").read_bytes().replace(b"\n", b"\r"))
+        self.assert_fails("with LF or CRLF", TLS_CA=old_mac)
         self.assert_fails("give all of", TLS_KEY=self.files / "web.key")
         locked = self.cluster.folder / "locked.key"
         call("openssl", "pkey", "-in", self.files / "web.key", "-aes128", "-passout", "pass:secret", "-out", locked)

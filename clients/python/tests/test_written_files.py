@@ -54,7 +54,7 @@ def test_unusable_credentials_are_explained(tmp_path: Path) -> None:
     for options, cause in (
         (Options(tls_certificate=encrypted), "the key is encrypted"),
         (Options(tls_key=encrypted), "needs a certificate"),
-        (Options(tls=tokens), "expected PEM certificates"),
+        (Options(tls=tokens), "expected PEM certificates, with LF or CRLF"),
         (Options(token_file=tokens), "64 hexadecimal digits"),
         (Options(token=TOKEN.replace("7", "x")), "64 hexadecimal digits"),
     ):

@@ -1,6 +1,7 @@
 import COpenSSL
 import Glibc
 import KVOperations
+import KVTLS
 import KVWire
 
 /// A blocking connection, with or without TLS. It belongs to one thread at a time.
@@ -96,18 +97,13 @@ final class Socket {
         throw failure()
     }
 
-    private func startTLS(_ files: SourceAddress.TLS, host: String) throws {
-        let context = SSL_CTX_new(TLS_client_method())
+    private func startTLS(_ files: TLSFiles, host: String) throws {
+        guard let context = SSL_CTX_new(TLS_client_method()) else { throw failure() }
         defer { SSL_CTX_free(context) }
         SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nil)
         openssl_clear_mode(context, Int(SSL_MODE_AUTO_RETRY))
-        func load(_ path: String?, _ body: (String) -> Int32) throws {
-            if let path, body(path) != 1 { throw CommandFailure("cannot use \(path): \(failure().message)") }
-        }
-        if files.authority == nil { SSL_CTX_set_default_verify_paths(context) }
-        try load(files.authority) { SSL_CTX_load_verify_locations(context, $0, nil) }
-        try load(files.certificate) { SSL_CTX_use_certificate_chain_file(context, $0) }
-        try load(files.key ?? files.certificate) { SSL_CTX_use_PrivateKey_file(context, $0, SSL_FILETYPE_PEM) }
+        if files.authorities == nil { SSL_CTX_set_default_verify_paths(context) }
+        do throws(TLSError) { try files.load(into: context) } catch { throw CommandFailure(error.description) }
         tls = SSL_new(context)
         SSL_set_fd(tls, descriptor)
         if X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(tls), host) != 1 {

@@ -1,5 +1,6 @@
 import Glibc
 import KVOperations
+package import KVTLS
 
 struct Endpoint: Hashable, Sendable, CustomStringConvertible {
     let host: String
@@ -18,22 +19,13 @@ extension Endpoint {
 
 /// Where a running Redis or Valkey is, and how to log in to it.
 package struct SourceAddress: Sendable, CustomStringConvertible {
-    /// The paths of PEM files.
-    package struct TLS: Sendable {
-        /// Nil for the system's authorities.
-        package var authority: String?
-        /// The client's certificate, if the server demands one.
-        package var certificate: String?
-        package var key: String?
-    }
-
     private(set) var endpoint: Endpoint
     /// The host in the URL.
     let givenHost: String
     private(set) var user: [UInt8]?
     /// They are tried in order, because sentinels may have another password than their servers.
     package var passwords: [[UInt8]] = []
-    package var tls: TLS?
+    package var tls: TLSFiles?
     /// How messages call the Redis.
     var role = "the source"
 
@@ -50,7 +42,7 @@ package struct SourceAddress: Sendable, CustomStringConvertible {
     package init?(url: String) {
         let parts = url.split(separator: "://", maxSplits: 1)
         guard parts.count == 2, ["redis", "rediss", "valkey", "valkeys"].contains(parts[0]) else { return nil }
-        if ["rediss", "valkeys"].contains(parts[0]) { tls = TLS() }
+        if ["rediss", "valkeys"].contains(parts[0]) { tls = TLSFiles() }
         var rest = parts[1].hasSuffix("/") ? parts[1].dropLast() : parts[1]
         if let end = rest.lastIndex(of: "@") {
             let words = rest[..<end].split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)

@@ -154,7 +154,7 @@ def _context(authority: str | None, certificate: str | None, key: str | None) ->
         context = ssl.create_default_context(cafile=authority)
     except OSError as error:
         raise InvalidArgumentError(
-            f"TLS cannot be set up from {authority}: expected PEM certificates: {error}"
+            f"TLS cannot be set up from {authority}: expected PEM certificates, with LF or CRLF: {error}"
         ) from error
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the file may hold an issuing CA alone
     try:
@@ -163,7 +163,7 @@ def _context(authority: str | None, certificate: str | None, key: str | None) ->
     except (OSError, ValueError) as error:
         files = f"{certificate}, {key}" if key else certificate
         raise InvalidArgumentError(
-            f"TLS cannot be set up from {files}: expected a matching PEM pair: {error}"
+            f"TLS cannot be set up from {files}: expected a matching PEM pair, with LF or CRLF: {error}"
         ) from error
     return context
 
