@@ -23,9 +23,8 @@ extension Logger {
     func report(_ event: ReplicationEvent) {
         switch event {
         case .peerLost(let node, let milliseconds, let hasEnded):
-            warning(
-                "\(node) \(hasEnded ? "has exited" : "has not answered for \(milliseconds) ms"): its shards continue without it"
-            )
+            let cause = hasEnded ? "has exited" : "has not answered for \(milliseconds) ms"
+            warning("\(node) \(cause): its shards continue without it, if they have enough other copies")
         case .peerBack(let node): notice("\(node) answers again")
         case .failoverOverdue(let shards, let nodes): error("\(Problem.failoverOverdue(shards, from: nodes).text)")
         case .clockDiffers(let node, let milliseconds):
