@@ -23,7 +23,7 @@ struct FairQueue<Element: FairQueueElement>: ~Copyable {
     /// When the element that was served last was due.
     private(set) var virtualTime: UInt64 = 0
     private var heap = UnsafeMutableBufferPointer<Element>.allocate(capacity: 16)
-    private var count = 0
+    private(set) var count = 0
 
     deinit {
         heap[..<count].deinitialize()

@@ -350,14 +350,19 @@ struct Scheduler: ~Copyable {
         }
         connection.pointee.schedule.turnCount += 1
         // A short turn costs as much as a whole one. So a node's connection, which forwards the requests of many
-        // clients, gets a whole turn for each single request of the others.
+        // clients, gets at least a whole turn for each single request of the others.
         if connection.pointee.schedule.turnCount > SchedulingState.freeTurns || used > Self.roundNanoseconds {
-            connection.pointee.schedule.share.due += max(used, Self.turnNanoseconds)
+            let weight = connection.pointee.isOfNode ? forwardingWeight : 1
+            connection.pointee.schedule.share.due += max(used, Self.turnNanoseconds) / weight
         }
         guard wantsAnotherTurn else { return }
         // Requests that were read together keep their age.
         enqueue(connection)
     }
+
+    /// The turns of another node's connection for each turn of a client. If many clients wait here, about as many wait
+    /// behind that connection. On a slow host a turn serves only a few of them, and the rest would time out.
+    private var forwardingWeight: UInt64 { UInt64(min(8, 1 + (caller?.state.pointee.waiters.count ?? 0) / 8)) }
 
     /// Charges the caller whose turn it was.
     @inline(__always)

@@ -159,6 +159,18 @@ import Testing
         #expect(turns == (isAuthenticated ? 800 : 500))
     }
 
+    @Test(arguments: [(2, 1), (20, 3), (200, 8)])
+    func aForwardingNodeGetsMoreTurnsAmongManyClients(clientCount: Int, weight: Int) {
+        let client = add(clientCount, of: 10, microseconds: 1000)[0]
+        let node = add(1, of: 10, microseconds: 1000)[0]
+        node.pointee.admission.authenticate()
+        node.pointee.admission.noteAccount(revision: nil, isOfNode: true)
+        _ = run(turns: 10 * clientCount)
+        let turns = run(turns: 20 * (clientCount + weight)).map(\.connection)
+        let (ofClient, ofNode) = (turns.count { $0 == client }, turns.count { $0 == node })
+        #expect(abs(ofClient - 20) <= 1 && abs(ofNode - 20 * weight) <= weight)
+    }
+
     @Test func aHandshakeThatHasBegunEndsBeforeOthersBegin() {
         let all = add(100, of: nil, microseconds: 300)
         #expect(run(turns: 8).map(\.connection) == [0, 0, 0, 0, 1, 1, 1, 1].map { all[$0] })
