@@ -32,12 +32,13 @@ package struct ShardRecords: Sendable, Equatable {
 
     package func scan(
         from cursor: ScanCursor,
+        prefix: [UInt8] = [],
         since: Version = .none,
         maxBytes: Int,
         budget: Int,
         choosing visit: (RecordView) -> Bool
     ) -> ScanCursor? {
-        store.scan(from: cursor, since: since, maxBytes: maxBytes, budget: budget, choosing: visit)
+        store.scan(from: cursor, prefix: prefix, since: since, maxBytes: maxBytes, budget: budget, choosing: visit)
     }
 
     package func isScanned(_ key: UnsafeRawBufferPointer, at cursor: ScanCursor) -> Bool {

@@ -7,21 +7,17 @@ package import KVWire
 package struct BorrowedScanItem {
     private var message = Kv__ScanResponse__Item()
 
-    package init(
-        key: UnsafeRawBufferPointer,
-        value: UnsafeRawBufferPointer,
-        ttlMillisecondsRemaining: Int64,
-        version: Version,
-        valueBytes: Int,
-        isDeleted: Bool
-    ) {
+    package init(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer, isDeleted: Bool) {
         kv__scan_response__item__init(&message)
         message.key = ProtobufCBinaryData(viewing: key)
         message.value = ProtobufCBinaryData(viewing: value)
+        message.deleted = isDeleted ? 1 : 0
+    }
+
+    package mutating func describe(ttlMillisecondsRemaining: Int64, version: Version, valueBytes: Int) {
         message.ttl_ms_remaining = ttlMillisecondsRemaining
         message.version = version.rawValue
         message.value_bytes = UInt32(clamping: valueBytes)
-        message.deleted = isDeleted ? 1 : 0
     }
 
     /// Adds the item to the encoded `ScanResponse` with which `output` ends. Protobuf merges concatenated messages.

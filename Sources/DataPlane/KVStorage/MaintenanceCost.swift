@@ -6,7 +6,7 @@ enum MaintenanceCost {
     static let slot = 2
     /// Reading the digest of a bucket.
     static let bucket = 2
-    /// Reading only the version of a record.
+    /// Reading only the version of a record, or the beginning of its key.
     static let version = 15
     /// Reading a record.
     static let record = 60

@@ -11,30 +11,37 @@ extension ShardStore {
     ///
     /// The scan skips each segment (a part of a table) that has no version above `since`, so its cost depends on the
     /// number of changes. In the other segments it visits all records, including older ones, unless `skipsOlder` is
-    /// set. It then leaves out most of those, without hashing their keys.
+    /// set. It then leaves out most of those, without hashing their keys. The same applies to keys without `prefix`.
     package func scan(
         from cursor: ScanCursor,
+        prefix: [UInt8] = [],
         since: Version = .none,
         skipsOlder: Bool = false,
         maxBytes: Int,
         budget: Int,
         choosing visit: (RecordView) -> Bool
     ) -> ScanCursor? {
-        scanStored(from: cursor, since: since, skipsOlder: skipsOlder, maxBytes: maxBytes, budget: budget) {
-            visit($0.view)
-        }
+        scanStored(
+            from: cursor,
+            prefix: prefix,
+            since: since,
+            skipsOlder: skipsOlder,
+            maxBytes: maxBytes,
+            budget: budget
+        ) { visit($0.view) }
     }
 
     @inline(__always)
     func scanStored(
         from cursor: ScanCursor,
+        prefix: [UInt8] = [],
         since: Version = .none,
         skipsOlder: Bool = false,
         maxBytes: Int,
         budget: Int,
         choosing visit: (StoredRecord) -> Bool
     ) -> ScanCursor? {
-        var page = ScanPage(maxBytes: maxBytes, budget: budget, skipsOlder: skipsOlder && !since.isNone)
+        var page = ScanPage(maxBytes: maxBytes, budget: budget, prefix: prefix, skipsOlder: skipsOlder && !since.isNone)
         var cursor = cursor
         while cursor.stripe < stripeCount {
             if page.isFull { return cursor }
@@ -62,6 +69,7 @@ struct ScanPage: ~Copyable {
 
     private let maxBytes: Int
     private let budget: Int
+    private let prefix: [UInt8]
     private let skipsOlder: Bool
     private var bytes = 0
     private var cost = 0
@@ -76,7 +84,8 @@ struct ScanPage: ~Copyable {
     /// copied.
     private static let stepBytes = 128 << 10
 
-    init(maxBytes: Int, budget: Int, skipsOlder: Bool = false) {
+    init(maxBytes: Int, budget: Int, prefix: [UInt8], skipsOlder: Bool) {
+        self.prefix = prefix
         self.skipsOlder = skipsOlder
         self.maxBytes = maxBytes
         self.budget = budget
@@ -110,7 +119,8 @@ struct ScanPage: ~Copyable {
             candidateCount = 0
             while index < segment.capacity, !segment.slots[index].isEmpty {
                 segment.prefetchEntry(at: index + Segment.prefetchDistance)
-                if skipsOlder, segment.slots[index].entry.header.pointee.version <= since {
+                let entry = segment.slots[index].entry
+                if skipsOlder && entry.header.pointee.version <= since || !entry.key.begins(with: prefix) {
                     cost += MaintenanceCost.version
                     index += 1
                     continue

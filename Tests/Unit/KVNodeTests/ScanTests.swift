@@ -39,6 +39,7 @@ import Testing
         for key in keys { _ = try server.call(SetRequest(key: key, value: [1])) }
         let pages = try pages(ScanRequest(pageToken: Array(repeating: 0, count: 8), maxPageBytes: 1), at: server)
         let found = pages.flatMap(\.items).map(\.key)
+        #expect(pages.flatMap(\.items).allSatisfy { $0 == ScanResponse.Item(key: $0.key, value: [1]) })
         #expect(pages.count > 50 && found.count == keys.count && Set(found) == Set(keys))
         for token in pages.dropLast().map(\.nextPageToken) {
             try #require(token.count == 8)

@@ -33,6 +33,26 @@ struct ScanTests {
         #expect(visited.isSuperset(of: staying))
     }
 
+    @Test(arguments: [UInt64.max, 0xFFC0_0000_0000_0001], [1, 1_000, .max])
+    func aScanOfAPrefixVisitsEachOfItsKeysOnceAndFewOthers(mask: UInt64, budget: Int) {
+        let store = ShardStore(pool: MemoryPool(hashMask: mask), stripeCount: 2)
+        let wanted = (0..<100).map { bytes("lock:\($0)") }
+        for key in wanted + (0..<3_000).map({ bytes("user:\($0)") }) + [bytes("lo")] {
+            store.merge(Record(key: key, value: key, version: Version(rawValue: 1)), now: 1)
+        }
+        var visited: [[UInt8]] = []
+        var cursor: ScanCursor? = .start
+        while let from = cursor {
+            cursor = store.scan(from: from, prefix: bytes("lock:"), maxBytes: 300, budget: budget) {
+                visited.append(Array($0.key))
+                return true
+            }
+        }
+        let found = visited.filter { $0.starts(with: bytes("lock:")) }
+        #expect(found.count == wanted.count && Set(found) == Set(wanted))
+        #expect(visited.count < 1_500)
+    }
+
     @Test
     func aPageEndsWhenItsBytesAreReachedAndHoldsAtLeastOneRecord() {
         let store = ShardStore(pool: MemoryPool(hashSeed: 3), stripeCount: 4)

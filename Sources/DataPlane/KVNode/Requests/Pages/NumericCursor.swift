@@ -19,10 +19,13 @@ struct NumericCursor {
     private let spareBits: Int
     private let isOfSlots: Bool
 
-    /// Returns nil unless the request's token is a numeric cursor, which is 8 bytes long.
+    /// Whether the request's token is a numeric cursor, which only the Redis port sends.
+    static func isUsed(by request: ScanRequest) -> Bool { request.pageToken.count == 8 }
+
+    /// Returns nil unless the request's token is a numeric cursor.
     /// - Parameter shards: the shards that the scan covers.
     init?(for request: ScanRequest, shards: ClosedRange<Int>, of shardCount: Int) {
-        guard request.pageToken.count == 8 else { return nil }
+        guard Self.isUsed(by: request) else { return nil }
         firstShard = shards.lowerBound
         positionBits = 31 - (Int.bitWidth - (shards.count - 1).leadingZeroBitCount)
         spareBits = (shards.count - 1).leadingZeroBitCount - (shardCount - 1).leadingZeroBitCount

@@ -191,10 +191,11 @@ final class ScanPageBuilder: ShardPage {
         guard let from = place.cursor, isHosted(place) else { return nil }
         let frameBytes = parts.byteCount
         let isEmpty = bytes == 0
+        let budget = 4 * LoopContext.stepBudget
         // If the first records overflow the response, try again with a single record.
         for maxBytes in [maxPageBytes - bytes, 1] {
             var slice = ScanSlice(selection, now: now)
-            var next = store.scan(from: from, maxBytes: maxBytes, budget: 4 * LoopContext.stepBudget) {
+            var next = store.scan(from: from, prefix: selection.prefix, maxBytes: maxBytes, budget: budget) {
                 slice.add($0, to: parts)
             }
             if let numeric, let cursor = next { next = numeric.advance(cursor, in: store) { slice.add($0, to: parts) } }

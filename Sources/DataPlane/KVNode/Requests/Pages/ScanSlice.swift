@@ -10,7 +10,7 @@ import KVWire
 struct ScanSlice {
     /// Which records a request asks for, and how much of their values.
     struct Selection {
-        fileprivate let prefix: [UInt8]
+        let prefix: [UInt8]
         fileprivate let namePrefix: [UInt8]
         /// The caller, if it may not read all keys with the prefix.
         fileprivate let limitedCaller: Caller?
@@ -19,6 +19,8 @@ struct ScanSlice {
         /// Nil if values of any Redis type are wanted.
         fileprivate let type: RedisTypeFilter?
         fileprivate let maxValueBytes: Int
+        /// Whether items have their TTL, version and size. The Redis port reads none of them.
+        fileprivate let withMetadata: Bool
         let withDeleted: Bool
 
         init(_ request: ScanRequest, for caller: Caller) {
@@ -32,6 +34,7 @@ struct ScanSlice {
             type = RedisTypeFilter(name: request.redisType)
             let askedValueBytes = type == nil ? Int.max : RedisTypeFilter.headerBytes
             maxValueBytes = request.keysOnly ? 0 : askedValueBytes
+            withMetadata = !NumericCursor.isUsed(by: request)
             withDeleted = request.withDeleted
         }
 
@@ -67,17 +70,11 @@ struct ScanSlice {
         }
         if selection.type?.includes(record.value) == false { return false }
         let value = UnsafeRawBufferPointer(rebasing: record.value.prefix(selection.maxValueBytes))
-        let item = BorrowedScanItem(
-            key: record.key,
-            value: value,
-            ttlMillisecondsRemaining: TimeToLive.remainingMilliseconds(
-                deadline: record.expiresAt,
-                now: now.milliseconds
-            ),
-            version: record.version,
-            valueBytes: record.value.count,
-            isDeleted: record.kind != .live
-        )
+        var item = BorrowedScanItem(key: record.key, value: value, isDeleted: record.kind != .live)
+        if selection.withMetadata {
+            let ttl = TimeToLive.remainingMilliseconds(deadline: record.expiresAt, now: now.milliseconds)
+            item.describe(ttlMillisecondsRemaining: ttl, version: record.version, valueBytes: record.value.count)
+        }
         parts.append(item)
         bytes += record.key.count + value.count
         return true
