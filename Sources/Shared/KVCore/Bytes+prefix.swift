@@ -1,4 +1,5 @@
 extension UnsafeRawBufferPointer {
+    /// Whether the first bytes are those of `prefix`.
     @inlinable
     public func begins(with prefix: [UInt8]) -> Bool {
         guard count >= prefix.count else { return false }
