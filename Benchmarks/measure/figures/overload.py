@@ -25,8 +25,7 @@ that capacity.
 
 A gRPC caller resets a stream at its timeout, so *answered late* misses most of the work that is wasted on that port.
 It also sends its oldest calls first, so a node reaches the calls that can succeed only by refusing all others of that
-connection. At six times the capacity, that takes most of its time, and a machine that slows down by a fifth during the
-burst loses most of the goodput.
+connection. At six times the capacity, goodput therefore varies more than the machine's speed does during the burst.
 """
 
 from __future__ import annotations

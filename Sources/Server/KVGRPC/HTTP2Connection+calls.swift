@@ -1,3 +1,4 @@
+internal import CNghttp2
 internal import KVCore
 internal import KVEventLoop
 internal import KVServerProtocol
@@ -119,12 +120,21 @@ extension HTTP2Connection {
         fail(call, .lateCall, response: .late)
     }
 
-    /// Refuses a call that `staleCalls` does not admit. That costs least before its message is buffered.
+    /// Refuses the opening call if `staleCalls` does not admit its timeout.
+    ///
+    /// A node may have to refuse more calls than it can serve, so it resets the stream instead of sending a status.
+    /// nghttp2 then skips the message, and gRPC libraries know that the call was not executed.
     func refuseIfStale(_ call: Call) {
-        guard call.life.timeoutMilliseconds < staleCalls.minTimeoutMilliseconds else { return }
+        guard call.life.timeoutMilliseconds < staleCalls.minTimeoutMilliseconds, let method = call.endpoint?.method
+        else { return }
         lastRead.refused += 1
         Overload.count.add(1, ordering: .relaxed)
-        fail(call, Overload.error, response: .overloaded)
+        call.life.command = method.rawValue
+        count(call, .unavailable)
+        reset(call, NGHTTP2_REFUSED_STREAM)
+        calls[call.stream] = nil
+        heldBytes -= call.heldBytes
+        opening = nil
     }
 
     /// Answers the reflection requests that have arrived completely.

@@ -68,6 +68,8 @@ extension HTTP2Connection {
             if let milliseconds = GRPCTimeout.milliseconds(value) {
                 call.life.timeoutMilliseconds = UInt32(clamping: milliseconds)
                 call.hasOwnDeadline = true
+                // Returning false would count as a fault of the client, of which newer nghttp2 tolerates only 10,000.
+                refuseIfStale(call)
             }
         case 13 where authenticator != nil && Self.equal(name, "authorization"): call.token = token(in: value)
         case 13 where Self.equal(name, "grpc-encoding"): call.isGzip = Self.equal(value, "gzip")
@@ -96,13 +98,12 @@ extension HTTP2Connection {
             return fail(call, RPCError(.invalidArgument, message))
         }
         if !call.hasOwnDeadline, method.mayWait { call.life.timeoutMilliseconds += GRPCTimeout.waitMilliseconds }
-        guard let authenticator else { return refuseIfStale(call) }
+        guard let authenticator else { return }
         // Refuse an unauthenticated request now. The handler would do so too, but only after its body was buffered.
         presentToken(of: call)
         if authenticator.isKnown(number) {
             knownCall = call
             authenticator.count(calls: 1, on: number)
-            refuseIfStale(call)
         } else {
             fail(call, authenticator.refuse(method, on: number))
         }

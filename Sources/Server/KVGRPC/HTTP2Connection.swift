@@ -126,7 +126,7 @@ final class HTTP2Connection: PortSession {
                 throttleIfFlooded(by: previous, now: now)
             }
             lastRead.count = ready.count + lastRead.refused
-            staleCalls.endRead(excessCalls: calls.count - limits.maxCalls / 2, now: now) {
+            staleCalls.endRead(excessCalls: calls.count + lastRead.refused - limits.maxCalls / 2, now: now) {
                 calls.values.count { $0.endpoint?.method?.mayWait ?? true }
             }
             return

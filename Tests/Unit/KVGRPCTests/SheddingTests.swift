@@ -50,6 +50,28 @@ struct SheddingTests {
         #expect(driver.takeRequests().map(\.call.timeoutMilliseconds) == expected)
     }
 
+    @Test func staleCallsAreResetAsUnprocessedAndLeaveNothingBehind() {
+        for _ in 0..<32 { driver.receiveGet(age: 1000) }
+        for _ in 0..<600 {
+            driver.receiveGet()
+            _ = driver.takeRequests()
+        }
+        _ = driver.session.write(to: OutputBuffer(), limit: 1 << 20)
+        let heldBytes = driver.session.heldBytes
+        driver.receiveGet(timeout: "1m")
+        let output = OutputBuffer()
+        _ = driver.session.write(to: output, limit: 1 << 20)
+        let refusal = HTTP2Probe.Frame(type: HTTP2Probe.FrameType.reset, stream: 2 * 632 + 1, payload: [0, 0, 0, 7])
+        #expect(withExtendedLifetime(output) { Array(output.bytes) } == refusal.bytes)
+        #expect(driver.totals.map(\.errors) == [["DEADLINE_EXCEEDED": 32, "UNAVAILABLE": 1]])
+        // No number of refusals ends the connection.
+        for _ in 0..<12_000 {
+            driver.receiveGet(timeout: "1m")
+            _ = driver.session.write(to: OutputBuffer(), limit: 1 << 20)
+        }
+        #expect(driver.takeRequests().isEmpty && driver.session.heldBytes == heldBytes && !driver.session.isOver)
+    }
+
     /// A proxy sends the calls of many clients on one connection.
     @Test(arguments: ["Lock", "Watch", "WatchStream"]) func longPollsDoNotCrowdAConnection(method: String) {
         for _ in 0..<600 {

@@ -3,7 +3,7 @@ internal import Synchronization
 
 /// Decides which flooding connections must send no requests for a while. Any thread may use it.
 ///
-/// Refusing a call costs a tenth to a twentieth of answering it, so with retries a node at three to six times its
+/// Refusing a call costs at least a twentieth of answering it, so with retries a node at three to six times its
 /// capacity would do nothing else. A throttled client keeps its calls in its own queue, which costs the node nothing.
 /// The connections take turns, and one is throttled only while others keep the node busy.
 ///
