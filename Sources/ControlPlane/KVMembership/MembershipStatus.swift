@@ -196,17 +196,25 @@ package struct MembershipStatus: Sendable {
         return view.hasTooFewMembers && replicas.contains { $0.member == nil && needsCopy(of: $0.shard) }
     }
 
-    /// Whether the shard's lack of memory may end without a delete (R13). It may if each full member is either silent,
-    /// so that it will report again or be dropped, or has records that the end of a repair may free.
+    /// How a shard's lack of memory may end (R13).
+    package enum MemoryShortage {
+        /// Only by a delete, or a higher limit.
+        case lasting
+        /// Each full member that answers has records that the end of a repair may free.
+        case untilRepaired
+        /// All full members are silent, so that they will report again or be dropped. No write commits before that.
+        case unconfirmed
+    }
+
     /// - Parameter isFullHere: whether this node lacks the memory for the write.
-    package func mayRegainMemory(in shard: Int, isFullHere: Bool, now: MonotonicTime) -> Bool {
+    package func memoryShortage(in shard: Int, isFullHere: Bool, now: MonotonicTime) -> MemoryShortage {
         let members = replicas[shard - 1].view?.members.map(\.node) ?? []
         let full = members.filter { $0 == known.node ? isFullHere : !links.condition(of: $0).hasRoom }
-        guard !full.isEmpty, known.keeps(.makingRoom) else { return false }
+        guard !full.isEmpty, known.keeps(.makingRoom) else { return .lasting }
         let recently = now.earlier(by: known.times.silence)
-        return full.allSatisfy { name in
-            nodesInRepair.contains(name) || name != known.node && !links.hasAnswered(name, since: recently)
-        }
+        let answering = full.filter { $0 == known.node || links.hasAnswered($0, since: recently) }
+        if answering.isEmpty { return .unconfirmed }
+        return answering.allSatisfy(nodesInRepair.contains) ? .untilRepaired : .lasting
     }
 
     /// The followers for which this primary refuses new data, according to their last heartbeat responses. Bit N of

@@ -67,7 +67,7 @@ package enum Refusal: Error {
     case memoryFull
     /// Another replica of the shard has no memory left.
     case replicaFull(shard: Int)
-    /// A member has no memory left, but a failover or the end of a repair may change that.
+    /// A member has no memory left, but the end of a repair may change that.
     case awaitsMemory(shard: Int)
     /// A Redis database has reached its own memory limit, here or at another replica of the shard.
     case databaseFull(Int)

@@ -335,7 +335,7 @@ import Testing
         cluster.processes["n3"]?.node.pool.limitBytes = 1 << 20
         cluster.run(milliseconds: 500)
         let large = String(repeating: "x", count: 500_000)
-        #expect(cluster.set(keys[0], large, on: owners[0]).contains("is catching up or not responding"))
+        #expect(cluster.set(keys[0], large, on: owners[0]).contains("is catching up: retry"))
         cluster.publish(map)
         cluster.run(milliseconds: 5000)
         #expect(cluster.set(keys[0], large, on: owners[0]).contains("memory limit"))

@@ -264,6 +264,15 @@ import Testing
         #expect(SimulatedHistory(Scenario(seed: 116_024_450)).run().findings.isEmpty)
     }
 
+    /// A full member stops while the registry is away. Writes then wait for the failover, and not for memory.
+    @Test func aSilentMemberIsNotReportedAsFull() throws {
+        let trace = """
+            seed=555388549 until=1200 clocks fullMemory sizes slices registryOutage:0@263
+            returnAfterTurnover:0@315 c1.1:12@554
+            """
+        #expect(try replay(trace) == [])
+    }
+
     #if ABLATIONS
         /// A Set has succeeded, and a different one with its id follows at another node.
         @Test func aUsedIDIsRefused() throws {

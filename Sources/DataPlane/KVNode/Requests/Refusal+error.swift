@@ -89,7 +89,7 @@ extension Refusal {
         case .awaitsMemory(let shard):
             RPCError(
                 .unavailable,
-                "a replica of shard \(shard) is out of memory, and is catching up or not responding: retry; if this "
+                "a replica of shard \(shard) is out of memory, and is catching up: retry; if this "
                     + "persists, raise --max-memory on the node that shardkv status reports",
                 reason: .notReady,
                 retryAfterMilliseconds: 50,

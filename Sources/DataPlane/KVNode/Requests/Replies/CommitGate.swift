@@ -191,8 +191,7 @@ final class CommitGate {
         -> Refusal?
     {
         let request = active.request.pointee
-        var refusal = refusal
-        if mayRegainMemory(after: refusal, of: shard, now: active.now) { refusal = .awaitsMemory(shard: shard) }
+        let refusal = retryableForm(of: refusal, in: shard, now: active.now) ?? refusal
         switch refusal {
         case .notReady, .awaitsMemory:
             // The forwarder retries a write on behalf of a caller that leaves routing to the node.
@@ -207,15 +206,19 @@ final class CommitGate {
         return nil
     }
 
-    /// Whether the refusal is caused by a memory shortage that may be temporary (R13).
-    private func mayRegainMemory(after refusal: Refusal, of shard: Int, now: MonotonicTime) -> Bool {
+    /// Returns nil unless the refusal is caused by a memory shortage that may be temporary (R13).
+    private func retryableForm(of refusal: Refusal, in shard: Int, now: MonotonicTime) -> Refusal? {
         let isFullHere: Bool
         switch refusal {
         case .memoryFull: isFullHere = true
         case .replicaFull: isFullHere = !node.budget.hasRoomForRecords
-        default: return false
+        default: return nil
         }
-        return node.membership.read { $0.mayRegainMemory(in: shard, isFullHere: isFullHere, now: now) }
+        switch node.membership.read({ $0.memoryShortage(in: shard, isFullHere: isFullHere, now: now) }) {
+        case .lasting: return nil
+        case .untilRepaired: return .awaitsMemory(shard: shard)
+        case .unconfirmed: return .notReady(shard: shard)
+        }
     }
 
     // MARK: Pages
