@@ -48,6 +48,9 @@ done
 [[ " $* " != *" --data-dir"[\ =]* ]] || fail "give --data-dir before --, so that each node gets a directory of its own"
 # A shell that is set up for another cluster must not make these servers join it, or use its files.
 unset SHARDKV_SERVER_{DATA_DIR,REGISTRY,ETCD_CA,ETCD_CERTIFICATE,ETCD_KEY,CLUSTER_SECRET_FILE}
+# Nor may its TLS settings make this script speak TLS to servers that have no certificate.
+[[ " $* " = *" --tls-certificate"* || -n ${SHARDKV_SERVER_TLS_CERTIFICATE:-} ]] ||
+    unset SHARDKV_TLS_{CA,CERTIFICATE,KEY,SERVER_NAME} SHARDKV_TOKEN{,_FILE}
 
 quoted() { printf %q "$1"; }
 

@@ -16,7 +16,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
-from harness import ROOT, Cluster, Process, call, eventually
+from harness import ROOT, Cluster, Credentials, Process, call, eventually
 
 BOTH = [["n1", "n2"]]
 
@@ -73,8 +73,10 @@ def run_new_cluster(cluster: Cluster, value: str = "green") -> None:
 
 
 @contextmanager
-def script(cluster: Cluster, data: str | None = None, is_ready: bool = True, zone: str = "") -> Iterator[Process]:
-    variables = cluster.environment | {"TMPDIR": str(cluster.folder)}
+def script(
+    cluster: Cluster, data: str | None = None, is_ready: bool = True, zone: str = "", **exported: str
+) -> Iterator[Process]:
+    variables = cluster.environment | {"TMPDIR": str(cluster.folder)} | exported
     options = ["--data-dir", cluster.folder / data] if data else []
     options += ["--", "--zone", zone] if zone else []
     with Process(ROOT / "scripts/run-cluster.sh", cluster.map, *options, environment=variables) as run:
@@ -101,6 +103,19 @@ def test_the_script_forgets_earlier_runs(cluster: Cluster) -> None:
         with script(cluster):
             expect_new_and_write(cluster, "red")
             assert placement(cluster) == shards
+
+
+def test_the_script_ignores_the_variables_of_another_cluster(cluster: Cluster) -> None:
+    other = Credentials(cluster.folder / "other", cluster.program)
+    exported = {
+        "SHARDKV_URL": "shardkv://127.0.0.1:1",
+        "SHARDKV_TLS_CA": str(other.authority),
+        "SHARDKV_TOKEN": other.token,
+        "SHARDKV_SERVER_REGISTRY": str(cluster.folder / "other-registry"),
+    }
+    with script(cluster, **exported):
+        expect_new_and_write(cluster, "green")
+    assert not (cluster.folder / "other-registry").exists()
 
 
 def test_the_script_keeps_its_ports_while_clients_are_connected(cluster: Cluster) -> None:
