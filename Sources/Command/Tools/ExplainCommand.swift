@@ -37,19 +37,22 @@ struct ExplainCommand: AsyncParsableCommand {
     func run() async throws {
         try await options.withSession { session throws(CommandFailure) in
             _ = try await session.shardMap()
-            let (text, isAnswered): (String, Bool)
+            let (text, failure): (String, CommandFailure?)
             do throws(ShardKVError) {
                 let access = KeyValueAccess(session, database: database.number)
                 let record = try await access.record(of: RawArgument.bytes(of: key))
-                (text, isAnswered) = try await explain(session.client, record)
+                (text, failure) = try await explain(session.client, record)
             } catch { throw CommandFailure(error) }
             try StandardStream.output.write(text)
-            if !isAnswered { throw CommandFailure("no replica of the key answered; shardkv status shows the nodes") }
+            if let failure { throw failure }
         }
     }
 
-    /// Queries the key's replicas, and returns the report and whether any replica responded.
-    private func explain(_ client: ShardKVClient, _ key: [UInt8]) async throws(ShardKVError) -> (String, Bool) {
+    /// Queries the key's replicas, and returns the report and a failure if no replica could read the key.
+    private func explain(
+        _ client: ShardKVClient,
+        _ key: [UInt8]
+    ) async throws(ShardKVError) -> (String, CommandFailure?) {
         let replicas = try await client.explain(key, timeout: options.timeouts.plain).replicas
         var records: [String: Result<GetResponse, ShardKVError>] = [:]
         for replica in replicas {
@@ -61,13 +64,20 @@ struct ExplainCommand: AsyncParsableCommand {
         }
         let explanation = try await client.explain(key, timeout: options.timeouts.plain)
         let map = try await client.fetchShardMap(timeout: options.timeouts.plain)
-        let isAnswered = records.values.contains { if case .success = $0 { true } else { false } }
+        let failure = Self.failure(of: replicas.compactMap { records[$0.node] })
         let routed = Set(records.keys.filter(client.isRouted))
         if json.isOn {
             let document = Document(explanation, map, records, routed: routed)
-            return (String(decoding: document.jsonLine, as: UTF8.self), isAnswered)
+            return (String(decoding: document.jsonLine, as: UTF8.self), failure)
         }
-        return (text(explanation, map, records, routed: routed), isAnswered)
+        return (text(explanation, map, records, routed: routed), failure)
+    }
+
+    private static func failure(of records: [Result<GetResponse, ShardKVError>]) -> CommandFailure? {
+        let errors: [ShardKVError] = records.compactMap { if case .failure(let error) = $0 { error } else { nil } }
+        guard errors.count == records.count else { return nil }
+        if let refusal = errors.first(where: { !$0.isRetryable }) { return CommandFailure(refusal) }
+        return CommandFailure("no replica of the key answered; shardkv status shows the nodes")
     }
 
     private func ask(

@@ -100,6 +100,8 @@ def test_keys_and_explain_use_the_names_of_redis_keys(cluster: Cluster) -> None:
         explanation = json.loads(cluster.run("explain", "cart", "--database", database, "--json"))
         assert explanation["replicas"][0]["record"]["found"]
         assert cluster.run("keys", "--database", database) == "cart\n"
+    code, errors = run(cluster, "explain {db1}:cart")
+    assert code == 2 and "the Redis database is sharded" in errors
     listed = cluster.run("keys")
     assert {"native", "database 0: cart", "database 1: cart"} <= set(listed.splitlines()) and "{db" not in listed
     assert '{"database":1,"key":"cart","value_bytes":1}' in cluster.run("keys", "--json")

@@ -77,7 +77,7 @@ def test_cluster_move(layout: str) -> None:
     with Cluster(redis=True, policy=policy) as cluster, RedisCluster(replicas=1) as old, ThreadPoolExecutor() as pool:
         if layout == "sharded":
             cluster.run("redis", "shard", 0)
-        victim = json.loads(cluster.run("explain", "--json", "{db0}:"))["replicas"][0]["node"]
+        victim = json.loads(cluster.run("explain", "--json", "key", "--database", 0))["replicas"][0]["node"]
         survivor = next(name for name in cluster.nodes if name != victim)
         new, source = connect(cluster, survivor), redis.RedisCluster("127.0.0.1", old.port)
         for first in range(0, KEYS, 100):
