@@ -14,7 +14,7 @@ import pytest
 import redis
 from harness import Cluster, HarnessError, SimulatedDisk, call, eventually
 from servers import connect
-from test_following import Follower, one_node, show, token_options
+from test_following import Follower, monitored, one_node, show, token_options
 from test_restore import LARGE_HASH, accept_loss, named
 
 OLDER_BINARY = os.environ.get("SHARDKV_OLDER_BINARY")
@@ -62,6 +62,7 @@ def test_only_lost_changes_return_after_an_acknowledgment_and_a_gap(own: Cluster
     client.mset(dict.fromkeys(["ended", "ended in the range", "changed and ended", "rewritten"], "old"))
     client.hset("large", mapping=LARGE_HASH)
     follower = Follower(own, tmp_path, "--every", "1000d")
+    eventually("status has the backup", lambda: monitored(own))
     follower.process.kill()
     client.hset("large", "1", "in the gap")
     own.kill()
