@@ -44,6 +44,8 @@ package struct Scenario: Sendable {
         package var outage: Outage?
         /// Before the outage one node is stopped for maintenance, and during it a disk is replaced by its snapshot.
         var hasRollback = false
+        /// That node's disk hangs instead. It remains a member, so the shards continue without the absent node.
+        var hasLaggingMember = false
         var absence: Absence?
 
         /// Its name as a fault in a trace.
@@ -307,12 +309,14 @@ package struct Scenario: Sendable {
             has("rollback", chance: 0.25)
         else { return }
         var random = stream("rollback")
+        let hasLaggingMember = has("laggingMember", chance: 0.5)
         standstill = Standstill(
             startMilliseconds: UInt64(random.number(500...1000)),
             milliseconds: UInt64(random.number(33...45)) * leaseMilliseconds,
             stallsCopies: false,
             outage: Outage.allCases.randomElement(using: &random),
-            hasRollback: true
+            hasRollback: true,
+            hasLaggingMember: hasLaggingMember
         )
     }
 

@@ -162,15 +162,20 @@ final class Faults {
         }
     }
 
-    /// Stops a node, and lets time pass before and after a snapshot of the victim's disk.
+    /// Stops a node or its disk, and lets time pass before and after a snapshot of the victim's disk.
     /// - Returns: the function that restores the snapshot.
     private func takeSnapshot(duringMaintenanceOf name: String) -> () -> Void {
         schedule.ledger.count(.rolledBackDisk)
         schedule.hold([.cluster], for: 5 * schedule.lease) {}
-        cluster.exit(name)
-        cluster.run(milliseconds: UInt64(schedule.random.number(1...4 * schedule.lease)))
-        defer { cluster.run(milliseconds: scenario.leaseMilliseconds) }
-        return machines.takeSnapshot(of: scenario.victim)
+        let lags = scenario.standstill?.hasLaggingMember == true
+        if lags { cluster.setFlushes(of: name, isHung: true) } else { cluster.exit(name) }
+        cluster.run(milliseconds: UInt64(schedule.random.number(1...(lags ? schedule.lease / 4 : 4 * schedule.lease))))
+        let restore = machines.takeSnapshot(of: scenario.victim)
+        cluster.run(milliseconds: lags ? scenario.leaseMilliseconds / 2 : scenario.leaseMilliseconds)
+        return { [cluster] in
+            if lags { cluster.setFlushes(of: name, isHung: false) }
+            restore()
+        }
     }
 
     /// Lets the cluster heal, so that it takes deletes, and cuts the power when only one disk has those.
