@@ -192,6 +192,8 @@ package struct Scenario: Sendable {
         drawFaultsOfOldClusters()
         drawImpatientWriter()
         drawAbsence()
+        // It comes last, so that it takes no seed from another kind of standstill.
+        drawRollback(hasLaggingMember: true)
         // Some callers rest during a standstill, so it must not remain without its step.
         if let name = standstill?.name, trace?.steps.contains(where: { $0.name == name }) == false { standstill = nil }
         drawRoutine()
@@ -305,11 +307,15 @@ package struct Scenario: Sendable {
             draw(.slowCopies, chance: 0.9, pause: 300...300)
             hasSmallPages = has("smallPages", chance: 0.9)
         }
+        drawRollback(hasLaggingMember: false)
+    }
+
+    private mutating func drawRollback(hasLaggingMember: Bool) {
+        let feature: String = hasLaggingMember ? "laggingMember" : "rollback"
         guard pauses[.rolledBackDisk] != nil, reach > .oneNode, nodes.count >= 3, shardCount <= 20, standstill == nil,
-            has("rollback", chance: 0.25)
+            has(feature, chance: 0.25)
         else { return }
         var random = stream("rollback")
-        let hasLaggingMember = has("laggingMember", chance: 0.5)
         standstill = Standstill(
             startMilliseconds: UInt64(random.number(500...1000)),
             milliseconds: UInt64(random.number(33...45)) * leaseMilliseconds,
