@@ -20,9 +20,12 @@ struct LinkMatrix: Sendable, Equatable {
         var kept: Set<String>
         /// The number of lease periods to wait so that a better group can act first, or 0 if there is no better group.
         var waitLeases: Int
+        /// The members by which this group differs from its rivals.
+        var contested: Set<String> = []
+
         /// Whether an equally good group shares a member with this one. Only that member's links can decide between
         /// the two, and a fault may not have shown on them yet.
-        var hasRival = false
+        var hasRival: Bool { !contested.isEmpty }
     }
 
     /// The sort key of a group: the members that it omits, its down links and its late links. Smaller is better.
@@ -57,12 +60,11 @@ struct LinkMatrix: Sendable, Equatable {
             let own = ranked.filter({ $0.group.contains(node) }).min(by: { $0.rank < $1.rank })
         else { preconditionFailure("each member is in some group") }
         let kept = Set(own.group)
+        let equals: [[String]] = ranked.filter { $0.rank == own.rank && !kept.isDisjoint(with: $0.group) }.map(\.group)
         return Choice(
             kept: kept,
             waitLeases: own.rank == best.rank ? 0 : 1 + own.rank.missing,
-            hasRival: ranked.contains {
-                $0.rank == own.rank && $0.group != own.group && !kept.isDisjoint(with: $0.group)
-            }
+            contested: Set(equals.flatMap { kept.symmetricDifference($0) })
         )
     }
 

@@ -35,6 +35,19 @@ struct PartitionResolver: Sendable {
     /// The split of a shard, or nil if this node is no member of it, or leaves no replica out.
     subscript(shard: Int) -> Split? { partitions.state(of: shard) ?? nil }
 
+    /// How long a grant to `peer` may be fresh. If rival groups are about to race for a view without it, its freshness
+    /// ends when they begin, so that their writes need not wait for it afterwards (P3). If no view has come a lease
+    /// period later, the registry is probably away, and the peer may read again.
+    func freshness(for peer: String, _ times: ReplicationTimes, now: MonotonicTime) -> UInt64 {
+        partitions.groups.values.reduce(times.freshness) { shortest, group in
+            guard let split = group.state, split.choice.waitLeases == 0, split.choice.contested.contains(peer) else {
+                return shortest
+            }
+            let race: MonotonicTime = split.since + times.longestSpread
+            return now < race + times.lease ? min(shortest, race.milliseconds(since: now)) : shortest
+        }
+    }
+
     /// - Parameter replicas: nil if this node is no member of the shard.
     mutating func assign(_ shard: Int, to replicas: Replicas?, _ matrix: LinkMatrix, now: MonotonicTime) {
         partitions.assign(shard, to: replicas) { [node] in

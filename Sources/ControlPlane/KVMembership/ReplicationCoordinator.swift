@@ -504,7 +504,7 @@ package struct ReplicationCoordinator: Sendable {
         guard request.incarnation >= known.roster.incarnation(of: node) else { return nil }
         // A lone member waits for the end of the validity, which must be short if its writes depend on that (P3).
         let validity = neighborhood.sharesOnlyQuorums(with: node) ? known.times.validity : known.times.lease
-        return LeaseGrants.Terms(fresh: known.times.freshness, valid: validity)
+        return LeaseGrants.Terms(fresh: known.partitions.freshness(for: node, known.times, now: now), valid: validity)
     }
 
     private mutating func renewLeases() {

@@ -59,7 +59,7 @@ package protocol Registry: Sendable {
     func check() async throws(RegistryError)
 
     /// Applies a compare-and-set for each change. Each succeeds or conflicts independently of the others. They are
-    /// committed in one write, except that etcd needs one transaction for every hundred changes.
+    /// committed in one write, except that etcd needs one transaction for every 48 changes.
     ///
     /// - Returns: the outcome of each change, in the same order.
     func replace(_ changes: [RegistryChange]) async throws(RegistryError) -> [RegistryOutcome]

@@ -81,7 +81,9 @@ import Testing
     @Test func equalGroupsAreRivalsOnlyIfTheyShareAMember() {
         var matrix = LinkMatrix()
         matrix.add(rowOf: "n1", down: ["n3"], late: [])
-        #expect(matrix.choose(for: "n1", among: ["n1", "n2", "n3"]).hasRival)
+        for node in ["n1", "n2", "n3"] {
+            #expect(matrix.choose(for: node, among: ["n1", "n2", "n3"]).contested == ["n1", "n3"])
+        }
         #expect(!matrix.choose(for: "n1", among: ["n1", "n3"]).hasRival)
         matrix.add(rowOf: "n2", down: [], late: ["n3"])
         #expect(!matrix.choose(for: "n1", among: ["n1", "n2", "n3"]).hasRival)

@@ -129,6 +129,33 @@ import Testing
         #expect(members(cluster) == ["n1", "n2"])
     }
 
+    /// R8, P3: n2 reaches the dropped end all along, and renews its grant five times a second.
+    @Test(arguments: [[Link("n1", "n3")], [Link("n1", "n3"), Link("n3", "n1")]], ["n1", "n3"])
+    func writesAfterABrokenLinkWaitForNoLease(links: [Link], loser: String) throws {
+        let (cluster, _) = try makeCluster([["n2", "n1", "n3"]]) { $0.network.conditions.delayMilliseconds = 1...2 }
+        cluster.run(milliseconds: 4000)
+        cluster.network.refused = Set(links)
+        cluster.registry.cutOff = ["n2", loser]
+        cluster.registry.delayMilliseconds = 150...150
+        #expect(cluster.run(atMost: 3000) { !members(cluster).contains(loser) })
+        let start = cluster.now
+        #expect(cluster.set("key", "value", on: "n2") == "done")
+        #expect(cluster.now - start < 250)
+    }
+
+    /// R8: the race for a view does not end.
+    @Test func theEndOfABrokenLinkGoesOnReadingWithoutTheRegistry() throws {
+        let (cluster, _) = try makeCluster([["n2", "n1", "n3"]])
+        #expect(cluster.set("key", "value", on: "n2") == "done")
+        cluster.run(milliseconds: 4000)
+        cluster.registry.cutOff = nil
+        cluster.network.refused = [Link("n1", "n3")]
+        cluster.run(milliseconds: 4000)
+        // So n3 can answer only by its lease.
+        cluster.network.refused = [Link("n3", "n1"), Link("n3", "n2")]
+        #expect(cluster.get("key", on: "n3") == "value")
+    }
+
     /// R8: the healthy nodes cannot change the view for a long time.
     @Test(arguments: [["n1", "n2"], ["n1", "n2", "n3"]])
     func aNodeThatCannotDialOutDropsNobody(nodes: [String]) throws {
