@@ -33,8 +33,9 @@ struct LinkMatrix: Sendable, Equatable {
 
     private(set) var down: Set<Link> = []
     private(set) var late: Set<Link> = []
-    /// The nodes that have exited, or have never been heard from. Unless they are members of the shard, their links are
-    /// ignored in ranking groups, because they reveal nothing about the nodes at the other ends.
+    /// The nodes that have exited, have never been heard from, or are outside the cluster, so that only some nodes call
+    /// them. Unless they are members of the shard, their links are ignored in ranking groups, because they reveal
+    /// nothing about the nodes at the other ends.
     var absent: Set<String> = []
 
     /// Adds one node's report of which of its outgoing links are down or late.

@@ -80,6 +80,8 @@ struct LinkMonitor: Sendable {
         var knownSince: MonotonicTime
         /// Whether this node sends heartbeats to the peer.
         var isCalled = true
+        /// Whether the shard map or a replica list names the peer, so that all nodes send it heartbeats.
+        var isNamed = true
         /// When the next heartbeat is due, or nil while one is in flight.
         var nextHeartbeatAt: MonotonicTime? = .zero
         /// When the last heartbeat was sent.
@@ -215,8 +217,8 @@ struct LinkMonitor: Sendable {
             var link = links[index]
             defer { links[index] = link }
             let isCalling = link.requestReceivedAt > .zero && now < link.requestReceivedAt + 5 * times.lease
-            let isNamed = roster.isInMap(link.node) || neighborhood.nodesInViews.contains(link.node)
-            let isCalled = roster.map == nil || isNamed || isCalling
+            link.isNamed = roster.isInMap(link.node) || neighborhood.nodesInViews.contains(link.node)
+            let isCalled = roster.map == nil || link.isNamed || isCalling
             link.isPartner = roster.map == nil || neighborhood.partners.contains(link.node)
             if isCalled && !link.isCalled { link.knownSince = now }
             link.isCalled = isCalled
@@ -283,7 +285,9 @@ struct LinkMonitor: Sendable {
             for other in row.slow { accusers[other, default: 0] += 1 }
         }
         suspects = Set(rows.lazy.flatMap(\.row.down))
-        next.absent = Set(links.lazy.filter { $0.process == 0 || roster.hasExited($0.process) }.map(\.node))
+        next.absent = Set(
+            links.lazy.filter { !$0.isNamed || $0.process == 0 || roster.hasExited($0.process) }.map(\.node)
+        )
         slowNodes = Set(
             accusers.filter { name, count in
                 count >= 2 && 2 * count >= min(rows.count, roster.partnerCounts[name, default: 0] + 1)

@@ -23,8 +23,8 @@ struct PartitionResolver: Sendable {
         /// The replicas outside this node's best-connected group.
         let leftOut: Set<String>
         let choice: LinkMatrix.Choice
-        /// Since when some of these replicas have been left out.
-        let since: MonotonicTime
+        /// Since when some of these replicas have been left out, and no other one has returned.
+        var since: MonotonicTime
     }
 
     private let node: String
@@ -55,10 +55,13 @@ struct PartitionResolver: Sendable {
         }
     }
 
-    /// Decides again, after the matrix has changed.
+    /// Decides again, after the matrix has changed. A fault also ends link by link, so the wait begins again when only
+    /// some of the replicas have returned.
     mutating func follow(_ matrix: LinkMatrix, now: MonotonicTime) {
         partitions.updateEach { [node] replicas, _, split in
+            let earlier: Set<String> = split?.leftOut ?? []
             split = Self.split(replicas, at: node, by: matrix, since: split?.since ?? now)
+            if split?.leftOut.isStrictSubset(of: earlier) == true { split?.since = now }
         }
     }
 

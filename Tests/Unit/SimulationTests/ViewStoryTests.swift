@@ -129,6 +129,38 @@ import Testing
         #expect(members(cluster) == ["n1", "n2"])
     }
 
+    /// R8: n5 is not in the map, and has stopped. Only n1 and n3 still call it, so only their links to it are down.
+    @Test func aRemovedNodeDoesNotOutweighALostHeartbeat() throws {
+        let (cluster, _) = try makeCluster([["n1", "n2", "n3"]]) { $0.network.conditions.delayMilliseconds = 1...2 }
+        cluster.start("n5")
+        cluster.run(milliseconds: 4000)
+        cluster.network.refused = [Link("n5", "n2")]
+        cluster.run(milliseconds: 6000)
+        cluster.hang("n5")
+        cluster.network.refused = [Link("n3", "n2")]
+        cluster.run(milliseconds: 250)
+        cluster.network.refused = [Link("n1", "n2")]
+        cluster.registry.cutOff = ["n1", "n3"]
+        cluster.run(milliseconds: 2000)
+        cluster.registry.cutOff = []
+        cluster.run(milliseconds: 1000)
+        #expect(members(cluster) == ["n1", "n3"])
+    }
+
+    /// R8: the links of n2 return one after the other, when it has waited long enough to drop one member.
+    @Test func aFaultThatEndsLateOnItsSecondLinkDropsNoHealthyNode() throws {
+        let (cluster, _) = try makeCluster([["n1", "n2", "n3"]]) { $0.network.conditions.delayMilliseconds = 1...2 }
+        cluster.run(milliseconds: 4000)
+        cluster.registry.cutOff = ["n1", "n3"]
+        cluster.network.refused = [Link("n1", "n2"), Link("n2", "n1"), Link("n3", "n2"), Link("n2", "n3")]
+        cluster.run(milliseconds: 2800)
+        cluster.network.refused = [Link("n1", "n2"), Link("n2", "n1")]
+        cluster.run(milliseconds: 1000)
+        cluster.network.refused = []
+        cluster.run(milliseconds: 1000)
+        #expect(members(cluster) == ["n1", "n2", "n3"])
+    }
+
     /// R8, P3: n2 reaches the dropped end all along, and renews its grant five times a second.
     @Test(arguments: [[Link("n1", "n3")], [Link("n1", "n3"), Link("n3", "n1")]], ["n1", "n3"])
     func writesAfterABrokenLinkWaitForNoLease(links: [Link], loser: String) throws {
