@@ -8,6 +8,7 @@
 # restores and shards them. SHARDKV_OLDER_BINARY names the last release's program for the tests that need it.
 # With "-k test_cluster_move -s" it imports them from a Redis Cluster, through two failovers.
 
+install_missing ip:iproute2 /usr/sbin/nft:nftables
 provide_redis_server
 provide_etcd
 provide_haproxy
