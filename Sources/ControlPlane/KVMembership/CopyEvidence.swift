@@ -25,14 +25,18 @@ struct CopyEvidence {
     private let vouchers: [Voucher]
     private let countsHolders: Bool
     private let lastCommitted: UInt64
-    /// Whether no view of this durable shard has accepted writes, and no reported copy has an entry. An interrupted
-    /// catch-up has then left an empty copy, which is as good as a consistent one.
+    /// Whether no view of this durable shard has accepted writes, and no reported copy is from a later view, which the
+    /// registry would have lost. The copies may have no-op entries.
+    private let wasNeverWritable: Bool
+    /// Whether, in addition, no reported copy has an entry. An interrupted catch-up has then left an empty copy, which
+    /// is as good as a consistent one.
     private let isUnwritten: Bool
 
     init(_ view: ShardView, reports: [String: CopyReport], _ known: ClusterState) {
         let lastWritable = known.keeps(.lastWritable) ? view.lastWritable : 0
-        let areCopiesEmpty = reports.values.allSatisfy { $0.copy.newest.isNone }
-        let isUnwritten = view.durableCopies > 0 && view.lastWritable == 0 && areCopiesEmpty
+        let newest: Version = reports.values.map(\.copy.newest).max() ?? .none
+        wasNeverWritable = view.durableCopies > 0 && view.lastWritable == 0 && newest.view <= view.number
+        let isUnwritten = wasNeverWritable && newest.isNone
         func position(of replica: ShardView.Replica) -> Version? {
             guard let copy = reports[replica.node]?.copy, known.roster.hasCopy(replica), !view.hasAbandoned(copy.newest)
             else { return nil }
@@ -57,7 +61,7 @@ struct CopyEvidence {
 
     /// Whether the evidence holds even if one disk was rolled back or has lost its last flush unnoticed. Only a second
     /// one of the `lastMembers` can tell that, because no other replica has to have the last entries.
-    var isConfirmed: Bool { vouchers.count >= 2 || isUnwritten }
+    var isConfirmed: Bool { vouchers.count >= 2 || wasNeverWritable }
 
     /// The nodes of the holders that may have flushed a committed entry beyond `version`. A former member has none
     /// from the view in which it left, or from a later one.

@@ -105,7 +105,20 @@ import Testing
         #expect(outcome(plan(view, ahead)) == "waits n3", "the registry may have lost views")
     }
 
-    /// The shard above has been recovered from the copy of n1, which has crashed before it could begin the new log.
+    /// n3 has created the shard alone, and has logged its no-op entry. One of the two joiners is lost.
+    @Test mutating func aShardThatNeverAcceptedWritesResumesFromItsOnlyMember() {
+        known.restart("n1", "n3")
+        var view = ShardView.make(6, ["n3"])
+        view.joining = [.first("n1"), .first("n2")]
+        let reports = ["n1": at(0, 0, inconsistent: true), "n3": at(6, 1)]
+        #expect(outcome(plan(view, reports)) == "waits n2", "an earlier view has accepted writes")
+        view.lastWritable = 0
+        #expect(outcome(plan(view, reports)) == "briefly waits n2")
+        let ahead = reports.merging(["n3": at(9, 4)]) { $1 }
+        #expect(outcome(plan(view, ahead)) == "waits n2", "the registry may have lost views")
+    }
+
+    /// Such a shard has been recovered from the copy of n1, which has crashed before it could begin the new log.
     @Test mutating func aShardThatNeverAcceptedWritesResumesAgain() {
         known.restart("n1", "n2")
         let empty = at(0, 0, inconsistent: true)

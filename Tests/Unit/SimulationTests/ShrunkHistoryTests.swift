@@ -273,6 +273,11 @@ import Testing
         #expect(try replay(trace) == [])
     }
 
+    /// R10: the power fails while a new shard has only its first member, and one of the joiners never returns.
+    @Test func aShardThatNeverAcceptedWritesWaitsForNoJoiner() throws {
+        #expect(try replay("seed=2750 until=163 slowCopies:0@0 lostHost:0@163") == [])
+    }
+
     #if ABLATIONS
         /// A Set has succeeded, and a different one with its id follows at another node.
         @Test func aUsedIDIsRefused() throws {
