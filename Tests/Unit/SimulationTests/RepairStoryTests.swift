@@ -341,6 +341,32 @@ import Testing
         #expect(cluster.set(keys[0], large, on: owners[0]).contains("memory limit"))
     }
 
+    /// L1: the lock is free all along, but n3 has no memory for it while it catches up.
+    @Test(arguments: [false, true]) func waitersKeepTheirPlacesWhileAMemberIsFull(isRouted: Bool) throws {
+        let (cluster, _) = try makeCluster([["n1", "n3"], ["n1", "n2"]])
+        cluster.run(milliseconds: 5000)
+        let keys = sessions(of: 1, in: cluster)
+        for key in keys.dropFirst() { #expect(cluster.set(key, Self.session, on: "n1") == "done") }
+        cluster.network.holds = { $0.method == .getShardContents }
+        cluster.publish(try makeMap([["n1", "n3"], all]))
+        #expect(cluster.run(atMost: 5000) { cluster.view(of: 2)?.joining.isEmpty == false })
+        cluster.processes["n3"]?.node.pool.limitBytes = 1 << 20
+        cluster.run(milliseconds: 500)
+        var outcomes: [String] = []
+        for owner in ["a", "b", "c"] {
+            var lock = LockRequest(key: Array(keys[0].utf8), owner: Array(owner.utf8), ttlMilliseconds: 200)
+            lock.waitMilliseconds = 5000
+            cluster.send(lock, from: owner, to: "n1", isRouted: isRouted, timeoutMilliseconds: 10_000) { result in
+                outcomes.append((try? result.get())?.isConditionFailed == false ? owner : "\(result)")
+            }
+            cluster.run(milliseconds: 130)
+        }
+        #expect(outcomes == [])
+        cluster.processes["n3"]?.node.pool.limitBytes = 0
+        cluster.run(milliseconds: 1500)
+        #expect(outcomes == ["a", "b", "c"])
+    }
+
     // MARK: Returning disks (R16)
 
     /// The power fails during a rolling restart. The disk of n1 returns without the last write, and n2 boots late.

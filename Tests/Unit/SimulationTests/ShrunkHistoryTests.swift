@@ -278,6 +278,15 @@ import Testing
         #expect(try replay("seed=2750 until=163 slowCopies:0@0 lostHost:0@163") == [])
     }
 
+    /// L1: a Lock finds the lock free while a follower lacks memory. A second one arrives just after that shortage.
+    @Test func aLockThatWaitsForMemoryIsNotOvertaken() throws {
+        let trace = """
+            seed=123064927 until=905 lock replicatingClients sizes shortStalls:0@0 littleMemory:0@0
+            badNetwork:0@0 idle.1:0@1 c1.2:1@61 c1.2:7@468 c3.1:5@585 lock.1:3@762 lock.3:2@804
+            """
+        #expect(try replay(trace) == [])
+    }
+
     #if ABLATIONS
         /// A Set has succeeded, and a different one with its id follows at another node.
         @Test func aUsedIDIsRefused() throws {

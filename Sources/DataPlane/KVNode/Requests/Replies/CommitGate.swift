@@ -191,7 +191,14 @@ final class CommitGate {
         -> Refusal?
     {
         let request = active.request.pointee
-        let refusal = retryableForm(of: refusal, in: shard, now: active.now) ?? refusal
+        let shortage: Refusal? = retryableForm(of: refusal, in: shard, now: active.now)
+        // A Lock that may wait does so in its queue, because it would lose its place in the forwarder (L1).
+        if shortage != nil, request.method == .lock, let lock = try? LockRequest(decoding: request.payload),
+            lock.waitMilliseconds > 0
+        {
+            return .awaitsMemory(shard: shard)
+        }
+        let refusal = shortage ?? refusal
         switch refusal {
         case .notReady, .awaitsMemory:
             // The forwarder retries a write on behalf of a caller that leaves routing to the node.

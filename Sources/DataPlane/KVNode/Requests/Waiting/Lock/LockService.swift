@@ -33,7 +33,8 @@ final class LockService {
         withdrawals = loop.node.lockWithdrawals
     }
 
-    /// Executes a Lock at once if nobody holds the lock or waits for it. Otherwise it queues a `LockWaiter`.
+    /// Executes a Lock at once if nobody holds the lock or waits for it. Otherwise, or if memory is short for a moment,
+    /// it queues a `LockWaiter`.
     ///
     /// Only a call that the shard admits may wait. A retry leaves a waiting attempt in doubt, and its caller could then
     /// not replace an id that the shard refuses.
@@ -42,7 +43,11 @@ final class LockService {
         let refusal = execute(request, at: location.hashes, of: location.shard, active) {
             hasQueue ? .joining : .unqueued
         }
-        guard case .lockIsHeld? = refusal else { return refusal }
+        switch refusal {
+        case .lockIsHeld: break
+        case .awaitsMemory where request.waitMilliseconds > 0: break
+        default: return refusal
+        }
         let lock = request.copied()
         let frame = active.request.pointee
         let now = active.now
@@ -79,7 +84,13 @@ final class LockService {
                         }
                     }
                 }
-                if let refusal { router.refuse(refusal, active) }
+                if case .awaitsMemory = refusal, lock.waitMilliseconds > 0 {
+                    // The request has its ticket by now, so the new waiter takes the place of the old one.
+                    let pause: UInt64 = ReplicationTimes.tick
+                    _ = LockWaiter(lock, frame, of: shard, in: waiting.room, service: self, pause: pause, now: now)
+                } else if let refusal {
+                    router.refuse(refusal, active)
+                }
             }
         }
     }

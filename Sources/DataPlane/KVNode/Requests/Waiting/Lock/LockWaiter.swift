@@ -23,6 +23,8 @@ final class LockWaiter: Waiter {
     /// For a forwarded request, the time at which the forwarding node is told to retry, just before its request times
     /// out.
     private let repeatAt: MonotonicTime
+    /// Until when the waiter does not try to take the lock, because the shard has just lacked the memory.
+    private let pauseEnd: MonotonicTime
 
     private var loop: LoopContext { room.loop }
     private var queues: LockQueues { loop.node.lockQueues }
@@ -33,6 +35,7 @@ final class LockWaiter: Waiter {
         of shard: Int,
         in room: WaitingRoom,
         service: LockService,
+        pause: UInt64 = 0,
         now: MonotonicTime
     ) {
         let loop = room.loop
@@ -44,6 +47,7 @@ final class LockWaiter: Waiter {
         self.shard = shard
         self.service = service
         queuedAt = now
+        pauseEnd = now + pause
         reply = loop.responder.deferReply(to: frame)
         deadline = frame.timeoutMilliseconds == 0 ? nil : now + UInt64(frame.timeoutMilliseconds)
         repeatAt = isForwarded ? latestEnd : .max
@@ -103,6 +107,7 @@ final class LockWaiter: Waiter {
                 place.call.isNone || replica.isNew(place.call)
             else { return nil }
             if !place.call.isNone { replica.noteLockWait(until: place.waitEnd) }
+            if now < pauseEnd { return pauseEnd }
             let holder = store.withRecord(lock.key) { record in
                 record.hasValue(at: now) ? (isOwn: record.value.elementsEqual(lock.owner), end: record.expiresAt) : nil
             }
