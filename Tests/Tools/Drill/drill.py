@@ -129,6 +129,15 @@ class Drill:
         for name in self.cluster.nodes:
             self.disks[name].discard_unflushed()
 
+    def scrap(self, *names: str) -> None:
+        """Forgets nodes that have ended for good, and frees their disks."""
+        for name in names:
+            node = self.cluster.nodes.pop(name)
+            if name in self.disks:
+                self.disks.pop(name).replace()
+            elif not self.options.without_disks:
+                shutil.rmtree(node.data)
+
     def power_on(self, *names: str) -> None:
         """As in the manual, the host of node nX also runs the member eX of etcd."""
         assert self.cluster.etcd

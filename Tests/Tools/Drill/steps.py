@@ -176,7 +176,7 @@ def replace_a_machine(drill: Drill) -> None:
     """a machine is lost for good, and a new one replaces it"""
     cluster = drill.cluster
     cluster.kill("n2")
-    del cluster.nodes["n2"]
+    drill.scrap("n2")
     new = cluster.add_node("n4")
     cluster.start("n4")
     drill.wait_until_loaded(new)
@@ -216,8 +216,7 @@ def lose_two_hosts(drill: Drill) -> None:
     assert cluster.etcd
     cluster.kill(*lost)
     cluster.etcd.kill("e1", "e2")
-    for name in lost:
-        del cluster.nodes[name]
+    drill.scrap(*lost)
     drill.run_load()
     # The new hosts and the third one found an empty etcd.
     cluster.etcd.lose_data()
@@ -247,7 +246,7 @@ def exchange_all_machines(drill: Drill) -> None:
             f"{new.name} is ready", partial(fetch, new.admin_url("/readyz")), drill.options.wait_seconds, pause=0.2
         )
         cluster.stop(old)
-        del cluster.nodes[old]
+        drill.scrap(old)
     # The planner cannot tell the last stop from a restart, and would wait for five minutes.
     cluster.run("node", "remove", old)
 
